@@ -30,12 +30,14 @@ from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, read
 
 
 def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
-    """Of a node, a claim, a Secret, an Ingress, a Maintenance, or a workload that no other one controls.
+    """Return the problem, if any, of a node, a claim, a Secret, an Ingress, a Maintenance, or a workload that
+    no other one controls.
 
-    Raises only UnreadError."""
+    Raises only UnreadError.
+    """
     try:
         found, origin = _judge(obj, snapshot), origin_of(obj)
-        # In front, since a message cuts a long cause short.
+        # The origin goes in front, since a message cuts a long cause short.
         return found._replace(cause=f"last synced {origin}: {found.cause}") if found and origin else found
     except UnreadError:
         raise

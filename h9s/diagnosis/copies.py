@@ -60,7 +60,7 @@ class Copies:
             if claim is None or not storage.refers_to(volume, claim):
                 yield volume, Verdict("idle", ONLY_COPY, "has no claim, and its only copy is there")
             elif (owner := controller_of(claim)) is None or owner.kind != "Pod":
-                folder = f"({volume.spec.host_path.path}) " * host_folders.is_folder(volume)
+                folder = f"({volume.spec.host_path.path}) " if host_folders.is_folder(volume) else ""
                 yield (
                     claim,
                     Verdict("error", ONLY_COPY, f"{folder}has its only copy there", self._advice(volume)),

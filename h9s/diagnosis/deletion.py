@@ -21,7 +21,7 @@ _CONTENT = (
 
 
 def of_deleted(obj: ApiObject, snapshot: Snapshot) -> Verdict:
-    """Return what it waits for."""
+    """Return the verdict on a deleted object, which says what the object waits for."""
     # A pod's timestamp is the end of its grace period.
     seconds = snapshot.now - obj.metadata.deletion_timestamp.seconds
     if seconds < _STUCK_SECONDS and isinstance(obj, Pod):
@@ -55,7 +55,8 @@ def _obstacle(obj: ApiObject, snapshot: Snapshot) -> tuple[str, str]:
             "start the controller that handles the finalizer; if there is none, remove the finalizer: "
             f"{command('edit', obj)}"
         )
-        return f"it is waiting for the finalizer{'s' * (len(finalizers) > 1)} {listed(finalizers)}", step
+        noun = "finalizers" if len(finalizers) > 1 else "finalizer"
+        return f"it is waiting for the {noun} {listed(finalizers)}", step
     if not isinstance(obj, Pod):
         return "", ""
     node, step = snapshot.get(Node, "", obj.spec.node_name), f"run `howbectl why node/{obj.spec.node_name}`"

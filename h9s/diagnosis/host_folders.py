@@ -34,7 +34,9 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
                 cause += f", since the claim {claim.metadata.name} is being deleted"
                 step = "run `howbectl stack rm`, which leaves the folder as it is, and deploy the stack again"
         return Verdict("warning", "Not tied", cause, step)
-    for claim in () if names_its_node(template.spec) else filter(host_folders.is_tie, claims):
+    if names_its_node(template.spec):
+        return None
+    for claim in filter(host_folders.is_tie, claims):
         node = host_folders.services_apart(claim).get(obj.metadata.labels[SERVICE_LABEL])
         if node and host_folders.is_for(claim, template.metadata.labels):
             folder, home = host_folders.folder_of(claim), host_folders.node_of(claim)

@@ -183,8 +183,9 @@ def _lost_routes(ingress: Ingress, snapshot: Snapshot, *, signs_in: bool) -> lis
     if signs_in and snapshot.sees(Query(Service), Query(Namespace)):
         services, namespaces = snapshot.find(Service), snapshot.find(Namespace)
         reasons.add("BadAuthURL")
-        for network in snapshot.find(ClusterNetwork) if snapshot.may_read(Query(ClusterNetwork)) else ():
-            domain = network.spec.cluster_domain or domain
+        if snapshot.may_read(Query(ClusterNetwork)):
+            for network in snapshot.find(ClusterNetwork):
+                domain = network.spec.cluster_domain or domain
     by_key = {key_of(each): each for each in services}
     rules = rules_of(rivals.values(), classes, by_key, names=names, namespaces=namespaces, domain=domain)
     return [

@@ -15,24 +15,27 @@ _METRICS_SECONDS = 90
 
 
 def of_autoscaler(autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot) -> Verdict:
-    """By its conditions."""
+    """Judge an autoscaler by its conditions."""
     spec, status, edit = autoscaler.spec, autoscaler.status, command("edit", autoscaler)
-    target = f"the {spec.scale_target_ref.kind} “{spec.scale_target_ref.name}”"
+    workload = f"the {spec.scale_target_ref.kind} “{spec.scale_target_ref.name}”"
     if unable := condition(autoscaler, "AbleToScale", "False"):
         if snapshot.details(autoscaler, unable.reason).fault == Fault.NOT_FOUND:
             return Verdict(
-                "error", "No target", f"{target} does not exist", f"correct scaleTargetRef: {edit}"
+                "error", "No target", f"{workload} does not exist", f"correct scaleTargetRef: {edit}"
             )
         return Verdict("error", "Cannot scale", unable.message)
     if not (active := condition(autoscaler, "ScalingActive")):
         return Verdict("busy", "Starting")
     if active.reason == "ScalingDisabled":
-        return Verdict("idle", "Off", f"{target} is scaled to zero")
+        return Verdict("idle", "Off", f"{workload} is scaled to zero")
     if active.status == "False":
         cause = f"it cannot measure the load: {active.message}"
         if snapshot.details(autoscaler, active.reason).fault == Fault.REQUEST_MISSING:
             return Verdict(
-                "warning", State.NO_METRICS, cause, f"set that resource request on each container of {target}"
+                "warning",
+                State.NO_METRICS,
+                cause,
+                f"set that resource request on each container of {workload}",
             )
         is_early = snapshot.is_recent(active.last_transition_time, _METRICS_SECONDS)
         return Verdict("busy" if is_early else "warning", State.NO_METRICS, cause)
@@ -47,7 +50,7 @@ def of_autoscaler(autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot) -> Ve
 
 
 def of_budget(budget: PodDisruptionBudget, _: Snapshot) -> Verdict:
-    """Whether it has the pods that it wants."""
+    """Judge a disruption budget by whether it has the healthy pods that it requires."""
     status = budget.status
     if not status.expected_pods:
         return Verdict("idle", "No pods")
@@ -58,7 +61,7 @@ def of_budget(budget: PodDisruptionBudget, _: Snapshot) -> Verdict:
 
 
 def of_quota(quota: ResourceQuota, _: Snapshot) -> Verdict:
-    """A limit of zero is a ban, and never used up."""
+    """Judge a quota by whether it is used up. A limit of zero is a ban, and never counts as used up."""
     full = [
         f"{name} ({limit})"
         for name, limit in sorted(quota.status.hard.items())

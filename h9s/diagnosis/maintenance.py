@@ -8,20 +8,21 @@ from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Verdict
 
 
-def of_maintenance(order: Maintenance, snapshot: Snapshot) -> Verdict:
-    """A bad outcome needs attention until a later order of the same action has another."""
-    status, name = order.status, order.metadata.name
-    if maintenance.is_active(order):
+def of_maintenance(request: Maintenance, snapshot: Snapshot) -> Verdict:
+    """Judge a round of reboots or a drill. A bad outcome needs attention until a later Maintenance of the
+    same action has another."""
+    status, name = request.status, request.metadata.name
+    if maintenance.is_active(request):
         return Verdict("busy", status.step or "Pending", status.message)
     if status.phase == maintenance.SUCCEEDED and not any(each.difference for each in status.results):
         return Verdict("ok", status.phase, status.message)
-    last = maintenance.latest(snapshot.find(Maintenance), order.spec.action)
+    last = maintenance.latest(snapshot.find(Maintenance), request.spec.action)
     if last is None or last.metadata.name != name:
         return Verdict("idle", status.phase, status.message)
-    if order.spec.action == maintenance.DRILL:
+    if request.spec.action == maintenance.DRILL:
         step = "`howbectl drill --status` shows the results"
     else:
-        rest = _rest_of(order)
+        rest = _rest_of(request)
         step = f"once that is fixed, continue with `{rest}`" if rest else "no other machine needs a reboot"
     step += f"; run `howbectl delete maintenance {name}` to dismiss this"
     return Verdict("warning", status.phase, status.message, step, is_final=True)
@@ -31,21 +32,21 @@ def planned_absence(machine: str, snapshot: Snapshot) -> Verdict | None:
     """Return the verdict on a machine that is away, if a reboot or a drill is the reason."""
     if not snapshot.may_read(Query(Maintenance)):
         return None
-    for order in filter(maintenance.is_active, snapshot.find(Maintenance)):
-        if order.status.remaining[:1] != [machine]:
+    for request in filter(maintenance.is_active, snapshot.find(Maintenance)):
+        if request.status.remaining[:1] != [machine]:
             continue
-        ends = order.status.since.seconds + order.spec.cut_seconds + maintenance.ANSWER_SECONDS
-        if order.status.step == maintenance.CUTTING and snapshot.now < ends:
-            cause = f"a drill is disconnecting it for {order.spec.cut_seconds} s"
+        ends = request.status.since.seconds + request.spec.cut_seconds + maintenance.ANSWER_SECONDS
+        if request.status.step == maintenance.CUTTING and snapshot.now < ends:
+            cause = f"a drill is disconnecting it for {request.spec.cut_seconds} s"
             return Verdict("warning", "Drill", cause, "wait, or follow it with `howbectl drill --status`")
-        if order.status.step == maintenance.REBOOTING:
+        if request.status.step == maintenance.REBOOTING:
             step = "wait, or follow it with `howbectl cluster reboot --status`"
             return Verdict("warning", "Rebooting", "it is being rebooted as part of a rolling reboot", step)
     return None
 
 
-def _rest_of(order: Maintenance) -> str:
-    spec, status = order.spec, order.status
+def _rest_of(request: Maintenance) -> str:
+    spec, status = request.spec, request.status
     gone = {
         name for name, it in status.answers.items() if it.step == maintenance.REBOOTING and not it.refusal
     }

@@ -40,7 +40,8 @@ _PULLS = {
 
 
 def missing(details: Details) -> Verdict | None:
-    """For an object that a pod refers to; None if the details are about something else."""
+    """Return the verdict on a pod that refers to a missing object, or None if the details are about something
+    else."""
     what = f"the {details.kind} “{details.name}”"
     match details.fault:
         case Fault.NOT_FOUND:
@@ -57,7 +58,8 @@ def missing(details: Details) -> Verdict | None:
 
 
 def failed_pull(image: str, waiting: ContainerStateWaiting, details: Details) -> tuple[str, str]:
-    """Without the chain of calls that a runtime reports."""
+    """Return the cause of a failed pull and the next step, without the chain of calls that a runtime
+    reports."""
     if known := _PULLS.get(waiting.reason) or _PULLS.get(details.fault):
         return known[0].format(image), known[1]
     cause = details.text or waiting.message or f"the image {image} cannot be pulled"

@@ -8,7 +8,14 @@ from h9s._pb.apps_pb2 import DaemonSet, ReplicaSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod
-from h9s._pb.networking_pb2 import Ingress, IngressBackend, IngressClass, NetworkPolicy, NetworkPolicyPort
+from h9s._pb.networking_pb2 import (
+    Ingress,
+    IngressBackend,
+    IngressClass,
+    NetworkPolicy,
+    NetworkPolicyPeer,
+    NetworkPolicyPort,
+)
 from h9s._pb.services_pb2 import Endpoint, EndpointSlice, EndpointSlicePort, Service
 from h9s.api.fields import FieldRequirement
 from h9s.api.ingress import ingress_classes
@@ -37,7 +44,7 @@ _LAST_SECONDS = 14 * 86_400
 
 
 def of_service(service: Service, snapshot: Snapshot) -> Verdict:
-    """Its endpoints, then the address of a LoadBalancer."""
+    """Judge a Service by its endpoints, and then by the address of a LoadBalancer."""
     verdict, spec = _of_endpoints(service, snapshot), service.spec
     if verdict.level != "ok" or spec.type != "LoadBalancer" or service.status.load_balancer.ingress:
         return verdict
@@ -54,7 +61,8 @@ def of_service(service: Service, snapshot: Snapshot) -> Verdict:
 
 
 def _of_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
-    """Traffic follows the EndpointSlices. The pods tell why they are not in them."""
+    """Judge a Service by its EndpointSlices, which the traffic follows. If they lack endpoints, the pods tell
+    why."""
     namespace, name = service.metadata.namespace, service.metadata.name
     if service.spec.type == "ExternalName":
         return Verdict("ok", "External")
@@ -73,9 +81,9 @@ def _of_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
         return Verdict("warning", State.NODE_LOST, cause, f"see `howbectl why node/{nodes[0]}`")
     ports = {port.name: port for piece in serving for port in piece.ports}
     for port in service.spec.ports:
-        if (target := port.target_port.string_value) and port.name not in ports:
+        if (port_name := port.target_port.string_value) and port.name not in ports:
             step = f"give a container port that name, or fix targetPort: {command('edit', service)}"
-            return Verdict("warning", "Port missing", f"its pods have no port named “{target}”", step)
+            return Verdict("warning", "Port missing", f"its pods have no port named “{port_name}”", step)
     return _behind_policies(service, list(ports.values()), snapshot)
 
 
@@ -132,41 +140,46 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
         verdict = of_workload(workload, snapshot)
         if not verdict.is_unwell and any(map(is_deleted, pods_of(workload, snapshot))):
             return Verdict("busy", "Starting", "its pods are being replaced").through(workload)
-        cause = f"{because} {title} has no pods" + f": {verdict.cause}" * verdict.is_unwell
+        cause = f"{because} {title} has no pods"
+        if verdict.is_unwell:
+            cause += f": {verdict.cause}"
         return verdict.through(workload, level="warning", label=label, cause=cause)
     labels = [f"{key}={value}" for key, value in sorted(service.spec.selector.items())]
-    cause = f"{because} no pod has the label{'s' * (len(labels) > 1)} {', '.join(labels)}"
+    noun = "labels" if len(labels) > 1 else "label"
+    cause = f"{because} no pod has the {noun} {', '.join(labels)}"
     hint = no_match_hint(service, list(filter(pods.is_active, snapshot.find(Pod, namespace))))
     step = f"start pods with matching labels, or fix the selector: {command('edit', service)}"
     return Verdict("warning", label, cause, step, (hint,))
 
 
 def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snapshot: Snapshot) -> Verdict:
-    """Return a port that no client may reach is a fault. Whether the right clients may, only the user
-    knows."""
+    """Judge a Service by the network policies of its pods. A port that no client may reach is a fault. Only
+    the user knows whether the right clients may."""
     policies = [
         (Selector.from_label_selector(each.spec.pod_selector), each)
         for each in snapshot.find(NetworkPolicy, service.metadata.namespace)
         if "Ingress" in (each.spec.policy_types or ["Ingress"])
     ]
     selected = _selected(service, snapshot) if policies else ()
-    guards: dict[str, NetworkPolicy] = {}
+    selecting: dict[str, NetworkPolicy] = {}
     closed = [] if stack_labels.has_all_ports(service) else ports
     for pod in {tuple(sorted(pod.metadata.labels.items())): pod for pod in selected}.values():
         own = [each for selector, each in policies if selector.matches(pod.metadata.labels)]
         if not own or pod.spec.host_network:
             return _READY
-        guards |= {each.metadata.name: each for each in own}
+        selecting |= {each.metadata.name: each for each in own}
         allowed = [rule.ports for each in own for rule in each.spec.ingress]
         closed = [
             port
             for port in closed
             if all(ports and not any(_opens(each, port, pod) for each in ports) for ports in allowed)
         ]
-    evidence = tuple(f"the NetworkPolicy “{name}” allows {_clients(each)}" for name, each in guards.items())
-    if not (guards and closed):
+    evidence = tuple(
+        f"the NetworkPolicy “{name}” allows {_clients(each)}" for name, each in selecting.items()
+    )
+    if not (selecting and closed):
         return _READY._replace(evidence=evidence)
-    first, port = next(iter(guards.values())), f"port {closed[0].port}/{closed[0].protocol or 'TCP'}"
+    first, port = next(iter(selecting.values())), f"port {closed[0].port}/{closed[0].protocol or 'TCP'}"
     cause = (
         f"the NetworkPolicy “{first.metadata.name}” selects its pods, and no rule allows traffic to {port}"
     )
@@ -184,16 +197,19 @@ def _opens(allowed: NetworkPolicyPort, port: EndpointSlicePort, pod: Pod) -> boo
     return not first or first <= port.port <= (allowed.end_port or first)
 
 
+def _peer_text(peer: NetworkPolicyPeer) -> str:
+    if peer.ip_block.cidr:
+        return peer.ip_block.cidr
+    text = f"pods ({Selector.from_label_selector(peer.pod_selector) or 'all'})"
+    if peer.HasField("namespace_selector"):
+        text += f" of namespaces ({Selector.from_label_selector(peer.namespace_selector) or 'all'})"
+    return text
+
+
 def _clients(policy: NetworkPolicy) -> str:
     found = []
     for rule in policy.spec.ingress:
-        peers = [
-            peer.ip_block.cidr
-            or f"pods ({Selector.from_label_selector(peer.pod_selector) or 'all'})"
-            + f" of namespaces ({Selector.from_label_selector(peer.namespace_selector) or 'all'})"
-            * peer.HasField("namespace_selector")
-            for peer in getattr(rule, "from")
-        ]
+        peers = [_peer_text(peer) for peer in getattr(rule, "from")]
         ports = [
             f"{each.port.string_value or each.port.int_value or 'any'}"
             f"{-each.end_port or ''}/{each.protocol or 'TCP'}"
@@ -204,7 +220,8 @@ def _clients(policy: NetworkPolicy) -> str:
 
 
 def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
-    """Whether requests get through it, then its backends, then its certificates."""
+    """Judge an Ingress by whether requests get through it, then by its backends, and then by its
+    certificates."""
     namespace, spec = ingress.metadata.namespace, ingress.spec
     problem = ingress_problem(ingress, snapshot)
     if problem and problem.level == "error":
@@ -217,7 +234,9 @@ def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
     for name in filter(None, (each.secret_name for each in spec.tls)):
         named = str(FieldRequirement("metadata.name", True, name))
         if secret := snapshot.get(Secret, namespace, name, fields=named):
-            found += [ending.through(secret)] if (ending := of_secret(secret, snapshot)).is_unwell else []
+            expiry = of_secret(secret, snapshot)
+            if expiry.is_unwell:
+                found.append(expiry.through(secret))
         elif snapshot.sees(Query(Secret, namespace, named)):
             step = (
                 "run `howbectl create secret tls`; if ACME should issue the certificate, fix the problem "
@@ -256,7 +275,7 @@ def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -
 
 
 def of_secret(secret: Secret, snapshot: Snapshot) -> Verdict:
-    """Whether its certificate nears its end. One without a certificate has no end."""
+    """Judge a Secret by whether its certificate expires soon. A Secret without a certificate has no state."""
     if secret.type != TLS_TYPE:
         return STATELESS
     # Not at the top: commands start faster without cryptography.

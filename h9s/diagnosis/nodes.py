@@ -63,7 +63,7 @@ _SILENCES = {
 
 
 def of_node(node: Node, snapshot: Snapshot) -> Verdict:
-    """By its conditions, which are the evidence, and by the volumes that wait for it."""
+    """Judge a node by its conditions, which are the evidence, and by the volumes that wait for it."""
     verdict = _of_conditions(node, snapshot)
     if not (volumes := of_waiting_volumes(node, snapshot)):
         return verdict
@@ -125,8 +125,11 @@ def of_hung_processes(node: Node) -> Verdict | None:
 
 
 def bad_conditions(node: Node, *, has_ingress: bool = False) -> list[Condition]:
-    """Return those that need attention, the most telling first. `has_ingress`: howbe-ingress is known to be
-    wanted there. Otherwise its silence means nothing, since its condition outlasts it."""
+    """Return the conditions that need attention, the most telling first.
+
+    `has_ingress` says that howbe-ingress is known to be wanted there. Otherwise its silence means nothing,
+    since its condition outlasts it.
+    """
     found = (
         each
         for each in filter(_is_bad, node.status.conditions)
@@ -145,7 +148,7 @@ def _rank(found: Condition) -> int:
 
 
 def _is_bad(found: Condition) -> bool:
-    """Judge by the name, so that new conditions and those of other programs need no rule."""
+    """Judge a condition by its name, so that new conditions and those of other programs need no rule."""
     if not found.type.endswith("Ready"):
         return found.status == "True"
     # Where the apiservers judge, Unknown means silence; where the node does, that it has not tried yet.
@@ -153,7 +156,7 @@ def _is_bad(found: Condition) -> bool:
 
 
 def of_condition(node: str, found: Condition, *, otherwise: str = _DOCTOR) -> Verdict:
-    """Return the verdict on a bad condition. `otherwise`: the next step if no repair is known, with {} for
+    """Return the verdict on a bad condition. `otherwise` is the next step if no repair is known, with {} for
     the node's name."""
     if found.type == components.PROCESS_HUNG:
         return of_hangs(node, trouble=found.reason, description=found.message)

@@ -39,7 +39,8 @@ def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
     if node := pod.status.nominated_node_name:
         cause = f"pods with a lower priority are being preempted to make room for it on {node}"
         return Verdict("busy", "Pending", cause, "wait until they have stopped")
-    for event in snapshot.warnings(pod)[:1]:
+    if warnings := snapshot.warnings(pod):
+        event = warnings[0]
         # One refusal may be a conflict, which the next attempt does not meet.
         if event.reason == "FailedBinding" and event.count > 1:
             cause, step = messages.refusal(event.message, Details.of_event(event), pod)
@@ -58,7 +59,8 @@ def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
     sizes = (spec.resources, *(each.resources for each in (*spec.init_containers, *spec.containers)))
     parts = [spec.affinity, *spec.tolerations, *sizes] if owner else [spec]
     asked = (*sorted(spec.node_selector.items()), *(each.SerializeToString() for each in parts))
-    key = (group, message := pods.unscheduled_message(pod), *claim_names(pod), *asked)
+    message = pods.unscheduled_message(pod)
+    key = (group, message, *claim_names(pod), *asked)
     tried = snapshot.remembered(key, lambda: _tried(pod, snapshot))
     return _unschedulable(tried, tried.cause or snapshot.details(pod, "FailedScheduling").text or message)
 
@@ -95,7 +97,7 @@ def _missing_claim(pod: Pod, snapshot: Snapshot) -> Verdict | None:
 
 
 def _tried(pod: Pod, snapshot: Snapshot) -> Verdict:
-    """The verdict has a cause only if the trial fails."""
+    """Try to place the pod, and return the verdict. It has a cause only if the trial fails."""
     verdict = Verdict("error", State.UNSCHEDULABLE)
     if (state := snapshot.scheduler()) is None:
         change = "request fewer resources or relax the pod's constraints"

@@ -65,13 +65,16 @@ _VERBS: dict[State | None, tuple[str, str]] = {
 
 
 class _Container(NamedTuple):
+    """A container of a pod, with its spec and its status."""
+
     spec: Container
     status: ContainerStatus
     #: False for a sidecar.
     is_init: bool
 
     def __str__(self) -> str:
-        return f"{'init ' * self.is_init}container {self.status.name}"
+        noun = "init container" if self.is_init else "container"
+        return f"{noun} {self.status.name}"
 
 
 def of_pod(pod: Pod, snapshot: Snapshot) -> Verdict:
@@ -89,7 +92,8 @@ def stale_ready_count(group: Sequence[Pod], snapshot: Snapshot) -> int:
 
 
 def trouble_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
-    """`2 of 3 pods crash: container web exits with code 1`, about the worst trouble, if there is any."""
+    """Return the verdict on the worst trouble among these pods, if there is any. Its cause reads like `2 of 3
+    pods crash: container web exits with code 1`."""
     unwell = [(pod, verdict) for pod in group if (verdict := of_pod(pod, snapshot)).is_unwell]
     if not unwell:
         return None
@@ -99,7 +103,8 @@ def trouble_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
     subject = f"{number:,} of {whole}"
     if number == len(group):
         subject = {1: "its pod", 2: "both pods"}.get(number, f"all {whole}")
-    verb = _VERBS.get(worst.state, ("cannot start",) * 2)[number > 1]
+    singular, plural = _VERBS.get(worst.state, ("cannot start", "cannot start"))
+    verb = plural if number > 1 else singular
     detail = worst.detail or worst.cause
     others = (f"{count(number, 'other pod')}: {label}" for label, number in numbers.items())
     return worst.through(pod, cause=f"{subject} {verb}: {detail}", evidence=(*worst.evidence, *others))
@@ -125,7 +130,7 @@ def _with_evidence(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 
 def _warnings(pod: Pod, snapshot: Snapshot) -> list[Event]:
-    """Without those that are over, or that the pod's status repeats."""
+    """Return the pod's warnings, without those that are over or that its status repeats."""
     node = pod.spec.node_name
     skipped = {"FailedScheduling", "NodeNotReady"} if node else set()
     if node and not (pods.is_on_lost_node(pod) or snapshot.is_down(node)):
@@ -181,7 +186,7 @@ def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 
 def _runs_calmly(pod: Pod) -> bool:
-    """True of most pods, and quick to tell."""
+    """Return whether the pod is ready and hardly restarts. That is true of most pods, and quick to tell."""
     status = pod.status
     if status.phase != "Running" or status.reason or is_deleted(pod):
         return False
@@ -207,7 +212,8 @@ def _node_lost(pod: Pod, snapshot: Snapshot, cause: str) -> Verdict:
 
 
 def _stranded(pod: Pod, snapshot: Snapshot) -> Verdict:
-    """The node's controller has worked out what can be done without losing data."""
+    """Return the verdict on a pod that cannot leave its lost node. The node's controller has worked out what
+    can be done without losing data."""
     details = snapshot.details(pod, "NodeNotReady")
     verdict = _node_lost(pod, snapshot, details.text or pod.status.message)
     return verdict._replace(next_step=last_resort(pod, snapshot) or details.advice or verdict.next_step)
@@ -215,13 +221,13 @@ def _stranded(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 def _disrupted(pod: Pod, verdict: Verdict) -> Verdict:
     """Return the verdict, with the cause if somebody else has ended the pod."""
-    if not (target := condition(pod, "DisruptionTarget", "True")):
+    if not (disruption := condition(pod, "DisruptionTarget", "True")):
         return verdict
-    if target.reason != "PreemptionByScheduler":
-        return verdict._replace(cause=pod.status.message or target.message or verdict.cause)
+    if disruption.reason != "PreemptionByScheduler":
+        return verdict._replace(cause=pod.status.message or disruption.message or verdict.cause)
     step = "add room to the cluster, or give the pod a higher priorityClassName"
     cause = f"it had to make room for a pod with a priority above its own of {pod.spec.priority}"
-    return Verdict(verdict.level, State.PREEMPTED, cause, step, (target.message,))
+    return Verdict(verdict.level, State.PREEMPTED, cause, step, (disruption.message,))
 
 
 def _failed(pod: Pod, snapshot: Snapshot) -> Verdict:
@@ -351,11 +357,9 @@ def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
     has_checks = (
         spec.HasField("liveness_probe") or spec.HasField("startup_probe") or spec.HasField("lifecycle")
     )
-    for event in (
-        snapshot.events(pod, "reason=Killing")
-        if has_checks or stack_labels.health_check(pod, spec.name)
-        else ()
-    ):
+    if not (has_checks or stack_labels.health_check(pod, spec.name)):
+        return verdict
+    for event in snapshot.events(pod, "reason=Killing"):
         stop, is_last_run = Details.of_event(event), event_time(event).seconds >= end.started_at.seconds
         if is_last_run and stop.container == spec.name and (check := CHECK_NAMES.get(stop.check)):
             met = _met(pod, container, stop.check, snapshot)
@@ -365,7 +369,7 @@ def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
 
 
 def _met(pod: Pod, container: _Container, check: str, snapshot: Snapshot) -> str:
-    """Return what a check has met last, in parentheses."""
+    """Return the last failure of a container's check, in parentheses."""
     said = last_failure(snapshot.warnings(pod), container.status.name, check)
     return f" ({one_line(said)})" if said else ""
 
@@ -418,7 +422,8 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
 
 
 def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict | None:
-    """Return a node that hangs, or that comes and goes, reports no failure, so only the time tells."""
+    """Return a verdict if the pod's node has not started it for too long. A node that hangs, or that comes
+    and goes, reports no failure, so only the time tells."""
     states = [each.status.state for each in containers]
     is_starting = any(each.status.state.HasField("running") and not each.status.ready for each in containers)
     if is_starting or (states and not any(each.HasField("waiting") for each in states)):
@@ -436,7 +441,8 @@ def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
 
 
 def _unless_overdue(waiting: Verdict, pod: Pod, snapshot: Snapshot) -> Verdict:
-    """Nothing else ends the wait for an init container or a readiness gate."""
+    """Return the verdict `waiting`, as a warning if the wait has taken too long. Nothing else ends the wait
+    for an init container or a readiness gate."""
     ready, may_end = condition(pod, "Ready"), pod.spec.restart_policy in ("Never", "OnFailure")
     if may_end or not ready or snapshot.is_recent(ready.last_transition_time, _LONGEST_START):
         return waiting

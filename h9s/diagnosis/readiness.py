@@ -66,8 +66,8 @@ def _other_keys(wanted: Mapping[str, str], namespace_pods: Iterable[core_pb2.Pod
 
 
 def why_not_ready(pod: core_pb2.Pod, events: Sequence[core_pb2.Event] = ()) -> str:
-    """Return why a pod is not ready, the most important reason first; "" for a ready pod. `events`: of
-    this pod."""
+    """Return why a pod is not ready, the most important reason first, or "" for a ready pod. `events` are
+    those of this pod."""
     if pod.metadata.HasField("deletion_timestamp"):
         return "terminating"
     if pods.is_terminal(pod):
@@ -150,7 +150,7 @@ def last_failure(events: Sequence[core_pb2.Event], container: str, check: str) -
 
 
 def _joined(*parts: str) -> str:
-    """Return `first: second: third`, without empty parts."""
+    """Join the parts that are not empty, as in `first: second: third`."""
     return ": ".join(" ".join(part.split()) for part in parts if part.strip())
 
 

@@ -49,7 +49,8 @@ class Reader:
         run: Callable[[Callable[[], Any]], Awaitable[Any]] = _directly,
         kept: dict[Query, Sequence[ApiObject]] | None = None,
     ) -> None:
-        """`kept`: lists that are known to be current. Those that are read are added to it."""
+        """Prepare a look. `kept` has lists that are known to be current, and those that are read are added to
+        it."""
         self._kept = kept
         self._client, self._revision, self._run = client, revision, run
         self._snapshot = Snapshot(now or client.clock.wall(), asks_scheduler=asks_scheduler)
@@ -58,13 +59,14 @@ class Reader:
         self._sees_servers = True
 
     async def diagnose(self, objects: Sequence[ApiObject]) -> list[Verdict]:
-        """Return the verdict on each."""
+        """Return the verdict on each of these objects."""
         await self._run(partial(self._add, objects))
         return await self.ask_each(diagnose, objects)
 
     async def unwell(self, namespace: str, *, or_starting: bool = False) -> list[tuple[Subject, Verdict]]:
-        """Return all that is unwell in a namespace ("": the cluster), the worst first; `or_starting`: and
-        what is not ready yet. Raises ForbiddenError if the user sees nothing that is in namespaces."""
+        """Return all that is unwell in a namespace, or in the cluster if that is "", the worst first. With
+        `or_starting`, also return what is not ready yet. Raises ForbiddenError if the user sees nothing that
+        is in namespaces."""
         objects = await self.ask(surveyed, namespace)
         if not any(
             is_read and kind_of(each.cls).namespaced for each, is_read in self._snapshot.lists.items()
@@ -75,7 +77,7 @@ class Reader:
     async def unwell_of(
         self, objects: Sequence[ApiObject], *, or_starting: bool = False
     ) -> list[tuple[Subject, Verdict]]:
-        """Return the same, of objects that a rule has listed."""
+        """Do what `unwell` does, for objects that a rule has listed."""
         judged = zip(objects, await self.ask_each(diagnose, objects), strict=True)
         found = [
             (subject_of(obj), verdict)
@@ -95,7 +97,7 @@ class Reader:
         return list(of_servers(answers.values(), is_connected=self._client.is_connected).items())
 
     async def unwell_servers(self) -> list[tuple[Subject, Verdict]]:
-        """Return those that need attention, if the user may see them. Otherwise `left_out` says so."""
+        """Return the servers that need attention, if the user may see them. Otherwise `left_out` says so."""
         try:
             return [each for each in await self.servers() if each[1].is_unwell]
         except ForbiddenError:
@@ -103,7 +105,8 @@ class Reader:
             return []
 
     def left_out(self, namespace: str) -> str:
-        """Return a warning that names the resources which could not be listed there; "" if all could."""
+        """Return a warning that names the resources which could not be listed in the namespace, or "" if all
+        could."""
         names = {kind_of(each.cls).plural for each in self.refusals if each.namespace == namespace}
         if not (namespace or self._sees_servers):
             names.add("servers")
@@ -112,11 +115,11 @@ class Reader:
         return "; ".join((unseen, *sorted(damage))) if names else ""
 
     async def ask(self, rule: Callable[[S, Snapshot], T], subject: S) -> T:
-        """Return what the rule says."""
+        """Run a rule on a subject, read the lists that it needs, and return its result."""
         return (await self.ask_each(rule, [subject]))[0]
 
     async def ask_each(self, rule: Callable[[S, Snapshot], T], subjects: Sequence[S]) -> list[T]:
-        """Return what the rule says of each. The lists that they need are read together."""
+        """Return what the rule says of each subject. The lists that they need are read together."""
         answers: dict[int, T] = {}
 
         def attempt() -> set[Query]:
@@ -173,7 +176,8 @@ class Reader:
         return objects
 
     def _add(self, objects: Iterable[ApiObject]) -> None:
-        """An object stays as it was first read, so that all verdicts agree about it."""
+        """Add objects to the snapshot. An object stays as it was first read, so that all verdicts agree about
+        it."""
         for obj in objects:
             if identity_of(obj) not in self._snapshot.objects:
                 self._snapshot.put(obj)

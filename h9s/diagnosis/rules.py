@@ -59,7 +59,7 @@ def diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 
 def state_of(obj: ApiObject, snapshot: Snapshot) -> Verdict:
-    """As `diagnose`, without the commit that the object comes from."""
+    """Return the verdict as `diagnose` does, but without the commit that the object comes from."""
     try:
         return _diagnose(obj, snapshot)
     except UnreadError:
@@ -76,8 +76,8 @@ def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 
 def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> list[ApiObject]:
-    """Return all objects of these kinds in a namespace ("": the cluster). Of Secrets, those with a
-    certificate."""
+    """Return all objects of these kinds in a namespace, or in the cluster if that is "". Secrets are listed
+    only if they have a certificate."""
     queries = [
         Query(kind.message, namespace, f"type={network.TLS_TYPE}" if kind.kind == "Secret" else "")
         for kind in map(find_kind, kinds)
@@ -88,7 +88,8 @@ def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> 
 
 
 def top_level(objects: Sequence[ApiObject]) -> list[ApiObject]:
-    """Without the workloads that another of them controls, whose cause tells of them."""
+    """Return the objects without the workloads that another one of them controls. The controller's verdict
+    tells of those."""
     uids = {each.metadata.uid for each in objects if type(each).__name__ in WORKLOAD_KINDS}
     return [
         each
@@ -125,15 +126,18 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 
 def _by_conditions(obj: ApiObject, _: Snapshot) -> Verdict:
-    """By the conventions that most custom resources follow. They may have anything in their status."""
+    """Judge an object by the conditions that most custom resources have. These may have anything in their
+    status."""
     if isinstance(obj, CustomObject):
         status = content_of(obj).get("status")
         found = status.get("conditions") if isinstance(status, dict) else None
     else:
         own = getattr(getattr(obj, "status", None), "conditions", ())
         found = [{key: getattr(each, key) for key in ("type", "status", "reason", "message")} for each in own]
+    if not isinstance(found, list):
+        return STATELESS
     for name in ("Ready", "Available", "Established"):
-        for each in found if isinstance(found, list) else ():
+        for each in found:
             if not isinstance(each, dict) or each.get("type") != name:
                 continue
             cause = next(

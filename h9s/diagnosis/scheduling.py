@@ -92,7 +92,7 @@ def mismatches(spec: PodSpec, nodes: Sequence[Node]) -> tuple[str, tuple[tuple[s
 
 
 def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> str:
-    """Return what would give a node to the refused pod, as an instruction without a full stop. Changes
+    """Return what would give a node to the refused pod, as an instruction without a full stop. This changes
     nothing."""
     if writers.is_sole_writer(pod) and (second := writers.of_second_writer(pod, state.placed_pods())):
         return second.next_step
@@ -115,8 +115,8 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
 
 
 def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> str:
-    """Return the step that lets a Deployment's rollout go on, if only its own old pods are in the way; else
-    "". `members`: its pods, of which as many serve as it wants. Changes nothing."""
+    """Return the step that lets a Deployment's rollout go on if only its own old pods are in the way, or else
+    "". `members` are its pods, of which as many serve as it wants. This changes nothing."""
     active = list(filter(pods.is_active, members))
     waiting = next((pod for pod in active if not pod.spec.node_name), None)
     if waiting is None or state is None:
@@ -134,7 +134,8 @@ def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> s
 
 
 def _why_no_preemption(pod: Pod, full_nodes: Sequence[str], state: SchedulingState) -> str:
-    """Only where its user may expect one."""
+    """Return why the pod preempts no others, but only where its user may expect that it does. Otherwise
+    return ""."""
     spec = pod.spec
     if spec.priority_class_name and spec.HasField("priority") and not spec.priority:
         return f"its priority is 0: check the PriorityClass “{spec.priority_class_name}” and its name"
@@ -145,7 +146,8 @@ def _why_no_preemption(pod: Pod, full_nodes: Sequence[str], state: SchedulingSta
 
 
 def _distinct(reasons: Sequence[Reason]) -> Iterator[Reason]:
-    """Each taint by itself, without those that only repeat that the node is cordoned or not ready."""
+    """Yield the reasons with each taint by itself, and without the taints that only repeat that the node is
+    cordoned or not ready."""
     implied = {taint.key for each in reasons if each.filter != "taints" for taint in each.taints}
     for each in reasons:
         if each.filter != "taints":
@@ -158,14 +160,16 @@ def _distinct(reasons: Sequence[Reason]) -> Iterator[Reason]:
 
 
 def _cost(reason: Reason) -> float:
-    """Putting a node back to work is less than giving up resources, which is less than giving up a rule."""
+    """Return how much it costs to remove a reason. Putting a node back to work costs less than giving up
+    resources, which costs less than giving up a rule."""
     if reason.shortage:
         return 2 - max(reason.shortage.free, 0) / reason.shortage.requested
     return {"schedulable": 0.5, "ready": 0.9}.get(reason.filter, 2.5)
 
 
 def _change_for(rejection: NodeRejection, pod: Pod, state: SchedulingState) -> str:
-    """Returns "" if the scheduler still refuses. One change can bring up another constraint."""
+    """Return the changes that would let the pod fit on the rejected node, or "" if the scheduler would still
+    refuse. One change can bring up another constraint."""
     is_writer = writers.is_sole_writer(pod)
     pod, (node, reasons), changes = copy.deepcopy(pod), rejection, list[str]()
     while True:
@@ -263,7 +267,8 @@ def _constraint(reason: Reason) -> str:
 
 
 def _amount(resource: str, amount: int, rounded: Callable[[float], int]) -> str:
-    """As a manifest has it. What is needed is rounded up and what is there down, so that advice holds."""
+    """Format an amount as a manifest has it. What is needed is rounded up and what is there down, so that the
+    advice holds."""
     if resource == "cpu":
         return quantity.format_millis(amount)
     if resource in ("memory", "ephemeral-storage") and amount >= _MEBIBYTE:

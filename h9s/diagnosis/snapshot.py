@@ -31,7 +31,8 @@ _CLOCK, _SCHEDULER, _DOWN = "clock", "scheduler", "down"
 
 
 class Query(NamedTuple):
-    """A list. The selectors only spare reading: the snapshot may have more, so rules select again."""
+    """A list of objects to read. The selectors only spare reading: the snapshot may have more, so rules
+    select again."""
 
     cls: type[Any]
     namespace: str = ""
@@ -51,8 +52,11 @@ class UnreadError(Exception):
 
 
 class Snapshot:
-    """`now`: seconds since 1970. Without `asks_scheduler`, a pending pod is explained by its status alone,
-    which spares reading the whole cluster."""
+    """The objects that one user sees at the time `now`, in seconds since 1970.
+
+    Without `asks_scheduler`, a pending pod is explained by its status alone, which spares reading the whole
+    cluster.
+    """
 
     def __init__(self, now: float, *, asks_scheduler: bool = True) -> None:
         #: The lists that were asked for: True if their objects are here, False if they are forbidden.
@@ -84,11 +88,12 @@ class Snapshot:
         cls, namespace, _ = identity = identity_of(obj)
         by_label = (cls, namespace) in self._labelled
         old = self.objects.pop(identity, None)
-        for term in _terms(old, namespace, by_label=by_label) if old is not None else ():
-            del self._index[term][identity]
-            if not self._index[term]:
-                del self._index[term]
-            self._outdate(term)
+        if old is not None:
+            for term in _terms(old, namespace, by_label=by_label):
+                del self._index[term][identity]
+                if not self._index[term]:
+                    del self._index[term]
+                self._outdate(term)
         if not deleted:
             self.objects[identity] = obj
             for term in _terms(obj, namespace, by_label=by_label):
@@ -176,11 +181,12 @@ class Snapshot:
             return True
         for each in (each for each in queries if not self._covers(each)):
             kind = kind_of(each.cls)
-            self._unseen.add(kind.plural + " of all namespaces" * (kind.namespaced and not each.namespace))
+            is_everywhere = kind.namespaced and not each.namespace
+            self._unseen.add(f"{kind.plural} of all namespaces" if is_everywhere else kind.plural)
         return False
 
     def may_read(self, *queries: Query) -> bool:
-        """Return the same, for lists that a verdict need not name if it has to do without them."""
+        """Do what `sees` does, for lists that a verdict need not name if it has to do without them."""
         missing = [each for each in queries if not self._covers(each)]
         if unread := [each for each in missing if self._is_unread(each)]:
             raise UnreadError(*unread)
@@ -212,27 +218,29 @@ class Snapshot:
         fields: str = "",
         labels: str = "",
     ) -> list[M]:
-        """Return the objects of a namespace ("": all) that the user sees. `by`: one of the indexes of
-        `_terms`."""
+        """Return the objects that the user sees in a namespace, or in all if that is "". `by` is one of the
+        indexes of `_terms`."""
         self.sees(Query(cls, namespace, fields, labels))
         if by[:1] == ("label",) and (cls, namespace) not in self._labelled:
             self._labelled.add((cls, namespace))
             for identity, obj in self._index.get((cls, namespace, ()), {}).items():
                 for each in _terms(obj, namespace, by_label=True):
                     self._index[each][identity] = obj
-        self._read.add(term := (cls, namespace, by))
+        term = (cls, namespace, by)
+        self._read.add(term)
         found = self._index.get(term, {})
         return [found[identity] for identity in sorted(found)]
 
     def get(self, cls: type[M], namespace: str, name: str, *, fields: str = "") -> M | None:
-        """None if it does not exist, or if the user does not see its kind."""
-        self._read.add(identity := (cls, namespace, name))
+        """Return an object, or None if it does not exist or the user does not see its kind."""
+        identity = (cls, namespace, name)
+        self._read.add(identity)
         if identity not in self.objects:
             self.sees(Query(cls, namespace, fields))
         return self.objects.get(identity)
 
     def owned(self, cls: type[M], owner: ApiObject, labels: str = "") -> list[M]:
-        """Return those that name the owner, the newest first."""
+        """Return the objects of a kind that name this owner, the newest first."""
         found = self.find(cls, owner.metadata.namespace, ("owner", owner.metadata.uid), labels=labels)
         return sorted(found, key=lambda each: -each.metadata.creation_timestamp.seconds)
 
@@ -244,7 +252,7 @@ class Snapshot:
         return sorted(found, key=event_order, reverse=True)
 
     def warnings(self, obj: ApiObject) -> list[Event]:
-        """Return the same, of the type Warning."""
+        """Return the object's events of the type Warning, the latest first."""
         return [each for each in self.events(obj, "type=Warning") if each.type == "Warning"]
 
     def details(self, obj: ApiObject, reason: str) -> Details:
@@ -255,23 +263,25 @@ class Snapshot:
 
     @property
     def now(self) -> float:
-        """A verdict that reads it holds only until the time advances."""
+        """The time of the snapshot. A verdict that reads it holds only until the time advances."""
         self._read.add(_CLOCK)
         return self._now
 
     def is_recent(self, time: Timestamp, seconds: float) -> bool:
-        """Return whether it is less than `seconds` ago."""
+        """Return whether `time` is less than `seconds` ago."""
         return self.is_before(time.seconds + seconds)
 
     def is_before(self, deadline: float) -> bool:
-        """Return a verdict that asks holds until then."""
+        """Return whether the deadline is still to come. If so, the verdict that asks holds only until
+        then."""
         if is_before := self._now < deadline:
             self._read.add(deadline)
             self._deadlines.add(deadline)
         return is_before
 
     def scheduler(self) -> SchedulingState | None:
-        """None unless the user sees all that the scheduler does: a part would give wrong numbers."""
+        """Return the scheduler's state, or None unless the user sees all that the scheduler does. A part
+        would give wrong numbers."""
         self._read.add(_SCHEDULER)
         if not (self.asks_scheduler and self.sees(Query(Node), Query(Pod))):
             return None
@@ -290,7 +300,7 @@ class Snapshot:
 
 
 def may_matter(event: Event) -> bool:
-    """Return whether it is in one of the lists of events that rules read. Most events are not."""
+    """Return whether the event is in one of the lists that rules read. Most events are not."""
     return (
         event.type == "Warning"
         or event.reason == "Killing"
@@ -299,14 +309,14 @@ def may_matter(event: Event) -> bool:
 
 
 def identity_of(obj: ApiObject) -> Identity:
-    """Its key in `Snapshot.objects`."""
+    """Return the object's key in `Snapshot.objects`."""
     metadata = obj.metadata
     return type(obj), metadata.namespace, metadata.name
 
 
 def _as_placed(obj: ApiObject) -> ApiObject:
-    """Return a pod that waits for its victims holds room on their node, which only a running scheduler
-    counts."""
+    """Return the object, but a nominated pod as if it were bound. A pod that waits for its victims holds room
+    on their node, which only a running scheduler counts."""
     if isinstance(obj, Pod) and obj.status.nominated_node_name and not obj.spec.node_name:
         obj = copy.deepcopy(obj)
         obj.spec.node_name = obj.status.nominated_node_name

@@ -30,7 +30,7 @@ _KINDS = ("Deployment", "StatefulSet", "DaemonSet", "Job", "PersistentVolumeClai
 
 @dataclass(frozen=True)
 class ServiceState:
-    """One service. `has_failed`: waiting will not help."""
+    """The state of one service of a stack. If it `has_failed`, waiting will not help."""
 
     name: str
     replicas: str
@@ -41,7 +41,7 @@ class ServiceState:
 
 
 def of_stack(stack: Subject, snapshot: Snapshot) -> Verdict:
-    """A stack is as well as the worst object with its label. Raises NotFoundError."""
+    """Judge a stack by the worst object with its label. Raises NotFoundError."""
     verdict = snapshot.remembered(stack, lambda: _of_members(stack, snapshot))
     if verdict.state is State.UNKNOWN and not verdict.unseen:
         raise NotFoundError(f"there is no stack {stack.name} in namespace {stack.namespace}")
@@ -100,7 +100,8 @@ def mode_of(workload: Workload) -> str:
 
 
 def replicas_of(workload: Workload, snapshot: Snapshot) -> str:
-    """Return `2/3`: ready pods of those that are wanted; of a Job, completed ones."""
+    """Return the ready and the wanted pods, as in `2/3`. For a Job, completed pods count in place of ready
+    ones."""
     stale = stale_ready_count(_own_pods(workload, snapshot), snapshot)
     if isinstance(workload, Job) and workload.status.active and mode_of(workload) == "one-off":
         return f"{max(workload.status.ready - stale, 0)}/{workload.spec.completions or 1}"
@@ -166,7 +167,7 @@ def _runs_for(pod: Pod, workload: Workload) -> bool:
 
 
 def _outcome(workload: Workload, snapshot: Snapshot) -> tuple[bool, str]:
-    """Return whether it is up, and why it never will be."""
+    """Return whether the service is up, and the reason if it never will be."""
     own = _own_pods(workload, snapshot)
     stale = stale_ready_count(own, snapshot)
     if isinstance(workload, Job):

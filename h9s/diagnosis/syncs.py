@@ -57,7 +57,8 @@ def problems_of(sync: Sync) -> dict[str, Verdict]:
 
 
 def of_sync(sync: Sync, _snapshot: Snapshot | None = None) -> Verdict:
-    """Whether its commit is deployed. How well the workloads run is up to their own verdicts."""
+    """Judge a sync by whether its commit is deployed. How well the workloads run is up to their own
+    verdicts."""
     status = sync.status
     if problems := list(problems_of(sync).values()):
         first = worst(problems)

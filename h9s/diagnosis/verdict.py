@@ -71,7 +71,7 @@ class Subject(NamedTuple):
 
 
 class Log(NamedTuple):
-    """A log that may say more. `previous`: of the container's run before the present one."""
+    """A log that may say more. With `previous`, it is that of the container's run before the present one."""
 
     pod: str
     container: str
@@ -112,17 +112,18 @@ class Verdict(NamedTuple):
 
     @property
     def is_unwell(self) -> bool:
-        """Whether it needs somebody's attention."""
+        """Whether the subject needs somebody's attention."""
         return self.level in ("error", "warning")
 
     @property
     def is_warning(self) -> bool:
-        """Whether it needs attention, but hinders nothing now."""
+        """Whether the subject needs attention, but hinders nothing now."""
         return self.level == "warning"
 
     @property
     def is_starting(self) -> bool:
-        """Whether it is not ready yet, although nothing is known to be wrong. A Job that runs is not."""
+        """Whether the subject is not ready yet, although nothing is known to be wrong. A Job that runs is not
+        starting."""
         return self.level == "busy" and self.state not in _AT_WORK
 
     def through(self, obj: ApiObject, **changes: Any) -> Verdict:
@@ -130,7 +131,8 @@ class Verdict(NamedTuple):
         return self._replace(chain=(subject_of(obj), *self.chain), detail=None, **changes)
 
     def abridged(self) -> Verdict:
-        """For lists, which would else grow with the pending pods times the nodes."""
+        """Return the verdict with only the first few nodes. Lists would otherwise grow with the pending pods
+        times the nodes."""
         if len(self.nodes) <= _LISTED_NODES:
             return self
         remark = f"these are {_LISTED_NODES} of {len(self.nodes):,} nodes: `howbectl why KIND/NAME` lists all"
@@ -184,44 +186,49 @@ def condition(obj: Any, name: str, status: str = "") -> Condition | None:
 
 
 def is_deleted(obj: ApiObject) -> bool:
-    """Return whether it only waits to go."""
+    """Return whether the object has been deleted, and only waits to go."""
     return obj.metadata.HasField("deletion_timestamp")
 
 
-def command(words: str, obj: ApiObject, target: str = "") -> str:
-    """Return a command line of howbectl in the object's namespace, for `target` or else the object itself."""
+def command(words: str, obj: ApiObject, argument: str = "") -> str:
+    """Return a command line of howbectl in the object's namespace, for `argument` or else the object
+    itself."""
     kind = kind_of(obj)
     # A custom kind may be called Service or Job too.
-    target = shlex.quote(
-        target or f"{kind.resource if kind.is_custom else kind.singular}/{obj.metadata.name}"
+    argument = shlex.quote(
+        argument or f"{kind.resource if kind.is_custom else kind.singular}/{obj.metadata.name}"
     )
-    return f"`howbectl {words} {target}{obj.metadata.namespace and ' -n '}{obj.metadata.namespace}`"
+    return f"`howbectl {words} {argument}{obj.metadata.namespace and ' -n '}{obj.metadata.namespace}`"
 
 
 def one_line(text: str) -> str:
-    """Without line ends, and of a limited length."""
-    return " ".join(text[:LONGEST_TEXT].split()) + "…" * (len(text) > LONGEST_TEXT)
+    """Return the text without line ends, and cut to a limited length."""
+    line = " ".join(text[:LONGEST_TEXT].split())
+    return f"{line}…" if len(text) > LONGEST_TEXT else line
 
 
 def sentence(clause: str) -> str:
-    """With a capital and a full stop."""
+    """Turn a clause into a sentence, with a capital and a full stop."""
     line = one_line(clause).removesuffix(".")
     return line and f"{line[0].upper()}{line[1:]}{'' if line.endswith('…') else '.'}"
 
 
 def count(number: int, one: str, many: str = "") -> str:
-    """`1 pod`, `1,200 pods`."""
+    """Return a number with its noun, such as `1 pod` or `1,200 pods`."""
     return f"{number:,} {one if number == 1 else many or f'{one}s'}"
 
 
 def listed(words: Sequence[str], limit: int = 3) -> str:
-    """`a`, `a and b`, `a, b, c and 4 more`."""
+    """Join words as in `a`, `a and b`, or `a, b, c and 4 more`."""
     shown = [*words[:limit], f"{len(words) - limit} more"] if len(words) > limit else words
-    return " and ".join(filter(None, (", ".join(shown[:-1]), *shown[-1:])))
+    if not shown:
+        return ""
+    others, last = ", ".join(shown[:-1]), shown[-1]
+    return f"{others} and {last}" if others and last else others or last
 
 
 def quoted(events: Sequence[Event], limit: int = 3) -> tuple[str, ...]:
-    """As evidence: the first event of each reason."""
+    """Return the first event of each reason, as evidence."""
     firsts: dict[str, str] = {}
     for each in events:
         firsts.setdefault(each.reason, f"event {each.reason}: {each.message}")
@@ -234,5 +241,5 @@ def look_closer(obj: ApiObject) -> str:
 
 
 def worst(verdicts: Sequence[Verdict]) -> Verdict:
-    """Return the first of the worst level."""
+    """Return the first of the verdicts with the worst level."""
     return min(verdicts, key=lambda each: LEVELS.index(each.level))

@@ -36,12 +36,12 @@ BACK_UP = "fix that, and create a new backup: `howbectl backup create`"
 
 
 def by_phase(obj: Any, _: Snapshot) -> Verdict:
-    """For a kind whose status has a phase and a message."""
+    """Judge an object whose status has a phase and a message."""
     return Verdict(_PHASES.get(obj.status.phase, "busy"), obj.status.phase or "Pending", obj.status.message)
 
 
 def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
-    """Return a claim also tells of its replicated volume, which a user of one namespace does not see."""
+    """Judge a claim. It also tells of its replicated volume, which a user of one namespace does not see."""
     if claim.status.phase == "Lost":
         cause = f"its volume “{claim.spec.volume_name}” is gone or belongs to another claim"
         return Verdict(
@@ -63,13 +63,15 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
         return with_fullness(verdict, claim, snapshot)
     if claim.status.phase == "Bound":
         return Verdict("ok", "Bound")
-    events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")[:1]
-    said, name = "".join(each.message for each in events), storage.class_of(claim)
+    events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")
+    said = events[0].message if events else ""
+    evidence = quoted(events, limit=1)
+    name = storage.class_of(claim)
     found = snapshot.get(StorageClass, "", name) if name else None
-    is_told = any(Details.of_event(each).fault == Fault.NOT_FOUND for each in events)
+    is_told = bool(events) and Details.of_event(events[0]).fault == Fault.NOT_FOUND
     step = "create the claim with a class from `howbectl get storageclasses`, or add a volume that matches it"
     if name and not found and (is_told or snapshot.sees(Query(StorageClass))):
-        return Verdict("error", "Pending", f"the StorageClass “{name}” does not exist", step, quoted(events))
+        return Verdict("error", "Pending", f"the StorageClass “{name}” does not exist", step, evidence)
     if (
         events[0].reason == "WaitForFirstConsumer"
         if events
@@ -79,10 +81,10 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
     if events and events[0].type == "Warning":
         if (details := Details.of_event(events[0])).fault == Fault.QUOTA_EXCEEDED:
             said, step = messages.refusal(said, details, claim)
-        return Verdict("error", "Pending", said, step, quoted(events))
+        return Verdict("error", "Pending", said, step, evidence)
     if snapshot.is_recent(claim.metadata.creation_timestamp, _BINDING_SECONDS):
         return Verdict("busy", "Pending", said)
-    return Verdict("warning", "Pending", said or "it has no volume yet", step, quoted(events))
+    return Verdict("warning", "Pending", said or "it has no volume yet", step, evidence)
 
 
 def _requests_more(claim: PersistentVolumeClaim) -> bool:
@@ -144,7 +146,7 @@ def last_resort(pod: Pod, snapshot: Snapshot) -> str:
 
 
 def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
-    """A replicated one is as well as its copies."""
+    """Judge a volume by its phase, and a replicated one by its copies."""
     phase = volume.status.phase
     if (
         phase == "Bound"
@@ -160,7 +162,7 @@ def of_volume(volume: PersistentVolume, snapshot: Snapshot) -> Verdict:
 
 
 def of_replicated(record: ReplicatedVolume, _: Snapshot) -> Verdict:
-    """By the state of its copies."""
+    """Judge a replicated volume by the state of its copies."""
     verdict = _of_copies(record.status.phase or "Creating", record.status.message)
     if verdict.level == "ok" and any(each.report.waiting for each in record.status.copies):
         return verdict._replace(cause="the comparison of its copies is queued")
@@ -168,7 +170,7 @@ def of_replicated(record: ReplicatedVolume, _: Snapshot) -> Verdict:
 
 
 def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
-    """If the node is not ready, and replicated volumes cannot start without it."""
+    """Return a verdict if the node is not ready, and replicated volumes cannot start without it."""
     name = node.metadata.name
     records = () if condition(node, "Ready", "True") else snapshot.find(ReplicatedVolume)
     ready = ready_names(snapshot.find(Node) if records else ())
@@ -194,7 +196,7 @@ def _of_copies(phase: str, message: str) -> Verdict:
 
 
 def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
-    """With all of its problems."""
+    """Judge a backup target. The cause names all of its problems."""
     problems, phase = backups.problems(target, snapshot.now), target.status.phase
     cause = "; ".join((*problems.values(), *target.status.warnings))
     if phase == "Failed":
@@ -206,7 +208,7 @@ def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
 
 
 def of_restore(restore: BackupRestore, snapshot: Snapshot) -> Verdict:
-    """Return a plan that must not be confirmed is an error."""
+    """Judge a restore by its phase. One whose steps must not be confirmed is an error."""
     if restore.status.phase == backups.PLANNED and restore_steps.is_exposed_copy(restore):
         return Verdict(
             "error", "Not isolated", backups.EXPOSED_COPY, "upgrade all servers, and restore again"
@@ -218,7 +220,7 @@ def of_restore(restore: BackupRestore, snapshot: Snapshot) -> Verdict:
 
 
 def of_backup(backup: ClusterBackup, snapshot: Snapshot) -> Verdict:
-    """With its trial restore."""
+    """Judge a backup by its phase and by its trial restore."""
     status = backup.status
     if backup.spec.remove:
         return Verdict("busy", "Removing", status.message)

@@ -59,7 +59,8 @@ _CONTROL_PLANE = {CONTROL_PLANE_LABEL, "node-role.kubernetes.io/master"}
 
 
 class Counts(NamedTuple):
-    """Numbers of pods. `updated`: of the current template; `old`: of earlier ones."""
+    """The numbers of a workload's pods. `updated` counts those of the current template, and `old` those of
+    earlier ones."""
 
     wanted: int
     ready: int
@@ -68,7 +69,7 @@ class Counts(NamedTuple):
 
 
 def counts_of(workload: Replicated) -> Counts:
-    """As its status has them."""
+    """Return the numbers of pods in the workload's status."""
     if isinstance(workload, DaemonSet):
         status, updated = workload.status, workload.status.updated_number_scheduled
         old = max(status.current_number_scheduled - updated, 0)
@@ -81,7 +82,7 @@ def counts_of(workload: Replicated) -> Counts:
 
 
 def pods_of(workload: Replicated | Job, snapshot: Snapshot) -> list[Pod]:
-    """Return the newest first."""
+    """Return the pods of a workload, the newest first."""
     labels = str(Selector.from_spec(workload.spec.selector))
     return [pod for owner in _creators(workload, snapshot) for pod in snapshot.owned(Pod, owner, labels)]
 
@@ -91,7 +92,8 @@ def _creators(workload: ApiObject, snapshot: Snapshot) -> Sequence[ApiObject]:
 
 
 def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
-    """Its pods' trouble comes first, then what keeps pods from being made, then the rollout."""
+    """Judge a workload: first by the trouble of its pods, then by what keeps pods from being made, and then
+    by its rollout."""
     own = pods_of(workload, snapshot)
     if is_stopped(workload):
         return _stopped(workload, own)
@@ -154,7 +156,8 @@ def _stopped(workload: ApiObject, own: Sequence[Pod]) -> Verdict:
 
 
 def _counts_with_pods(workload: Replicated, own: Sequence[Pod]) -> Counts:
-    """A StatefulSet's status never counts a pod that ends as updated, so its revision must tell."""
+    """Return the numbers of the status, corrected by the pods. A StatefulSet's status never counts a pod that
+    ends as updated, so the pod's revision must tell."""
     counts = counts_of(workload)
     if not (isinstance(workload, StatefulSet) and counts.old):
         return counts
@@ -174,7 +177,8 @@ def _waits_for_old_pods(workload: Replicated) -> bool:
 def _with_wait_of_recreate(
     verdict: Verdict, workload: Replicated, own: Sequence[Pod], snapshot: Snapshot
 ) -> Verdict:
-    """Say so if the new version waits for an old pod on a lost node. The pod's status does not know."""
+    """Add to the verdict that the new version waits for an old pod on a lost node, if it does. The pod's
+    status does not know that."""
     if not (isinstance(workload, Deployment) and _waits_for_old_pods(workload)):
         return verdict
     labels = workload.spec.template.metadata.labels
@@ -234,9 +238,9 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
         )
     if isinstance(workload, Deployment) and workload.spec.paused:
         cause, step = "changes are not rolled out until it is resumed", command("rollout resume", workload)
-        return Verdict(
-            "busy" if ready < wanted else "ok" if wanted else "idle", State.PAUSED, cause, f"run {step}"
-        )
+        if ready < wanted:
+            return Verdict("busy", State.PAUSED, cause, f"run {step}")
+        return Verdict("ok" if wanted else "idle", State.PAUSED, cause, f"run {step}")
     if workload.status.observed_generation < workload.metadata.generation:
         if not (
             workload.status.observed_generation
@@ -344,7 +348,7 @@ def _refused(owner: ApiObject, made: Sequence[ApiObject], what: str, snapshot: S
 
 
 def _last_warning(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
-    """Return what its controller has complained of last."""
+    """Return what the workload's controller has complained of last."""
     events = (
         each for owner in (workload, *_creators(workload, snapshot)) for each in snapshot.warnings(owner)
     )
@@ -354,7 +358,7 @@ def _last_warning(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
 
 
 def of_job(job: Job, snapshot: Snapshot) -> Verdict:
-    """With the cause of its last failed pod."""
+    """Judge a Job. If it fails, the verdict has the cause of its last failed pod."""
     if condition(job, "Complete", "True"):
         return Verdict("ok", State.COMPLETED)
     own, failed = pods_of(job, snapshot), job.status.failed
@@ -406,16 +410,19 @@ def telling_jobs(cron_job: CronJob, snapshot: Snapshot) -> list[Job]:
         (ended if has_ended else running).append(job)
     # The Job that succeeded afterwards may not be kept.
     success = cron_job.status.last_successful_time.seconds
-    return [job for job in ended[:1] if job.metadata.creation_timestamp.seconds >= success] + running
+    if ended and ended[0].metadata.creation_timestamp.seconds >= success:
+        return [ended[0], *running]
+    return running
 
 
 def of_cron_job(cron_job: CronJob, snapshot: Snapshot) -> Verdict:
-    """It is as well as the worst of `telling_jobs`."""
+    """Judge a CronJob by the worst of its `telling_jobs`."""
     if cron_job.spec.suspend:
         return Verdict("idle", State.SUSPENDED, "it starts no Jobs until it is resumed", _resume(cron_job))
     if refused := _refused(cron_job, snapshot.owned(Job, cron_job), "its Job", snapshot):
         return refused
-    for last in snapshot.warnings(cron_job)[:1]:
+    if warnings := snapshot.warnings(cron_job):
+        last = warnings[0]
         if (
             last.reason == "UnparseableSchedule"
             and event_time(last).seconds > cron_job.status.last_schedule_time.seconds

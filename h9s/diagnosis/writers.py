@@ -62,11 +62,12 @@ def of_scaled_writer(workload: ApiObject) -> Verdict | None:
 
 
 def _is_placed_beside(other: Pod, pod: Pod) -> bool:
-    """Return a plan tries a pod's replacement under the pod's own name, so the name tells them apart."""
+    """Return whether `other` is another active pod of the same namespace that has a node. A plan tries a
+    pod's replacement under the pod's own name, so the name tells them apart."""
     if other.metadata.namespace != pod.metadata.namespace or other.metadata.name == pod.metadata.name:
         return False
     return bool(other.spec.node_name) and pods.is_active(other)
 
 
-def _scale_back(obj: ApiObject, target: str = "") -> str:
-    return f"scale back to 1, and delete any autoscaler of it: {command('scale --replicas=1', obj, target)}"
+def _scale_back(obj: ApiObject, argument: str = "") -> str:
+    return f"scale back to 1, and delete any autoscaler of it: {command('scale --replicas=1', obj, argument)}"

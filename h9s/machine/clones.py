@@ -60,8 +60,9 @@ def claim_name(
             logger.error("%s, which cannot be noted: %s", message, error)
         on_refusal()
 
-    # An adopted replica may be listed under another address than its machine's, and pass for its own clone.
-    if not layout.adoption.exists() or load_settings(layout.configuration).worker:
+    # A replica that was taken over may be listed under another address than its machine's, and pass for its
+    # own clone.
+    if not layout.takeover_record.exists() or load_settings(layout.configuration).worker:
         OWN.claimant, OWN.on_refusal = Claimant(name, address, f"{system_random().getrandbits(64):x}"), note
 
 
@@ -156,7 +157,8 @@ def become_new(role: Role, options: machine_pb2.MachineConfiguration, layout: La
 
 
 def _save_way_to_join(role: Role, options: machine_pb2.MachineConfiguration, layout: Layout) -> None:
-    """This comes first: without it, the next start of a server would found a cluster."""
+    """Save the servers and the token with which a clone joins its cluster again. This comes first, because
+    without them the next start of a server would found a cluster."""
     settings = load_settings(layout.configuration, options)
     if not options.join:
         own = address_file(layout).load()

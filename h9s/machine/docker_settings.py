@@ -28,8 +28,8 @@ def may_enable(engine: EngineFacts) -> bool:
 
 
 def with_live_restore(text: str) -> str:
-    """Return the configuration with the setting; unchanged if it has one, whatever its value. `text`: "" if
-    there is no file. Raises ValueError if it is not a JSON object."""
+    """Return the configuration with `live-restore`, or unchanged if it has that setting, whatever its value.
+    `text` is empty if there is no file. Raises ValueError if it is not a JSON object."""
     document = json.loads(text) if text.strip() else {}
     if not isinstance(document, dict):
         raise ValueError("not a JSON object")
@@ -37,8 +37,8 @@ def with_live_restore(text: str) -> str:
 
 
 def enable_live_restore(*, note: Path, daemon_json: Path = DAEMON_JSON) -> bool:
-    """Set it, and let Docker take it over. `note`: where the configuration before is kept. Return whether
-    anything was changed. Raises UsageError."""
+    """Set `live-restore`, let Docker apply it, and return whether anything was changed. The earlier
+    configuration is kept in the file `note`. Raises UsageError."""
     try:
         before = daemon_json.read_text(encoding="utf-8-sig") if daemon_json.exists() else ""
         after = with_live_restore(before)
@@ -55,7 +55,7 @@ def enable_live_restore(*, note: Path, daemon_json: Path = DAEMON_JSON) -> bool:
 
 
 def undo(*, note: Path, daemon_json: Path = DAEMON_JSON) -> None:
-    """Restore the configuration before, unless somebody has changed it since."""
+    """Restore Docker's earlier configuration, unless somebody has changed the file since."""
     if not note.exists():
         return
     before = note.read_text(encoding="utf-8")

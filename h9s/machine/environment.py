@@ -19,7 +19,7 @@ _ASSIGNMENT = re.compile(r"\s*(\w+)\s*=\s*(.*?)\s*")
 
 
 def parse(text: str) -> dict[str, str]:
-    """Return the variables in the lines of such a file, as systemd reads them."""
+    """Return the variables in the lines of an environment file, as systemd reads them."""
     found = {}
     for match in filter(None, map(_ASSIGNMENT.fullmatch, text.split("\n"))):
         name, value = match.groups()

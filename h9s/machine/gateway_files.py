@@ -1,7 +1,7 @@
 """A server's files for Kubernetes' clients: the gateway's certificate, and the administrator's kubeconfigs.
 
 Every start creates what is missing, so a server gets them however it came to be: founded, joined, restored,
-adopted or upgraded.
+taken over or upgraded.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from h9s.machine_parts.settings import MachineSettings
 
 @dataclass(frozen=True)
 class GatewayFiles:
-    """All methods block."""
+    """The gateway's certificate and the administrator's kubeconfigs on one server. All methods block."""
 
     settings: MachineSettings
     layout: Layout
@@ -31,7 +31,8 @@ class GatewayFiles:
     def write_certificate(
         self, address: str, network: network_pb2.ClusterNetwork | None = None, *, clock: Clock
     ) -> None:
-        """See `write_gateway_client`. `address`: this machine's."""
+        """Create or update the gateway's certificate, as `write_gateway_client` does. `address` is this
+        machine's."""
         machine = MachineSpec.alone(self.settings, self.layout, address, is_server=True)
         write_gateway_client(machine, network, clock=clock)
 
@@ -41,11 +42,12 @@ class GatewayFiles:
         context.write_own(self.layout.kubeconfig, admin, address, name=CONTEXT)
         context.refresh(admin, address)
 
-    def add_context(self, is_wanted: bool | None, *, is_new: bool, adopted: Path | None = None) -> str:
+    def add_context(self, is_wanted: bool | None, *, is_new: bool, taken_over: Path | None = None) -> str:
         """Add the context to the user's kubeconfig, once. Return a sentence about that, or "".
 
-        `is_wanted`: as on the command line. `is_new`: the server has just been set up, perhaps from the
-        cluster in `adopted`. Otherwise another context stays the current one, unless the user asks.
+        `is_wanted` is the choice on the command line. `is_new` says that the server has just been set up,
+        perhaps from the cluster in `taken_over`. Otherwise another context stays the current one, unless the
+        user asks.
         """
         context = UserContext(self.layout.etc)
         if is_wanted is None and not is_new and context.record_file.exists():
@@ -59,7 +61,7 @@ class GatewayFiles:
                 self.settings.ports.local_api_address,
                 name=CONTEXT,
                 switch=is_new or bool(is_wanted),
-                replaces=adopted,
+                replaces=taken_over,
             )
         except UsageError as error:
             return f"no context was added: {error.message}. {instead}"

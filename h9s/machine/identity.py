@@ -32,19 +32,19 @@ def require_valid_name(node_name: str) -> None:
 
 @dataclass(frozen=True)
 class MachineIdentity:
-    """A machine that belongs to a cluster. `role`: SERVER or WORKER. `cluster_id`: empty for a worker that
-    joined through an older apiserver."""
+    """A machine that belongs to a cluster. `role` is SERVER or WORKER. `cluster_id` is empty for a worker
+    that joined through an older apiserver."""
 
     role: str
     node_name: str
     cluster_id: str
     #: The id of its replica, if that is not the node's name: on servers that `--adopt` took over.
-    adopted_replica_id: str = ""
+    taken_over_replica_id: str = ""
 
     @property
     def replica_id(self) -> str:
         """The id of a server's replica."""
-        return self.adopted_replica_id or self.node_name
+        return self.taken_over_replica_id or self.node_name
 
     @classmethod
     def load(cls, path: Path) -> MachineIdentity | None:
@@ -63,6 +63,6 @@ class MachineIdentity:
         """Write the file in one step, so that it survives a power loss."""
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         document = dict(zip(_FIELDS, (self.role, self.node_name, self.cluster_id), strict=True))
-        if self.adopted_replica_id:
-            document["replicaId"] = self.adopted_replica_id
+        if self.taken_over_replica_id:
+            document["replicaId"] = self.taken_over_replica_id
         replace_file(path, yaml.safe_dump(document, sort_keys=False).encode())

@@ -40,7 +40,8 @@ async def proxy_findings(client: Client, layout: Layout) -> list[Verdict]:
 
 
 async def give_up_ports(client: Client, node_name: str, layout: Layout) -> None:
-    """For a machine without the Ingress: if it had one, tell the cluster as soon as its HAProxy has ended."""
+    """Tell the cluster that this machine has given up the ports of the Ingress, as soon as its HAProxy has
+    ended. This is for a machine without the Ingress, and does nothing if it never had one."""
     data_dir = layout.data(INGRESS)
     if not data_dir.exists():
         return

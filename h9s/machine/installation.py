@@ -49,12 +49,12 @@ _NO_NETWORK = (
 
 
 class InstallationError(H9sError):
-    """pip failed; the message has the end of its output."""
+    """A run of pip has failed. The message has the end of its output."""
 
 
 @dataclass(frozen=True)
 class Wheel:
-    """A wheel of h9s. `programs`: the commands that it installs, with their entry points."""
+    """A wheel of h9s. `programs` are the commands that it installs, with their entry points."""
 
     path: Path
     version: str
@@ -65,7 +65,7 @@ class Wheel:
 
     @classmethod
     def read(cls, path: Path) -> Wheel:
-        """Raises UsageError if the file is no wheel of h9s."""
+        """Read the version and the programs of a wheel. Raises UsageError if the file is no wheel of h9s."""
         try:
             with ZipFile(path) as archive:
                 names = archive.namelist()
@@ -105,7 +105,7 @@ class Installation:
     """All versions on this machine. Each is a virtual environment in `folder`; the link `current` leads to
     the one in use, and `bin` has a link for each program.
 
-    `pip`: a Python that has pip 22.3 or newer. Default: a temporary virtual environment.
+    `pip` is a Python that has pip 22.3 or newer. By default, a temporary virtual environment is used.
     """
 
     folder: Path = Path("/opt/h9s")
@@ -141,7 +141,7 @@ class Installation:
     def install(self, source: str, *, find_links: Sequence[str] = ()) -> str:
         """Install a version beside the others; return its name for `switch`.
 
-        `source`: a wheel, a directory with the source, the URL of a git repository, or a version that pip
+        `source` is a wheel, a directory with the source, the URL of a git repository, or a version that pip
         finds. A version that is there is never changed: if it does not work with this Python, it is installed
         again under another name. A new one shares packages with the one in use, and gets those that the user
         has added. Raises UsageError, and InstallationError if pip fails.
@@ -257,10 +257,11 @@ class Installation:
 
 
 class Pip:
-    """pip, from outside the environment that it installs into: there nobody needs it. Raises
+    """Runs pip from outside the environment that it installs into, where nobody needs it. Its methods raise
     InstallationError.
 
-    `scratch`: a directory for its files. `python`: one that has pip; "": that of a new virtual environment.
+    `scratch` is a directory for its files. `python` is one that has pip, or "" for that of a new virtual
+    environment.
     """
 
     def __init__(self, scratch: Path, find_links: Sequence[str], python: str) -> None:
@@ -326,12 +327,12 @@ def _create_pip_environment(folder: Path) -> None:
     shutil.unpack_archive(wheels[0], packages, "zip")
 
 
-def _link_packages(source: Path, target: Path) -> None:
-    """Give a new virtual environment the packages of another one, but h9s. pip replaces files, and never
-    writes into them: so both can have the same."""
-    (packages,) = target.glob("lib/python*/site-packages")
-    found = source / packages.relative_to(target)
-    if source != target and found.is_dir():
+def _link_packages(source: Path, destination: Path) -> None:
+    """Give a new virtual environment the packages of another one, except h9s. Both can have the same files,
+    because pip replaces files and never writes into them."""
+    (packages,) = destination.glob("lib/python*/site-packages")
+    found = source / packages.relative_to(destination)
+    if source != destination and found.is_dir():
         own = shutil.ignore_patterns("h9s*")
         shutil.copytree(found, packages, ignore=own, copy_function=os.link, dirs_exist_ok=True)
 
@@ -360,7 +361,8 @@ def _run(command: Sequence[str], *, hint: str = "") -> None:
 
 
 def _environment() -> dict[str, str]:
-    """Without PYTHONPATH: pip would take a wheel that this module is imported from for an installed h9s."""
+    """Return this process's environment without PYTHONPATH. Otherwise pip would take a wheel that this module
+    is imported from for an installed h9s."""
     return {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
 
 

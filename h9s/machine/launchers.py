@@ -68,7 +68,7 @@ def repair_arguments(folder: Path) -> list[str]:
 
 
 def write_launchers(folder: Path, programs: Mapping[str, str]) -> None:
-    """Replace the programs of a version that was made for this Python. `programs`: their entry points by
+    """Replace the programs of a version that was made for this Python. `programs` has their entry points by
     name. Raises OSError."""
     python = folder / "bin/python"
     interpreter = python.resolve(strict=True)

@@ -1,6 +1,6 @@
 """Remembers this machine's address, and follows when its network device gets another one.
 
-Only an address that takes the place of the old one on the same device is adopted. Any other may belong to a
+Only an address that takes the place of the old one on the same device is taken. Any other may belong to a
 VPN, a public network or a second service, so the user has to choose it with `--address`.
 """
 
@@ -41,8 +41,7 @@ class OwnAddress:
     changed_at: float = 0.0
 
     def successor(self, addresses: Sequence[HostAddress], *, vip: str) -> str:
-        """Return the one of these addresses that has replaced this one; "" if none or several may have.
-        Pure."""
+        """Return the one of these addresses that has replaced this one, or "" if none or several may have."""
         found = [
             each.ip
             for each in addresses
@@ -54,7 +53,8 @@ class OwnAddress:
         return found[0] if len(found) == 1 and all(each.ip != self.ip for each in addresses) else ""
 
     def find_successor(self, *, vip: str) -> str:
-        """Return the same for the machine as it is now. Costs next to nothing while the address is there."""
+        """Return the `successor` among the addresses that the machine has now. This costs next to nothing
+        while the address is there."""
         try:
             return "" if is_local(self.ip) else self.successor(host_addresses(), vip=vip)
         except (OSError, LinkError) as error:
@@ -68,9 +68,10 @@ def address_file(layout: Layout) -> Checkpoint[OwnAddress]:
 
 
 def settle_address(settings: MachineSettings, layout: Layout, *, clock: Clock, known: str = "") -> OwnAddress:
-    """Decide on the address with which the components start, and remember it. Blocks while there is none.
+    """Decide on the address with which the components start, and remember it. The call blocks while there is
+    none.
 
-    `known`: the address in a server's configuration. Raises UsageError if no address can be chosen.
+    `known` is the address in a server's configuration. Raises UsageError if no address can be chosen.
     """
     file = address_file(layout)
     stored = file.load()

@@ -19,7 +19,7 @@ logger = logging.getLogger(__name__)
 
 
 def shared_settings(settings: MachineSettings) -> MachineDefaults:
-    """This machine's values of the settings that the cluster has defaults for."""
+    """Return this machine's values of the settings that the cluster has defaults for."""
     if not settings.ingress:
         return MachineDefaults(vip=settings.vip)
     return MachineDefaults(

@@ -18,9 +18,10 @@ _SYSTEM_CLOCK = SystemClock()
 
 
 def slowness(clock: Clock = _SYSTEM_CLOCK) -> float:
-    """By how much to multiply a time limit that suits a usual machine: from 1 to 10.
+    """Return the factor, from 1 to 10, by which to multiply a time limit that suits a usual machine.
 
-    Times a piece of work, so it sees a weak processor, other load and a quota alike. Blocks meanwhile.
+    It times a piece of work, so it sees a weak processor, other load and a quota alike. The call blocks
+    meanwhile.
     """
     begin = clock.monotonic()
     sum(number * number for number in range(_STEPS))
@@ -36,7 +37,8 @@ async def await_on_this_machine(
     on_missing: Callable[[str], None] | None = None,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> None:
-    """`wait_until`, for so many seconds on a usual machine. A slow one gets more, and is asked less often."""
+    """Wait as `wait_until` does, for `seconds` on a usual machine. A slow one gets more time, and is asked
+    less often."""
     begin, factor = clock.monotonic(), 1.0
     missing = ""
 
@@ -47,7 +49,11 @@ async def await_on_this_machine(
             on_missing(found)
 
     # In parts: the load that slows the machine down may only come with what is awaited.
-    while (waited := clock.monotonic() - begin) < seconds * (factor := max(factor, slowness())):
+    while True:
+        waited = clock.monotonic() - begin
+        factor = max(factor, slowness())
+        if waited >= seconds * factor:
+            break
         with suppress(TimeoutExpiredError):
             await wait_until(
                 check,

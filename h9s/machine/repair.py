@@ -50,7 +50,7 @@ def newer_python() -> Path | None:
 
 def repair(folder: Path, *, find_links: Sequence[str] = (), add: Sequence[str] = ()) -> None:
     """Make the version in use work with this Python, and restart a supervisor that runs the broken one.
-    `folder`: that of any version. `add`: further packages. Raises H9sError, OSError."""
+    `folder` is that of any version, and `add` names further packages. Raises H9sError, OSError."""
     if os.geteuid() != 0:
         raise UsageError("only root can change the installation: run this command with sudo")
     installation, layout = Installation(folder.parent), Layout()

@@ -57,7 +57,8 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class StartRequest:
-    """What `h9s server` or `h9s agent` was called with. `options`: those that are saved as settings."""
+    """The arguments with which `h9s server` or `h9s agent` was called. `options` are those that are saved as
+    settings."""
 
     role: Role
     options: machine_pb2.MachineConfiguration
@@ -66,7 +67,7 @@ class StartRequest:
     #: A new cluster gets the state and keys of this backup.
     backup: Path | TargetBackup | None = None
     #: What a new machine takes over.
-    adoption: Takeover | None = None
+    takeover: Takeover | None = None
     #: Whether the user's kubeconfig gets a context; None: as before.
     kubeconfig: bool | None = None
 
@@ -111,38 +112,41 @@ class StartRequest:
         return is_moved or before.vip not in ("", settings.vip)
 
     def add_context(self, *, is_new: bool) -> str:
-        """On a server, add its context to the user's kubeconfig. Return a sentence about that, or ""."""
+        """Add a server's context to the user's kubeconfig. Return a sentence about that, or "". On a worker,
+        do nothing."""
         if self.role != SERVER:
             return ""
-        adopted = self.adoption.local.state_dir if isinstance(self.adoption, LocalClusterTakeover) else None
+        taken_over = (
+            self.takeover.local.state_dir if isinstance(self.takeover, LocalClusterTakeover) else None
+        )
         files = GatewayFiles(self.settings, self.layout)
-        return files.add_context(self.kubeconfig, is_new=is_new, adopted=adopted)
+        return files.add_context(self.kubeconfig, is_new=is_new, taken_over=taken_over)
 
     def prepare(self) -> JoinTokens:
         """Check this new machine, and return the tokens that it needs. Asks for one on a terminal.
 
         Raises RefusedError with all that prevents it from becoming a server or a worker.
         """
-        settings, role, adoption = self.settings, self.role, self.adoption
-        if role == WORKER and not settings.join and adoption is None:
+        settings, role, takeover = self.settings, self.role, self.takeover
+        if role == WORKER and not settings.join and takeover is None:
             raise UsageError("a worker must join a cluster: specify one of its servers with --join ADDRESS")
         self.layout.name_refusal.unlink(missing_ok=True)
-        replaced = adoption.replaced if adoption is not None else ()
+        replaced = takeover.replaced if takeover is not None else ()
         address = find_address(settings)
         refuse(
             preflight(settings, role=role, address=address, layout=self.layout, replaced=replaced), role=role
         )
-        if adoption is not None:
-            return adoption.read_tokens(read_tokens(settings))
+        if takeover is not None:
+            return takeover.read_tokens(read_tokens(settings))
         if role == SERVER:
             return read_tokens(settings, restores=isinstance(self.backup, Path))
         return JoinTokens(server="", worker=read_token(settings.token_file, prompt="Join token"))
 
     async def set_up(self, tokens: JoinTokens) -> MachineIdentity:
-        """Found, restore, join or adopt a cluster. Waits for a server that does not answer yet."""
+        """Found, restore, join or take over a cluster. This waits for a server that does not answer yet."""
         settings, layout, clock, rng = self.settings, self.layout, SystemClock(), system_random()
-        if self.adoption is not None:
-            return await self.adoption.set_up(settings, layout, tokens, clock=clock, rng=rng)
+        if self.takeover is not None:
+            return await self.takeover.set_up(settings, layout, tokens, clock=clock, rng=rng)
         if isinstance(self.backup, TargetBackup):
             return await self.backup.restore(
                 settings=settings, layout=layout, tokens=tokens, clock=clock, rng=rng
@@ -178,7 +182,7 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
         if "node_name" in settings.given and settings.node_name != identity.node_name:
             logger.warning("nodeName is ignored: this machine has joined as %s", identity.node_name)
         settings = replace(settings, node_name=identity.node_name)
-        supervisor = _plan_supervisor(settings, layout, identity, watchdog)
+        supervisor = _new_supervisor(settings, layout, identity, watchdog)
         if note := request.add_context(is_new=is_new):
             logger.info("%s", note)
         stop_old_processes(layout)
@@ -194,14 +198,14 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
             logger.warning("h9s will not notice if the system replaces its Python: %s", error)
         # Without a new process, because the cluster soon replaces the pods of a machine that it misses.
         while (ending := supervisor.run()) is Ending.OUTDATED:
-            supervisor = _plan_supervisor(settings, layout, identity, watchdog)
+            supervisor = _new_supervisor(settings, layout, identity, watchdog)
     if ending is Ending.RELOAD:
         # These wait until the next supervisor handles them; before, they would end this process.
         signal.pthread_sigmask(signal.SIG_SETMASK, {signal.SIGHUP, signal.SIGUSR1})
         os.execv(sys.argv[0], sys.argv)
 
 
-def _plan_supervisor(
+def _new_supervisor(
     settings: MachineSettings, layout: Layout, identity: MachineIdentity, watchdog: Watchdog | None
 ) -> Supervisor:
     """Adapt the machine's files to its present address. Return a supervisor that runs until that changes."""

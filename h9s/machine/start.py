@@ -53,8 +53,8 @@ def start(
     adopt: Path | None = None,
     kubeconfig: bool | None = None,
 ) -> None:
-    """Run this machine as a server or a worker, or let systemd do so. `adopt`: what a new machine takes over.
-    Raises H9sError."""
+    """Run this machine as a server or a worker, or let systemd do so. `adopt` is the value of `--adopt`: what
+    a new machine takes over. Raises H9sError."""
     if os.geteuid() != 0:
         raise UsageError("this command requires root; `h9s up` runs a local cluster without root")
     layout = Layout()
@@ -68,12 +68,12 @@ def start(
         click.echo(clones.become_new(role, options, layout))
     elif install:
         clones.require_own_name(layout)
-    adoption = None
+    takeover = None
     if adopt is not None and layout.identity.exists():
         click.echo("This machine already belongs to a cluster, so there is nothing to adopt")
     elif adopt is not None:
-        adoption = find_takeover(adopt, role=role)
-        add_options(options, adoption.options(), file=layout.configuration)
+        takeover = find_takeover(adopt, role=role)
+        add_options(options, takeover.options(), file=layout.configuration)
     settings = load_settings(layout.configuration, options)
     if role == SERVER and settings.vip and settings.external_address:
         raise UsageError("a node can have only one external address: choose --vip or --external-address")
@@ -83,14 +83,15 @@ def start(
     if settings.token_file == "-":
         # Standard input cannot be read again.
         options.ClearField("token_file")
-    request = StartRequest(role, options, settings, layout, backup, adoption, kubeconfig)
-    if adoption is not None:
-        _explain_adoption(adoption, settings)
+    request = StartRequest(role, options, settings, layout, backup, takeover, kubeconfig)
+    if takeover is not None:
+        _explain_takeover(takeover, settings)
     if install:
         _install(request, chooses_storage=chooses_storage)
     else:
         if backup is not None or adopt is not None or as_new_machine:
-            # The supervisor starts itself again after an upgrade, and must not restore or adopt again then.
+            # The supervisor starts itself again after an upgrade, and must not restore or take over again
+            # then.
             sys.argv = [sys.argv[0], _COMMANDS[role]]
         # This choice is saved too, and an older version would refuse the option.
         sys.argv = [word for word in sys.argv if word not in ("--kubeconfig", "--no-kubeconfig")]
@@ -157,8 +158,9 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
         click.echo(note)
     if uses_engine(settings, request.role):
         _set_live_restore(layout)
-    for path in changed if not (is_new or restarts) else ():
-        click.echo(f"{path} has changed: run `systemctl restart h9s` to apply it")
+    if not (is_new or restarts):
+        for path in changed:
+            click.echo(f"{path} has changed: run `systemctl restart h9s` to apply it")
     # The change may be what mends the node.
     is_outdated = bool(changed) and not restarts and load_supervisor(layout.supervisor_state) is not None
     systemd.install(program=Path(sys.argv[0]).absolute(), command=_COMMANDS[request.role])
@@ -167,9 +169,9 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
     if identity is None:
         click.echo(f"no server responds yet at {', '.join(settings.join)}: the service keeps trying")
     else:
-        if is_adopted := request.adoption is not None:
+        if is_taken_over := request.takeover is not None:
             asyncio.run(await_replacement(identity, layout))
-        ready = await_ready(identity, settings, layout, awaits_node=not is_outdated, is_adopted=is_adopted)
+        ready = await_ready(identity, settings, layout, awaits_node=not is_outdated, is_adopted=is_taken_over)
         try:
             for warning in asyncio.run(ready):
                 click.echo(f"warning: {warning}", err=True)
@@ -227,9 +229,9 @@ def _set_live_restore(layout: Layout) -> None:
 
 
 async def _set_up_soon(request: StartRequest, tokens: JoinTokens) -> MachineIdentity | None:
-    """Set up the machine; None if no server answers."""
-    # Restoring and adopting wait for nobody, and take longer the more there is.
-    waits = request.backup is None and request.adoption is None
+    """Set up the machine and return its identity, or None if no server answers."""
+    # A restore and a takeover wait for nobody, and take longer the more there is.
+    waits = request.backup is None and request.takeover is None
     seconds = _ANSWER_SECONDS * slowness() if waits else None
     try:
         async with time_limit(seconds):
@@ -238,10 +240,10 @@ async def _set_up_soon(request: StartRequest, tokens: JoinTokens) -> MachineIden
         return None
 
 
-def _explain_adoption(adoption: Takeover, settings: MachineSettings) -> None:
-    """Say what will change, and let the user stop it if there is one."""
+def _explain_takeover(takeover: Takeover, settings: MachineSettings) -> None:
+    """Say what the takeover will change. If a person is at the terminal, let them stop it."""
     click.echo("What changes:")
-    for line in adoption.describe(settings):
+    for line in takeover.describe(settings):
         click.echo(f"- {line}")
     if sys.stdin.isatty():
         click.confirm("Continue?", default=True, abort=True)

@@ -81,7 +81,7 @@ WantedBy=multi-user.target
 
 
 def units(*, program: Path, command: str) -> dict[str, str]:
-    """Return the units by name. `command`: what the supervisor is started with, as in `h9s server`."""
+    """Return the units by name. `command` is what the supervisor is started with, as in `h9s server`."""
     return {
         SERVICE: _SERVICE.format(
             program=program,

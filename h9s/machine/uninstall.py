@@ -54,7 +54,7 @@ _SWITCH_SECONDS = 60.0
 
 
 class Uninstallation:
-    """The steps, in their order. Each may be repeated after an interruption."""
+    """The steps that remove h9s, in their order. Each may be repeated after an interruption."""
 
     def __init__(
         self, layout: Layout, *, installation: Installation, progress: Progress, clock: Clock
@@ -72,9 +72,9 @@ class Uninstallation:
         allow_last_copy: bool = False,
         keep_copies: bool = False,
     ) -> None:
-        """Remove everything. Without `force`, raises an error and removes nothing if this is a server and its
-        cluster cannot do without it now. The same if a replicated volume cannot, unless that is allowed or
-        the copies are kept."""
+        """Remove everything. Without `force`, raise an error and remove nothing if this is a server and its
+        cluster cannot do without it now. Do the same if a replicated volume cannot do without it, unless that
+        is allowed or the copies are kept."""
         node = identity.node_name if identity is not None else ""
         # The replica and the node that the cluster knows are those of a clone's original.
         is_member = not self._layout.name_refusal.exists()
@@ -120,7 +120,9 @@ class Uninstallation:
             found = asyncio.run(self._needed_copies(node, seconds=_SWITCH_SECONDS * slowness()))
             if not allow_last_copy:
                 outcome = "no file was removed, and `systemctl restart h9s` serves them again"
-                _refuse_last(found, outcome + ", but this server has left the control plane" * is_server)
+                if is_server:
+                    outcome += ", but this server has left the control plane"
+                _refuse_last(found, outcome)
             given_up = "; ".join(each.text for each in found)
             step.result = f"given up: {given_up}" if found else "continue with their other copies"
 

@@ -23,14 +23,15 @@ Notes: TypeAlias = Mapping[Path, CopyNote | None]
 
 
 class Obstacle(NamedTuple):
-    """Why a copy is needed. `passes`: only until its volume has switched over."""
+    """A reason why a copy is needed. If it `passes`, the copy is needed only until its volume has switched
+    over."""
 
     text: str
     passes: bool = False
 
 
 def read_notes(layout: Layout) -> Notes:
-    """Return the copies on this machine's disk. Blocks."""
+    """Return the copies on this machine's disk. The call blocks."""
     return CopyFiles(layout.data(HOWBELET)).notes()
 
 
@@ -42,7 +43,7 @@ def name_of(folder: Path, note: CopyNote | None) -> str:
 def obstacles(
     notes: Notes, records: Iterable[ReplicatedVolume], node: str, ready: Collection[str]
 ) -> Iterator[Obstacle]:
-    """One for each copy that is not known to be dispensable. Pure."""
+    """Yield an obstacle for each copy that is not known to be dispensable."""
     known = {
         each.id: record
         for record in records
@@ -60,8 +61,8 @@ def obstacles(
 
 
 async def ask_obstacles(client: Client, notes: Notes, node: str) -> list[Obstacle]:
-    """`obstacles`, by what the cluster says now. Without an answer, all copies are needed: a note does not
-    show that the peer was lost later."""
+    """Return the `obstacles` by what the cluster says now. Without an answer, all copies are needed, because
+    a note does not show that the peer was lost later."""
     try:
         nodes, records = await client.list(core_pb2.Node), await client.list(ReplicatedVolume)
     except H9sError as error:
@@ -73,10 +74,10 @@ async def ask_obstacles(client: Client, notes: Notes, node: str) -> list[Obstacl
 def require_unmounted(layout: Layout) -> None:
     """Raise RefusedError if deleting the howbelet's files would reach into a volume, and so into its other
     copy. Raises OSError."""
-    for target in mounts_below(layout.data(HOWBELET)):
-        device = target.stat().st_dev
+    for mount_point in mounts_below(layout.data(HOWBELET)):
+        device = mount_point.stat().st_dev
         if os.major(device) == drbd.MAJOR and os.minor(device) in replication.PORTS:
             raise RefusedError(
-                f"no file was removed: a replicated volume is still mounted at {target}. Stop whatever is "
-                "using it, unmount it, and run this command again"
+                f"no file was removed: a replicated volume is still mounted at {mount_point}. Stop whatever "
+                "is using it, unmount it, and run this command again"
             )

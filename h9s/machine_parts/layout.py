@@ -134,7 +134,7 @@ class Layout:
         return self.state / "backups"
 
     @property
-    def adoption(self) -> Path:
+    def takeover_record(self) -> Path:
         """The file that says what this machine took over by `--adopt`, and where that is."""
         return self.state / "adoption.yaml"
 

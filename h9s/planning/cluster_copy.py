@@ -85,6 +85,8 @@ class NoShortcutError(Exception):
 
 
 class _PodsByNode(Index[Pod, str]):
+    """The index of pods by their node, without the pods that are hidden."""
+
     def __init__(self, cluster: Cluster, hidden: set[str]) -> None:
         self._all, self._hidden = cluster.pods_by_node, hidden
 
@@ -93,7 +95,7 @@ class _PodsByNode(Index[Pod, str]):
 
 
 class _Clock:
-    """Stands still until it is set."""
+    """A clock that stands still until it is set."""
 
     def __init__(self, now: float) -> None:
         self.now = now
@@ -127,7 +129,7 @@ class _Reader:
 
 
 class ClusterCopy:
-    """`now`: seconds since 1970."""
+    """A copy of a cluster with its controllers and its scheduler. `now` is in seconds since 1970."""
 
     def __init__(self, stored: Sequence[KeyValue], *, revision: int, now: float, admit: Admit) -> None:
         self.clock = _Clock(now)
@@ -180,7 +182,7 @@ class ClusterCopy:
         return [decode(kind, each.value, each.mod_revision) for each in found]
 
     def commit(self, operations: Sequence[api_pb2.Operation]) -> None:
-        """As an apiserver does. Raises H9sError."""
+        """Check and write the operations, as an apiserver does. Raises H9sError."""
         written = self.try_out(operations)
         self._write((each.key, each.value if each.HasField("value") else None) for each in written)
 
@@ -272,7 +274,7 @@ class ClusterCopy:
         return True
 
     def retry_refused(self) -> None:
-        """As the controllers do after a pause."""
+        """Try again all that was refused, as the controllers do after a pause."""
         for controller, queue in self._queues.items():
             found = (obj.metadata for obj, _ in self.refusals.values() if type(obj) is controller.events_on)
             queue.update(dict.fromkeys((each.namespace, each.name) for each in found))
@@ -299,7 +301,8 @@ class ClusterCopy:
 
     @contextmanager
     def _scheduling(self, pod: Pod) -> Iterator[None]:
-        """If the block fails, take the pod from the scheduler, which would try it again without end."""
+        """Tolerate an error of the block, and then take the pod from the scheduler, which would try it again
+        without end."""
         has_failed = True
         with self.tolerating(pod):
             yield
@@ -339,7 +342,9 @@ class ClusterCopy:
         if size > _MOST_PODS and len(self.cluster.dependents(uid)) >= _SAMPLE:
             return f"it requests {size:,} pods, and a plan simulates at most {_MOST_PODS:,} per workload"
         needed = max(len(self.cluster.nodes), size, min(getattr(spec, "completions", 0), _SAMPLE))
-        return "its pods are evicted as soon as they are created" * (self._creations[uid] > 20 + 3 * needed)
+        if self._creations[uid] > 20 + 3 * needed:
+            return "its pods are evicted as soon as they are created"
+        return ""
 
     def _write(self, values: Iterable[tuple[str, bytes | None]]) -> None:
         revision = self._revision = self._revision + 1
@@ -376,8 +381,8 @@ class ClusterCopy:
 
 
 def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Controller[Any]]:
-    """Return those that decide which pods there are, and where they can run. Each waits for those before
-    it."""
+    """Return the controllers that decide which pods there are, and where they can run. Each waits for those
+    before it."""
     return (
         NodeLifecycleController(cluster, eviction_timeout_seconds=EVICTION_SECONDS),
         ReplicatedVolumeController(cluster),
@@ -399,8 +404,8 @@ def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Contro
 
 
 def _pauses_after_failure(obj: ApiObject | None) -> bool:
-    """Return whether it is a Job that will replace a pod. Its other waits are for its deadline and its
-    deletion."""
+    """Return whether the object is a Job that will replace a pod. A Job's other waits are for its deadline
+    and its deletion."""
     if not isinstance(obj, batch_pb2.Job) or obj.status.conditions:
         return False
     return obj.status.failed > 0 and obj.status.active < obj.spec.parallelism

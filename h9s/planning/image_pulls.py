@@ -18,7 +18,7 @@ from h9s.planning.workloads import Workload
 
 
 def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) -> Iterator[PlanFinding]:
-    """One finding for each workload and node where a pod would not find all its images."""
+    """Yield one finding for each workload and node where a pod would not find all its images."""
     seen = set()
     for workload, pod in new_pods:
         name = pod.spec.node_name

@@ -19,7 +19,8 @@ from h9s.planning.workloads import Workloads
 
 
 class LaterPods:
-    """Tells what has become worse since it was made. Looks at the running pods of these namespaces only."""
+    """Tells what has become worse for future pods since it was made. It looks at the running pods of the
+    given namespaces only."""
 
     def __init__(
         self, cluster_copy: ClusterCopy, nodes: Nodes, workloads: Workloads, namespaces: Iterable[str] = ()
@@ -31,7 +32,7 @@ class LaterPods:
         self._known = {key for key, _ in self._troubles()}
 
     def findings(self) -> Iterable[PlanFinding]:
-        """At most one for each workload."""
+        """Return the new troubles, at most one for each workload."""
         return {key: each for key, each in self._troubles() if key not in self._known}.values()
 
     def _troubles(self) -> Iterator[tuple[object, PlanFinding]]:
@@ -56,7 +57,7 @@ class LaterPods:
                 yield (each.metadata.uid, each.metadata.generation), found
 
     def _next_run(self, cron_job: CronJob) -> Verdict | None:
-        """Return what is in its way, if anything is known to be."""
+        """Return what is in the way of the CronJob's next run, if anything is known to be."""
         key = cron_job.metadata.uid, cron_job.metadata.generation
         if key not in self._admitted:
             try:
@@ -65,7 +66,8 @@ class LaterPods:
                 )
             except H9sError as error:
                 return Verdict("warning", "Refused", error.message)
-        spec = (pod := self._admitted[key]).spec
+        pod = self._admitted[key]
+        spec = pod.spec
         if spec.scheduler_name not in SCHEDULER_NAMES:
             return None
         for volume in spec.volumes:

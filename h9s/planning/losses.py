@@ -55,7 +55,7 @@ class Machines:
         return sum(works and name not in lost for name, works in self.voters)
 
     def has_majority(self, lost: Collection[str]) -> bool:
-        """Return whether those can decide."""
+        """Return whether the servers that are left without these machines are a majority."""
         return 2 * self.voters_left(lost) > len(self.voters)
 
     def findings(self, lost: Collection[str]) -> Iterator[PlanFinding]:
@@ -71,7 +71,8 @@ class Machines:
         yield from self._addresses(set(lost))
 
     def _machine_of(self, replica: cluster_pb2.Replica) -> str:
-        """A server and its node have one name, unless they were set up by hand."""
+        """Return the name of a replica's machine. A server and its node have one name, unless they were set
+        up by hand."""
         host = replica.peer_address.rpartition(":")[0].strip("[]")
         found = [name for name, node in self._nodes.items() if host in _addresses_of([node], "InternalIP")]
         return (
@@ -108,7 +109,7 @@ class Machines:
                 yield from self._folders(pod, paths)
 
     def _folders(self, pod: core_pb2.Pod, paths: list[str]) -> Iterator[PlanFinding]:
-        """Of host paths that no claim speaks for."""
+        """Yield the findings about those host paths of a pod that no claim speaks for."""
         namespace, labels = pod.metadata.namespace, pod.metadata.labels
         for claim in filter(
             None, (self._cluster.claims.get(namespace, it) for it in host_folders.possible_claims(pod))
@@ -191,7 +192,7 @@ class Machines:
 
 
 def is_local(replica: cluster_pb2.Replica) -> bool:
-    """Return whether only servers on its own machine can reach it."""
+    """Return whether only servers on the replica's own machine can reach it."""
     return replica.peer_address.startswith(("127.", "localhost:", "[::1]"))
 
 

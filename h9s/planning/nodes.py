@@ -30,7 +30,8 @@ _STARTING_REASONS = ("", "ContainerCreating", "PodInitializing")
 
 
 class Nodes:
-    """They are slower than the control plane: each step of theirs comes when that has nothing to do."""
+    """The simulated howbelets. They are slower than the control plane: each of their steps comes when that
+    has nothing to do."""
 
     def __init__(self, cluster_copy: ClusterCopy) -> None:
         self._copy, self._cluster = cluster_copy, cluster_copy.cluster
@@ -54,7 +55,7 @@ class Nodes:
         self._cluster.pods.add_handler(self._observe_pod)
 
     def lose(self, names: Collection[str]) -> None:
-        """These machines fall silent. Their peers notice that, and so does the leader."""
+        """Let these machines fall silent. Their peers notice that, and so does the leader."""
         now = now_timestamp(self._copy.clock)
         for record in self._cluster.replicated_volumes.items():
             if any(each.node_name in names for each in record.status.copies):
@@ -90,7 +91,8 @@ class Nodes:
             claim = self._cluster.claims.get(namespace, name)
             if claim is not None and claim.metadata.HasField("deletion_timestamp"):
                 return f"the claim {name} is deleted", "Keep the claim, or remove it from the pod."
-        for container in pods.all_containers(pod) if self._images else ():
+        containers = pods.all_containers(pod) if self._images else ()
+        for container in containers:
             image = self._images.get("", loaded_images.object_name(container.image))
             if image is not None and {pod.spec.node_name, *self.ready}.isdisjoint(
                 loaded_images.holders(image)
@@ -99,7 +101,9 @@ class Nodes:
                     f"no ready node has the image {container.image}",
                     "Load it again with `howbectl image load`.",
                 )
-        for record in self._cluster.records_of(pod) if pod.spec.node_name else ():
+        if not pod.spec.node_name:
+            return "", ""
+        for record in self._cluster.records_of(pod):
             if record.status.primary != pod.spec.node_name:
                 why = f"the volume of claim {record.spec.claim_name} cannot be used on {pod.spec.node_name}"
                 return why, f"See `howbectl volume describe -n {namespace} {record.spec.claim_name}`."
@@ -196,7 +200,8 @@ def _required(pod: core_pb2.Pod) -> Iterator[tuple[type[Any], str]]:
 
 
 def _required_keys(pod: core_pb2.Pod) -> Iterator[tuple[str, str]]:
-    """Yield the same for keys of ConfigMaps, each after the name."""
+    """Yield the keys of ConfigMaps without which the pod does not start, each after the name of its
+    ConfigMap."""
     for container in pods.all_containers(pod):
         references = (each.value_from.config_map_key_ref for each in container.env if not each.value)
         yield from ((each.name, each.key) for each in references if each.name and not each.optional)

@@ -43,7 +43,7 @@ class _Backing(NamedTuple):
 
 
 class Routes:
-    """Tells what has become worse in these namespaces since it was made."""
+    """Tells what has become worse for the Services and Ingresses of some namespaces since it was made."""
 
     def __init__(self, copy: ClusterCopy, namespaces: Collection[str]) -> None:
         self._copy, self._cluster, self._namespaces = copy, copy.cluster, namespaces
@@ -51,7 +51,8 @@ class Routes:
         self._known = set(self._ingress_problems())
 
     def findings(self) -> Iterator[PlanFinding]:
-        """Yield a Service whose workload only lacks pods is left to the finding of that workload."""
+        """Yield the Services and Ingresses that have become worse. A Service whose workload only lacks pods
+        is left to the finding of that workload."""
         for service, now in self._backings():
             before = self._before.get(key_of(service), _Backing(now.selector, serves=False, exists=True))
             is_diverted = before.serves and not now.serves and before.selector != now.selector

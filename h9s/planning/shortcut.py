@@ -29,7 +29,7 @@ _UNREACHABLE = (taints.Taint(taints.UNREACHABLE, "", taints.NO_EXECUTE),)
 
 
 class Shortcut:
-    """For a copy that is the same before each loss."""
+    """A fast way to replace the replicas of lost nodes. It needs a copy that is the same before each loss."""
 
     def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes, workloads: Workloads) -> None:
         self._copy, self._cluster, self._nodes, self._workloads = (
@@ -45,8 +45,9 @@ class Shortcut:
 
     @contextmanager
     def settled(self, lost: Collection[str]) -> Iterator[None]:
-        """As `Nodes.settle`, for the time of the block. The replicas are replaced only for the scheduler and
-        the workloads, not in the store. Raises NoShortcutError if pods might be preempted, or would stay."""
+        """Settle the copy as `Nodes.settle` does, for the time of the block. The replicas are replaced only
+        for the scheduler and the workloads, not in the store. Raises NoShortcutError if pods might be
+        preempted, or would stay."""
         there = sorted(
             (pod for name in lost for pod in self._cluster.pods_by_node.get(name)), key=eviction_order
         )

@@ -91,7 +91,8 @@ class Workloads:
     def outcome(
         self, *, written: Sequence[ApiObject] = (), lost: Collection[str] = (), has_majority: bool = True
     ) -> PlanOutcome:
-        """Return a workload that was unwell before counts only if it was `written`, or is worse off now."""
+        """Return what has become of the workloads since `begin`. One that was unwell before counts only if it
+        was `written`, or is worse off now."""
         nodes = (each for each in written if isinstance(each, core_pb2.Node))
         self._given_up = {*lost, *(each.metadata.name for each in nodes if each.spec.unschedulable)}
         asked = {
@@ -120,7 +121,7 @@ class Workloads:
         return outcome
 
     def new_pods(self) -> Iterator[tuple[Workload, core_pb2.Pod]]:
-        """Yield those that have been created since `begin`, and still exist."""
+        """Yield the pods that have been created since `begin` and still exist, each with its workload."""
         for workload, before in sorted(self._before.items()):
             yield from ((workload, pod) for uid, pod in self._pods[workload].items() if uid not in before)
 
@@ -141,7 +142,7 @@ class Workloads:
         return cls and self._cluster.cache.of(cls).get(workload.namespace, workload.name)
 
     def observe(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
-        """A pod has been created, changed or deleted."""
+        """Note that a pod has been created, changed or deleted."""
         for pod, sign in ((new, 1), (old, -1)):
             if pod is None or is_drain_guard(pod):
                 continue
@@ -251,8 +252,12 @@ class Workloads:
             if is_outdated or has < max(wanted, sum(map(pods.is_active, members))):
                 trouble = _not_ready(workload)
         if trouble is not None:
-            state = f"runs {has} of {wanted} pods" if has < wanted else "does not get all its new pods"
-            state = state if has else "stops" if had else "does not start"
+            if not has:
+                state = "stops" if had else "does not start"
+            elif has < wanted:
+                state = f"runs {has} of {wanted} pods"
+            else:
+                state = "does not get all its new pods"
             level: Level = "warning" if has or not (had or is_asked) else "error"
             return Verdict(level, trouble.label, f"{state}: {trouble.cause}", trouble.next_step)
         if workload not in self._pauses or not (had and has):
@@ -328,8 +333,10 @@ class Workloads:
 
     def _held_back(self, workload: Workload, there: Sequence[core_pb2.Pod]) -> Verdict | None:
         """Return why pods on a lost node cannot run elsewhere."""
+        if workload.kind in ("Pod", "DaemonSet"):
+            return None
         cluster = self._cluster
-        for pod in there if workload.kind not in ("Pod", "DaemonSet") else ():
+        for pod in there:
             node = pod.spec.node_name
             if pods.is_active(pod) and pods.is_pinned(pod):
                 return _bound_to_lost_node(pod)
@@ -407,7 +414,7 @@ def _why_no_rollout(obj: Any) -> str:
 
 
 def _wanted(obj: Any, otherwise: int) -> int:
-    """Return how many pods that serve a workload should have."""
+    """Return how many serving pods a workload should have."""
     if obj is not None and kind_of(obj).scalable:
         return int(obj.spec.replicas) - len(stack_labels.ended_pods(obj.status.conditions))
     return otherwise
@@ -422,5 +429,5 @@ def _serves(pod: core_pb2.Pod) -> bool:
 
 
 def _is_preempted(pod: core_pb2.Pod) -> bool:
-    target = conditions.get(pod.status.conditions, "DisruptionTarget")
-    return target is not None and target.reason == "PreemptionByScheduler"
+    disruption = conditions.get(pod.status.conditions, "DisruptionTarget")
+    return disruption is not None and disruption.reason == "PreemptionByScheduler"

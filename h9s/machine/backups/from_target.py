@@ -40,7 +40,11 @@ _LISTED = 20
 
 @dataclass(frozen=True)
 class TargetBackup:
-    """`keys`: as in a target's Secret. `name`: empty for the newest. `nodes`: None for as many as then."""
+    """The backup on a target from which a new cluster is founded.
+
+    `keys` has the same form as a target's Secret. An empty `name` means the newest backup. `nodes` is how
+    many nodes the restore waits for; None means as many as the backup has.
+    """
 
     url: str
     keys: dict[str, bytes] = field(repr=False)
@@ -56,8 +60,8 @@ class TargetBackup:
         clock: Clock,
         rng: random.Random,
     ) -> MachineIdentity:
-        """The cluster has its old join tokens in place of those that are empty. Raises H9sError; nothing was
-        changed then."""
+        """Found a cluster from the backup, and return this machine's identity. The cluster keeps its old join
+        tokens in place of those that are empty. Raises H9sError; nothing was changed then."""
         spec = BackupTargetSpec(url=self.url, timeout_seconds=_TIMEOUT_SECONDS)
         backup = await choose_backup(lambda name: Repository(access_to(spec, self.keys, name)), self.name)
         state = await read_state(Repository(access_to(spec, self.keys)), backup)

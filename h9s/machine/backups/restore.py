@@ -43,7 +43,7 @@ def restore(
 ) -> MachineIdentity:
     """Found a cluster from the state snapshot `file`. Blocks: in an event loop, call it in a thread.
 
-    `tokens.server`: the token that the old cluster had when the file was made. The new one has it too.
+    `tokens.server` is the token that the old cluster had when the file was made. The new one has it too.
 
     A file of `howbectl cluster state-snapshot` has no keys: ca.crt, ca.key and secret-keys.yaml have to lie
     beside it, and the new cluster gets `tokens`, and random ones for those that are empty.

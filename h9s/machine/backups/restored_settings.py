@@ -153,8 +153,9 @@ def _older_defaults(saved: StateSnapshot, settings: MachineSettings) -> MachineD
 
 
 def _new_defaults(old: MachineDefaults, taken: MachineDefaults, settings: MachineSettings) -> MachineDefaults:
-    """As in any new cluster, the first server's options become defaults. A virtual address that this server
-    has left out is none any more, since a server that joins cannot tell who holds it."""
+    """Return the defaults of the restored cluster. As in any new cluster, the first server's options become
+    defaults. A virtual address that this server has left out is none any more, since a server that joins
+    cannot tell who holds it."""
     own = shared_settings(replace(settings, ingress=settings.ingress or taken.ingress))
     own.MergeFrom(taken)
     if not settings.cluster_defaults:

@@ -22,7 +22,7 @@ _RECENT_SECONDS = 7 * 86_400
 
 
 def local_findings(files: MachineFiles, own: OwnAddress) -> list[Verdict]:
-    """Whether the machine still has its address, and the virtual one fits it. Blocks."""
+    """Check that the machine still has its address, and that the virtual address fits it. The call blocks."""
     settings = files.settings
     if not is_local(settings.address or own.ip):
         return [lost_address(files, replace(own, ip=settings.address or own.ip), host_addresses())]
@@ -35,7 +35,7 @@ def local_findings(files: MachineFiles, own: OwnAddress) -> list[Verdict]:
 
 
 def lost_address(files: MachineFiles, own: OwnAddress, addresses: Sequence[HostAddress]) -> Verdict:
-    """Return what to do on a machine that has these addresses, but not its own. Pure."""
+    """Return what to do on a machine that has these addresses, but not its own."""
     settings, command = files.settings, f"h9s {'server' if files.is_server else 'agent'} --install"
     cause = f"this machine no longer has its address {own.ip}"
     if settings.address:
@@ -56,7 +56,7 @@ def lost_address(files: MachineFiles, own: OwnAddress, addresses: Sequence[HostA
 def separation(
     files: MachineFiles, own: OwnAddress, answers: Sequence[ServerAnswer], *, now: float
 ) -> Verdict | None:
-    """Return the finding for a machine that may miss its cluster because of new addresses. Pure."""
+    """Return the finding for a machine that may miss its cluster because of new addresses."""
     statuses = [each.status for each in answers if each.status is not None]
     if not files.is_server:
         if statuses:
@@ -77,8 +77,10 @@ def separation(
 
 
 def left_behind(own: OwnAddress, nodes: Iterable[core_pb2.Node], *, now: float) -> Iterator[Verdict]:
-    """Warn of silent nodes that may look for this server at its former address. Pure."""
-    for node in nodes if _is_recent(own, now) else ():
+    """Warn of silent nodes that may look for this server at its former address."""
+    if not _is_recent(own, now):
+        return
+    for node in nodes:
         ready, name = conditions.get(node.status.conditions, READY), node.metadata.name
         if ready is not None and ready.status == "Unknown":
             role = "server" if SERVER_LABEL in node.metadata.labels else "agent"

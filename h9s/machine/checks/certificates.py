@@ -26,7 +26,8 @@ _NEW_SERVER = (
 
 @dataclass(frozen=True)
 class HeldCertificate:
-    """A certificate with its key, and the authorities that this machine trusts (PEM). `source`: its file."""
+    """A certificate with its key, and the authorities that this machine trusts (PEM). `source` is its
+    file."""
 
     source: Path
     credential: Credential
@@ -40,7 +41,7 @@ def replica_certificate(pki: PkiSettings) -> HeldCertificate:
 
 
 def client_certificates(paths: Iterable[Path]) -> Iterator[HeldCertificate]:
-    """Yield those of client configurations that exist. Raises UsageError."""
+    """Yield the certificates of those client configurations that exist. Raises UsageError."""
     for path in paths:
         if path.exists():
             config = ClientConfig.load(path)
@@ -50,7 +51,7 @@ def client_certificates(paths: Iterable[Path]) -> Iterator[HeldCertificate]:
 def certificate_findings(
     held: HeldCertificate, *, now: float, identity: Path, is_server: bool
 ) -> Iterator[Verdict]:
-    """Judge one certificate. Pure. `identity`: the file that makes this machine a member of its cluster."""
+    """Judge one certificate. `identity` is the file that makes this machine a member of its cluster."""
     remedy = _NEW_SERVER if is_server else _NEW_WORKER.format(identity=identity)
     if reason := problem_of(held.credential, held.authorities, now=now):
         yield fault(f"other machines reject the certificate in {held.source}: {reason}", remedy)
@@ -65,7 +66,7 @@ def certificate_findings(
 
 
 def authority_findings(authorities: bytes, *, now: float) -> Iterator[Verdict]:
-    """Judge the cluster's authorities (PEM). Pure."""
+    """Judge the cluster's authorities (PEM)."""
     try:
         end = max(info.not_after for info in infos(authorities))
     except H9sError as error:

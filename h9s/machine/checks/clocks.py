@@ -21,7 +21,8 @@ _REMEDY = (
 
 
 def clock_findings(ahead: float, *, server: str) -> Iterator[Verdict]:
-    """`ahead`: this machine's time minus that of `server`, in seconds."""
+    """Judge the difference between two clocks. `ahead` is this machine's time minus that of `server`, in
+    seconds."""
     if abs(ahead) <= _NOTABLE_DIFFERENCE:
         return
     direction = "ahead of" if ahead > 0 else "behind"

@@ -23,26 +23,28 @@ _EDIT = f"`howbectl edit clusternetwork {NAME}`"
 
 
 async def read_network(client: Client) -> network_pb2.ClusterNetworkSpec | None:
-    """Return the cluster's; None in its first moments. Raises H9sError."""
+    """Return the spec of the cluster's network, or None in the cluster's first moments. Raises H9sError."""
     found, _ = await client.look_up(network_pb2.ClusterNetwork, NAME)
     return None if found is None else found.spec
 
 
 def first_transport(settings: MachineSettings, address: str) -> str:
-    """That of a cluster that a machine with this address founds. Pure."""
+    """Return the transport of a cluster that a machine with this address founds."""
     is_public = any(ip_address(one).is_global for one in (address, settings.external_address) if one)
     return settings.network.transport or (WIREGUARD if is_public else DIRECT)
 
 
 def wireguard_findings(transport: str, settings: MachineSettings, *, is_worker: bool) -> Iterator[Verdict]:
-    """Yield why this machine cannot connect its pods by this transport. `is_worker`: pods run here."""
+    """Yield why this machine cannot connect its pods by this transport. `is_worker` says that pods run
+    here."""
     connects_pods = is_worker and settings.runtime == "docker" and settings.pod_network == "cluster"
     if transport == WIREGUARD and connects_pods and (reason := wireguard.unavailable_reason()):
         yield fault("the cluster's transport is wireguard", reason)
 
 
 def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[Verdict]:
-    """Warn of nodes that joined although they cannot use the transport. Older ones do not notice. Pure."""
+    """Warn of nodes that joined although they cannot use the transport. Older nodes do not notice that
+    themselves."""
     for reason in hindrances(nodes, transport):
         remedy = (
             f"until then, its pods may not reach the others over {transport}: cordon it with `howbectl "
@@ -54,8 +56,7 @@ def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[V
 def ignored_settings(
     wanted: network_pb2.ClusterNetworkSpec, found: network_pb2.ClusterNetworkSpec, *, is_warning: bool = True
 ) -> Iterator[Verdict]:
-    """Yield what this machine's settings ask of a new cluster, and the one that exists does not have.
-    Pure."""
+    """Yield what this machine's settings ask of a new cluster, and the one that exists does not have."""
     remedy = f"this setting applies only to a new cluster: leave it out, or change the cluster with {_EDIT}"
     transport = found.transport or DIRECT
     if wanted.transport not in ("", transport):
@@ -71,7 +72,7 @@ def ignored_settings(
 
 
 def openness_findings(found: network_pb2.ClusterNetworkSpec) -> Iterator[Verdict]:
-    """Warn of a cluster that trusts everybody, as those that older versions founded do. Pure."""
+    """Warn of a cluster that trusts everybody, as those that older versions founded do."""
     if EVERY_NETWORK in map(str, trusted_networks(found)):
         first = "" if found.transport else "upgrade all servers, then "
         yield warning(

@@ -28,7 +28,8 @@ _MOST_FINDINGS = 10
 
 
 async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: bool) -> list[Check]:
-    """A worker's credentials do not show the whole cluster, so it checks only volumes. Raises H9sError."""
+    """Return the checks of the cluster's objects. A worker's credentials do not show the whole cluster, so it
+    checks only volumes. Raises H9sError."""
     reader = Reader(client)
     rule = surveyed if is_server else partial(listed_objects, kinds=["PersistentVolumeClaim"])
     found: defaultdict[str, list[Verdict]] = defaultdict(list)
@@ -51,11 +52,12 @@ async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: boo
 
 
 def _last_maintenance(action: str, snapshot: Snapshot) -> Check | None:
-    if (order := maintenance.latest(snapshot.find(Maintenance), action)) is None:
+    if (last := maintenance.latest(snapshot.find(Maintenance), action)) is None:
         return None
-    verdict = of_maintenance(order, snapshot)
-    summary = f"last result, {human_duration(snapshot.now - order.status.since.seconds)} ago: {verdict.cause}"
-    return Check(action.lower(), summary, (elsewhere(subject_of(order), verdict),) * verdict.is_unwell)
+    verdict = of_maintenance(last, snapshot)
+    summary = f"last result, {human_duration(snapshot.now - last.status.since.seconds)} ago: {verdict.cause}"
+    findings = (elsewhere(subject_of(last), verdict),) if verdict.is_unwell else ()
+    return Check(action.lower(), summary, findings)
 
 
 def _backups(findings: Sequence[Verdict], snapshot: Snapshot) -> Check:

@@ -21,8 +21,8 @@ _UDP_SECONDS = 0.3
 
 @dataclass(frozen=True)
 class PortAnswer:
-    """What became of a connection. `purpose`: what the port is for. `is_required`: a program has to listen
-    there."""
+    """The outcome of a connection to a port. `purpose` says what the port is for, and `is_required` that a
+    program has to listen there."""
 
     host: str
     port: int
@@ -55,8 +55,8 @@ async def is_listening(address: str, *, timeout: float) -> bool:
 
 
 def try_overlay(host: str) -> PortAnswer:
-    """Send an empty datagram to the VXLAN port, which the kernel drops: only a refusal is told. Blocks for
-    0.3 s."""
+    """Send an empty datagram to the VXLAN port. The kernel drops it, so only a refusal is an answer. The call
+    blocks for 0.3 s."""
     result = SILENT
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.settimeout(_UDP_SECONDS)
@@ -86,7 +86,7 @@ async def tls_error(host: str, port: int, *, authorities: bytes, timeout: float)
 
 
 def port_findings(answer: PortAnswer) -> Iterator[Verdict]:
-    """Judge a port of a machine whose API answers. Pure."""
+    """Judge a port of a machine whose API answers."""
     where = f"{answer.protocol} port {answer.port} of {answer.host}, for {answer.purpose}"
     if answer.protocol == "UDP" and answer.result != REFUSED:
         return

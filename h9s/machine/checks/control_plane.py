@@ -14,8 +14,8 @@ from h9s.machine.checks.servers import ServerAnswer
 
 
 def connection_finding(error: str, *, port: str, tls: str) -> Verdict:
-    """Return why a call to a server has failed. `port`: what became of a TCP connection; `tls`: why its
-    certificate is not accepted."""
+    """Return why a call to a server has failed. `port` is the outcome of a TCP connection, and `tls` says why
+    the server's certificate is not accepted."""
     if port == SILENT:
         return warning(
             "nothing responds",
@@ -36,9 +36,12 @@ def server_findings(
     failed_here: str = "",
     connected: Collection[str] = (),
 ) -> Iterator[Verdict]:
-    """Yield what `howbectl why servers` says, followed by what only this machine can tell. `connections`: by
-    address, why a server has not answered it. `failed_here`: this machine's replica, if it is down.
-    `connected`: the addresses at which an apiserver has accepted a connection."""
+    """Yield what `howbectl why servers` says, followed by what only this machine can tell.
+
+    `connections` says, by address, why a server has not answered this machine. `failed_here` is this
+    machine's replica, if it is down. `connected` are the addresses at which an apiserver has accepted a
+    connection.
+    """
     answers = [answer for answer in view.answers.values() if answer is not None]
     verdicts = of_servers(answers, is_connected=lambda address: address in connected)
     for subject, verdict in verdicts.items():
@@ -66,7 +69,7 @@ def server_findings(
 
 
 def replication_findings(view: ClusterView, replica_id: str) -> Iterator[Verdict]:
-    """Whether this machine's replica has what the leader has."""
+    """Check that this machine's replica is a voter, and has what the leader has."""
     leader = view.leader
     if leader is None:
         return
@@ -89,7 +92,8 @@ def replication_findings(view: ClusterView, replica_id: str) -> Iterator[Verdict
 
 
 def version_findings(*, installed: str, running: str, answers: Sequence[ServerAnswer]) -> Iterator[Verdict]:
-    """Whether this machine runs what is installed, and the servers run the same. `running`: "" if nothing."""
+    """Check that this machine runs the installed version, and that the servers run the same. `running` is
+    empty if nothing runs."""
     if running and running != installed:
         yield warning(
             f"h9s {installed} is installed, but {running} is running", "run `systemctl restart h9s`"
@@ -107,7 +111,7 @@ def version_findings(*, installed: str, running: str, answers: Sequence[ServerAn
 
 
 def all_clock_findings(answers: Sequence[ServerAnswer], *, is_synchronized: bool) -> Iterator[Verdict]:
-    """Whether this machine's clock is right."""
+    """Check that this machine's clock agrees with those of the servers, and is synchronized."""
     for answer in answers:
         if answer.clock_ahead is not None:
             yield from clock_findings(answer.clock_ahead, server=answer.address)

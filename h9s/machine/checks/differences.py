@@ -16,7 +16,8 @@ _CONFIG, _APISERVER = "/etc/h9s/config.yaml", "/var/lib/h9s/server/apiserver.yam
 
 
 def difference_findings(reports: Sequence[MachineReport], defaults: MachineDefaults) -> Iterator[Verdict]:
-    """Machines that share no virtual address may serve Ingresses differently on purpose."""
+    """Yield the harmful differences between the settings of machines. Machines that share no virtual address
+    may serve Ingresses differently on purpose."""
     servers = [each for each in reports if each.HasField("apiserver")]
     addresses = sorted({each.shared.vip for each in servers} - {""})
     for address in addresses:

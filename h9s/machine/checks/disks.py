@@ -24,7 +24,8 @@ _VOLATILE = ("tmpfs", "ramfs")
 
 @dataclass(frozen=True)
 class DiskFacts:
-    """The file system of a folder. `sync_seconds`: how long a small write takes until it is on disk."""
+    """The facts about the file system of a folder. `sync_seconds` is how long a small write takes until it is
+    on disk."""
 
     folder: Path
     free_bytes: int
@@ -33,7 +34,8 @@ class DiskFacts:
 
 
 def measure_disk(folder: Path, *, clock: Clock) -> DiskFacts:
-    """Measure the disk of an existing folder; for that, write a small file there. Blocks. Raises OSError."""
+    """Measure the disk of an existing folder, by writing a small file there. The call blocks. Raises
+    OSError."""
     found = os.statvfs(folder)
     taken: list[float] = []
     with tempfile.TemporaryFile(dir=folder) as file:
@@ -60,8 +62,8 @@ def file_system_of(folder: Path, *, mounts: Path = Path("/proc/self/mountinfo"))
 
 
 def disk_findings(disk: DiskFacts, *, reserve_bytes: int) -> Iterator[Verdict]:
-    """Judge the disk. Pure. `reserve_bytes`: below so much free space, the apiserver takes no more data; 0 on
-    machines without one."""
+    """Judge the disk. With less free space than `reserve_bytes`, the apiserver takes no more data; that is 0
+    on machines without an apiserver."""
     free = f"{disk.free_bytes // _MIB} MiB are free in {disk.folder}"
     if disk.free_bytes < reserve_bytes:
         yield fault(

@@ -13,7 +13,8 @@ logger = logging.getLogger(__name__)
 
 
 def drill_finding() -> Verdict | None:
-    """Ask the kernel, since the cluster cannot be reached during a cut. Blocks."""
+    """Return a finding if a drill cuts this machine off now. It asks the kernel, since the cluster cannot be
+    reached during a cut. The call blocks."""
     try:
         with closing(Nftables()) as nftables:
             seconds = seconds_left(nftables.run(f"list table inet {TABLE}"))

@@ -38,7 +38,7 @@ _MAX_NAMED = 10
 
 
 class _Way(NamedTuple):
-    """How the editors of a namespace get to the nodes."""
+    """A way in which the editors of a namespace get to the nodes."""
 
     how: str
     remedy: str
@@ -55,7 +55,8 @@ _ACCOUNT = _Way(
 
 @dataclass(frozen=True)
 class Access:
-    """Who may do what, and where. `pods`: those of the namespaces that enforce a level."""
+    """The objects that decide who may do what, and where. `pods` are those of the namespaces that enforce a
+    level."""
 
     namespaces: Sequence[core_pb2.Namespace]
     roles: Sequence[rbac_pb2.Role | rbac_pb2.ClusterRole]
@@ -64,7 +65,7 @@ class Access:
 
 
 async def read_access(client: Client) -> Access:
-    """Raises H9sError."""
+    """Read the namespaces, roles, bindings and pods that the check needs. Raises H9sError."""
     namespaces = (await client.list(core_pb2.Namespace)).items
     pods: list[core_pb2.Pod] = []
     for each in namespaces:
@@ -134,7 +135,7 @@ def _shown(who: str) -> str:
 
 
 def _grants(access: Access) -> dict[tuple[str, str], Grants]:
-    """By subject and namespace; "": in all."""
+    """Return the grants by subject and namespace. The namespace "" stands for grants in all namespaces."""
     roles = {(each.metadata.namespace, each.metadata.name): each for each in access.roles}
     rules = defaultdict[tuple[str, str], list[Rule]](list)
     for binding in access.bindings:
@@ -169,4 +170,5 @@ def _findings(ways: Mapping[tuple[str, str], _Way | None]) -> Iterator[Verdict]:
 
 def _some(names: Sequence[str]) -> str:
     more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
-    return f"the namespace{'s' * (len(names) > 1)} {', '.join(names[:_MAX_NAMED])}{more}"
+    noun = "namespaces" if len(names) > 1 else "namespace"
+    return f"the {noun} {', '.join(names[:_MAX_NAMED])}{more}"

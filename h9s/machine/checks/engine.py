@@ -40,7 +40,7 @@ _UNSUPPORTED = {
 
 @dataclass(frozen=True)
 class EngineFacts:
-    """The properties of a Docker Engine. `error`: why it does not answer, "" if it does."""
+    """The properties of a Docker Engine. `error` says why it does not answer, and is empty if it does."""
 
     address: str
     error: str = ""
@@ -104,8 +104,8 @@ def _unsupported(info: Mapping[str, Any]) -> str:
 
 
 def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Verdict]:
-    """Yield what hinders pods on this engine. `connects_pods`: pods of all machines are to reach each
-    other."""
+    """Yield what hinders pods on this engine. `connects_pods` says that pods of all machines are to reach
+    each other."""
     if engine.error:
         yield fault(engine.error, _remedy_for_silence(engine))
         return
@@ -129,7 +129,7 @@ def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Ver
 
 
 def without_live_restore(engine: EngineFacts) -> Verdict:
-    """Return the warning for an engine that lacks this setting."""
+    """Return the warning for an engine that lacks the setting `live-restore`."""
     # Docker does not start with both.
     before = "run `docker swarm leave`, " if engine.is_in_swarm else ""
     return warning(

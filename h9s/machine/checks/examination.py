@@ -74,9 +74,12 @@ _OVERLAY_PREFIX = "h9v-"
 
 @dataclass(frozen=True)
 class Reached:
-    """What the servers answer. `silent`: by address, why a server does not answer.
-    `ports`: other ports of the other machines whose API answers.
-    `hangs_here`: this machine's apiserver accepts connections, but does not answer."""
+    """The answers of the servers.
+
+    `silent` says, by address, why a server does not answer. `ports` are other ports of the other machines
+    whose API answers. `hangs_here` says that this machine's apiserver accepts connections, but does not
+    answer.
+    """
 
     answers: Sequence[ServerAnswer]
     silent: Mapping[str, Verdict]

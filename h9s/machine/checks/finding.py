@@ -12,7 +12,7 @@ from h9s.machine.identity import SERVER, Role
 
 @dataclass(frozen=True)
 class Check:
-    """One check. `summary`: what was found, if nothing is wrong."""
+    """The result of one check. `summary` says what was found, if nothing is wrong."""
 
     name: str
     summary: str

@@ -39,7 +39,7 @@ async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[V
 
 
 def firewall_findings(name: str, difference: Difference) -> Iterator[Verdict]:
-    """Judge the rules of a firewall that h9s manages. Pure."""
+    """Judge the rules of a firewall that h9s manages."""
     if missing := difference.missing:
         more = f" and {len(missing) - _RULES_SHOWN} more" if len(missing) > _RULES_SHOWN else ""
         yield fault(

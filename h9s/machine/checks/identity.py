@@ -21,7 +21,8 @@ _ETHERNET = "1"
 
 
 def identity_findings(files: MachineFiles, *, clock: Clock) -> list[Verdict]:
-    """Return only warnings. Blocks."""
+    """Return warnings about what clones and rollbacks have left here, and about a clone with this machine's
+    address. The call blocks."""
     try:
         return [*_set_aside(files), *_shared_address(files, clock)]
     except OSError as error:

@@ -29,7 +29,8 @@ _HARDWARE_ADDRESSES = ("02:00:00:00:00:01", "02:00:00:00:00:02")
 
 @dataclass(frozen=True)
 class KernelFacts:
-    """The kernel's version, and why nftables or devices of the pod network cannot be used ("": they can)."""
+    """The kernel's version, and why nftables or devices of the pod network cannot be used. A reason is empty
+    if they can."""
 
     release: str
     nftables_error: str = ""
@@ -37,7 +38,8 @@ class KernelFacts:
 
 
 def look_at_kernel(*, network: bool) -> KernelFacts:
-    """`network`: also try nftables and devices, which needs root. Leaves nothing behind. Blocks."""
+    """Return the facts about the kernel. With `network`, also try nftables and devices, which needs root. The
+    call blocks, and leaves nothing behind."""
     release = platform.release()
     if not network:
         return KernelFacts(release)
@@ -81,7 +83,7 @@ def _try_devices() -> str:
 
 
 def kernel_findings(kernel: KernelFacts, *, connects_pods: bool) -> Iterator[Verdict]:
-    """Yield what the kernel lacks. `connects_pods`: pods of all machines are to reach each other."""
+    """Yield what the kernel lacks. `connects_pods` says that pods of all machines are to reach each other."""
     numbers = re.match(r"(\d+)\.(\d+)", kernel.release)
     if numbers and (int(numbers[1]), int(numbers[2])) < _MINIMUM_VERSION:
         needed = ".".join(map(str, _MINIMUM_VERSION))

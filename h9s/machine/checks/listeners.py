@@ -26,7 +26,7 @@ class Listener:
 
     @property
     def is_everywhere(self) -> bool:
-        """Whether it takes the port of all addresses of the machine."""
+        """Whether the program takes the port on all addresses of the machine."""
         return self.address in ("0.0.0.0", "::")
 
     def __str__(self) -> str:
@@ -64,14 +64,16 @@ def _parse(lines: Iterable[str], protocol: str) -> Iterator[tuple[str, Listener]
 
 
 def _address(text: str) -> str:
-    """Return the kernel writes words of four bytes in the machine's byte order."""
+    """Decode an IP address of the kernel's lists, which have words of four bytes in the machine's byte
+    order."""
     words = (int(text[index : index + 8], 16) for index in range(0, len(text), 8))
     packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
     return str(ipaddress.ip_address(packed))
 
 
 def _owners(inodes: Collection[str], proc: Path) -> dict[str, tuple[str, int]]:
-    """Name and id of the first process that has each socket open, as far as this user may see."""
+    """Return the name and the id of the first process that has each socket open, as far as this user may
+    see."""
     wanted = {f"socket:[{inode}]": inode for inode in inodes}
     found: dict[str, tuple[str, int]] = {}
     for process in sorted((one for one in proc.iterdir() if one.name.isdecimal()), key=_pid):

@@ -22,7 +22,8 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class MachineFiles:
-    """What the files say; None for those that do not exist. `errors`: why others cannot be read."""
+    """The content of this machine's files, with None for those that do not exist. `errors` says why others
+    cannot be read."""
 
     layout: Layout
     settings: MachineSettings
@@ -51,7 +52,7 @@ class MachineFiles:
 
 
 def read_machine_files(layout: Layout) -> MachineFiles:
-    """Read all of them. A file that cannot be read becomes one of `errors`."""
+    """Read all files of this machine. A file that cannot be read becomes one of `errors`."""
     errors: list[str] = []
 
     def read(load: Callable[[], T]) -> T | None:

@@ -13,7 +13,8 @@ from h9s.syntax.durations import human_duration
 
 @dataclass(frozen=True)
 class NodeState:
-    """A node that this machine is. `status` as in `howbectl get nodes`; `pods` are those that should run."""
+    """A node that this machine is. `status` reads as in `howbectl get nodes`, and `pods` are those that
+    should run."""
 
     name: str
     status: str
@@ -23,7 +24,7 @@ class NodeState:
 
 @dataclass(frozen=True)
 class ClusterState:
-    """What the cluster says. `error`: why it says nothing."""
+    """The cluster's view of this machine. If the cluster does not answer, `error` says why."""
 
     error: str = ""
     summary: str = ""
@@ -39,7 +40,7 @@ class ClusterState:
 
 @dataclass(frozen=True)
 class ComponentState:
-    """A process. `problem`: why it does not run."""
+    """The process of a component. If it does not run, `problem` says why."""
 
     name: str
     pid: int = 0
@@ -51,8 +52,8 @@ class ComponentState:
 class Part:
     """One thing that this machine is: a server or worker, a local cluster, or processes that someone started.
 
-    `kind`: server, worker, machine (it cannot be read, or is not set up), local or processes. `title`: its
-    first line. `problems`: those of the machine itself; components and cluster have their own.
+    `kind` is server, worker, machine (it cannot be read, or is not set up), local or processes. `title` is
+    the part's first line. `problems` are those of the machine itself; components and cluster have their own.
     """
 
     kind: str
@@ -89,7 +90,7 @@ def replica_role(view: ClusterView, replica_id: str) -> str:
 
 
 def format_text(parts: Sequence[Part]) -> str:
-    """Return the parts for people."""
+    """Format the parts as text for people."""
     if not parts:
         return (
             "h9s is not running on this machine\n  h9s up                     a cluster on this machine "
@@ -129,7 +130,7 @@ def _cluster_lines(cluster: ClusterState) -> Iterator[str]:
 
 
 def to_dict(parts: Sequence[Part]) -> dict[str, Any]:
-    """Return the parts for programs."""
+    """Convert the parts to a document for programs."""
     found = [{**asdict(part), "problems": part.all_problems} for part in parts]
     return {"healthy": is_healthy(parts), "parts": [_camel_case(one) for one in found]}
 

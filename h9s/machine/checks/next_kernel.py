@@ -17,7 +17,8 @@ _NO_IMAGE = re.compile(r"\.(dpkg-\w+|rpmsave|rpmnew|sig|old|bak)$")
 
 
 def next_release(root: Path = Path("/")) -> str:
-    """Return the kernel that would boot, as `uname -r` would print it, or "" if none is installed. Blocks.
+    """Return the kernel that would boot, as `uname -r` would print it, or "" if none is installed. The call
+    blocks.
 
     That is GRUB's default. Without GRUB it is the newest of the running flavour, since a Raspberry Pi also
     has the kernels of other models.
@@ -33,16 +34,16 @@ def next_release(root: Path = Path("/")) -> str:
 
 
 def drbd_problem(root: Path = Path("/")) -> str:
-    """Return why the next kernel cannot attach copies, with a command that helps. Blocks.
+    """Return why the next kernel cannot attach copies, with a command that helps. The call blocks.
 
-    Returns "" if it can, or if no installed kernel can be seen, as in a container.
+    The result is "" if it can, or if no installed kernel can be seen, as in a container.
     """
     release = next_release(root)
     return kernel_modules.drbd_problem(release, root) if release else ""
 
 
 def next_kernel_findings() -> list[Verdict]:
-    """Warn if the running kernel has a DRBD that the next one lacks. Blocks."""
+    """Warn if the running kernel has a DRBD that the next one lacks. The call blocks."""
     if support.has_drbd() and (problem := drbd_problem()):
         return [warning("after a reboot, this machine could not store replicated volumes", problem)]
     return []
@@ -56,7 +57,8 @@ def _choices_of_grub(root: Path) -> Iterator[str]:
         for default in re.findall(r"^\s*set default=.*", menu, re.MULTILINE):
             for choice in re.findall(r"saved_entry=.*", saved) if "saved_entry" in default else [default]:
                 yield _kernel_at(menu, choice.partition("=")[2].strip('"')) or choice
-        yield from _LINUX.findall(menu)[:1]
+        if images := _LINUX.findall(menu):
+            yield images[0]
 
 
 def _kernel_at(menu: str, position: str) -> str:
@@ -64,7 +66,8 @@ def _kernel_at(menu: str, position: str) -> str:
     for depth, number in enumerate(position.split(">")):
         entries = re.split(rf"^\t{{{depth}}}(?:menuentry|submenu) ", menu, flags=re.MULTILINE)[1:]
         menu = entries[int(number)] if number.isdecimal() and int(number) < len(entries) else ""
-    return "".join(_LINUX.findall(menu)[:1])
+    images: list[str] = _LINUX.findall(menu)
+    return images[0] if images else ""
 
 
 def _numbers(release: str) -> list[int]:

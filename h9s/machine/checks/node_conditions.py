@@ -16,7 +16,8 @@ _LOOK_CLOSER = "run `howbectl describe node {}` and `journalctl -u h9s` for deta
 
 
 def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict]:
-    """One for each bad condition. `has_ingress`: howbe-ingress is to run here."""
+    """Yield a finding for each bad condition of the node. `has_ingress` says that howbe-ingress is to run
+    here."""
     for each in bad_conditions(node, has_ingress=has_ingress):
         if each.type == PROCESS_HUNG:
             # The check of the processes reads the same from this machine's own records.

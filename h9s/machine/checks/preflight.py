@@ -60,7 +60,7 @@ _NO_HAPROXY = fault(
 
 @dataclass(frozen=True)
 class MachineFacts:
-    """What was found on the machine. `engine` and `haproxy`: None if they are not needed."""
+    """The facts that were found on the machine. `engine` and `haproxy` are None if they are not needed."""
 
     is_root: bool
     kernel: KernelFacts
@@ -88,11 +88,11 @@ def preflight(
     replaced: Collection[int] = (),
     clock: Clock | None = None,
 ) -> list[Verdict]:
-    """Return what hinders this machine from taking the role. Changes nothing; blocks for some seconds at
-    most, and must not run in an event loop's thread.
+    """Return what hinders this machine from taking the role. This changes nothing. It blocks for some seconds
+    at most, and must not run in an event loop's thread.
 
-    `address`: this machine's own. `replaced`: ids of processes that end before its components start: their
-    ports count as free. Clocks are compared when a server answers (`h9s.client.joining`).
+    `address` is this machine's own. `replaced` are the ids of processes that end before its components start,
+    so their ports count as free. Clocks are compared when a server answers (`h9s.client.joining`).
     """
     ports = {needed.port for needed in needed_ports(settings, role)}
     is_worker = _is_worker(settings, role)
@@ -125,7 +125,7 @@ def preflight_findings(
     layout: Layout,
     facts: MachineFacts,
 ) -> Iterator[Verdict]:
-    """Judge the facts. Pure."""
+    """Yield what the facts say against this machine taking the role."""
     if not facts.is_root:
         yield fault("h9s is not running as root", "run the same command with sudo")
     for error in facts.import_errors:
@@ -193,7 +193,7 @@ def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
 
 
 def ingress_findings(layout: Layout, *, proc: Path = Path("/proc")) -> list[Verdict]:
-    """Return what hinders howbe-ingress on a machine where it may run already. Blocks."""
+    """Return what hinders howbe-ingress on a machine where it may run already. The call blocks."""
     listeners = find_listeners({needed.port for needed in _INGRESS_PORTS}, proc=proc)
     others = [one for one in listeners if not is_of_ingress(one.pid, layout, proc=proc)]
     findings = [finding for needed in _INGRESS_PORTS for finding in _port_findings(needed, others)]
@@ -229,7 +229,7 @@ def _is_worker(settings: MachineSettings, role: Role) -> bool:
 
 
 def _import_errors(modules: Iterable[str]) -> Iterator[str]:
-    """Try to load the components: libraries may be missing, or not fit this machine."""
+    """Yield the errors of loading the components. Libraries may be missing, or not fit this machine."""
     for module in modules:
         try:
             importlib.import_module(module)
@@ -255,7 +255,7 @@ def _interface_error(name: str) -> str:
 
 
 def network_error(settings: MachineSettings, address: str) -> str:
-    """Return why a new cluster's ranges do not fit a machine with this address; "" if they do. Pure."""
+    """Return why a new cluster's ranges do not fit a machine with this address, or "" if they do."""
     spec = new_network(settings.network, source=Path()).spec
     for name, text in (("podCIDR", spec.pod_cidr), ("serviceCIDR", spec.service_cidr)):
         if ip_address(address) in ip_network(text):
@@ -264,7 +264,8 @@ def network_error(settings: MachineSettings, address: str) -> str:
 
 
 def vip_error(settings: MachineSettings, address: str) -> str:
-    """Return why the machine with this address cannot hold its virtual address; "" if it can. Blocks."""
+    """Return why the machine with this address cannot hold its virtual address, or "" if it can. The call
+    blocks."""
     try:
         interface = settings.interface or interface_of(address)
         return virtual_ip_error(settings.vip, interface=interface, is_new=not settings.join)
@@ -281,5 +282,6 @@ def free_bytes(folder: Path) -> int:
 
 
 def find_haproxy() -> str | None:
-    """HAProxy's program. Debian installs it into a directory that is only in root's PATH."""
+    """Return the path of HAProxy, or None. Debian installs it into a directory that is only in root's
+    PATH."""
     return shutil.which("haproxy", path=os.pathsep.join([os.environ.get("PATH", ""), "/usr/sbin"]))

@@ -21,8 +21,8 @@ _LOCAL_SETTINGS = "cluster.yaml"
 
 @dataclass(frozen=True)
 class ProgramProcess:
-    """A process of one of the programs that `h9s server` would run by itself. `config`: its configuration
-    file, if the command line names it. `arguments`: all that follows the program's name."""
+    """A process of one of the programs that `h9s server` would run by itself. `config` is its configuration
+    file, if the command line names it. `arguments` are all that follows the program's name."""
 
     program: str
     pid: int
@@ -39,7 +39,7 @@ class ProgramProcess:
 
 
 def find_processes(*, proc: Path = Path("/proc")) -> list[ProgramProcess]:
-    """Return all such processes, by process id. Every user may see them."""
+    """Return the processes of all programs of h9s, by process id. Every user may see them."""
     return sorted(_find(proc), key=lambda process: process.pid)
 
 
@@ -59,7 +59,8 @@ def runs_supervisor(*, proc: Path = Path("/proc")) -> bool:
 def is_of_ingress(pid: int, layout: Layout, *, proc: Path = Path("/proc")) -> bool:
     """Return whether the process is this machine's howbe-ingress, or an HAProxy with its configuration."""
     arguments = dict(_command_lines(proc)).get(pid, [])
-    return TITLE in arguments[:1] or any(str(layout.data(INGRESS)) in word for word in arguments)
+    is_supervised = bool(arguments) and arguments[0] == TITLE
+    return is_supervised or any(str(layout.data(INGRESS)) in word for word in arguments)
 
 
 def _is_supervisor(arguments: Sequence[str]) -> bool:

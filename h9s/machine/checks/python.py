@@ -12,7 +12,8 @@ from h9s.machine.repair import newer_python
 
 
 def check_python(folder: Path | None) -> list[Check]:
-    """`folder`: that of the version that runs this process, if scripts/install has made it."""
+    """Check the Python and the added packages of the version that runs this process. `folder` is that
+    version's, or None if scripts/install has not made it."""
     if folder is None:
         return []
     version, findings = platform.python_version(), []

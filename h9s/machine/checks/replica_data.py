@@ -15,14 +15,15 @@ _MAX_BYTES = 160 << 20
 
 @dataclass(frozen=True)
 class ReplicaData:
-    """`last`: term and index of the last log entry; None: the data are too large to be read quickly."""
+    """The result of reading a replica's data. `last` is the term and index of the last log entry, or None if
+    the data are too large to be read quickly."""
 
     last: tuple[int, int] | None
     findings: tuple[str, ...] = ()
 
 
 def read_replica_data(settings: Settings) -> ReplicaData:
-    """Read the data of a stopped replica without changing them. Blocks."""
+    """Read the data of a stopped replica without changing them. The call blocks."""
     folders = (settings.data_dir / JOURNAL, settings.data_dir / SNAPSHOTS)
     size = sum(path.stat().st_size for folder in folders for path in folder.glob("*"))
     if size > _MAX_BYTES:
@@ -32,7 +33,7 @@ def read_replica_data(settings: Settings) -> ReplicaData:
 
 
 def replica_data_findings(data: ReplicaData, settings: Settings) -> Iterator[Verdict]:
-    """Judge what was read. Pure."""
+    """Judge the data that were read from a stopped replica."""
     for finding in data.findings:
         yield fault(
             f"the data of this server is damaged: {finding}",

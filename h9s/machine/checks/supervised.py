@@ -49,7 +49,7 @@ def restarting(state: SupervisorState, *, now: float) -> list[str]:
 
 
 def hang_findings(hangs: Iterable[Hang]) -> Iterator[Verdict]:
-    """Return a fault for each process that stands still, and a warning for each that was restarted."""
+    """Yield a fault for each process that stands still, and a warning for each that was restarted."""
     for hang in hangs:
         verdict = of_hangs("this machine", trouble=hang.trouble, description=str(hang))
         finding = warning if hang.trouble is Trouble.HUNG else fault
@@ -59,7 +59,7 @@ def hang_findings(hangs: Iterable[Hang]) -> Iterator[Verdict]:
 def supervised_findings(
     state: SupervisorState | None, *, now: float, logged: Mapping[str, list[str]]
 ) -> Iterator[Verdict]:
-    """Judge the components. Pure. `logged`: the last lines of those that `restarting` names."""
+    """Judge the components. `logged` has the last lines of those that `restarting` names."""
     if state is None:
         yield fault(
             "h9s is not running on this machine",

@@ -15,7 +15,8 @@ from h9s.diagnosis.verdict import Verdict, warning
 
 
 def volume_findings(nodes: Sequence[Node], snapshot: Snapshot) -> list[Verdict]:
-    """Return only warnings, since one copy may be intended. Raises UnreadError."""
+    """Return the findings about volumes. All are warnings, since a single copy may be intended. Raises
+    UnreadError."""
     return [*_only_copies(nodes, snapshot), *_offers(nodes, is_used=_uses_replication(snapshot))]
 
 

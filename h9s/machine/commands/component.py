@@ -114,7 +114,8 @@ def _installed_supervisor(state_dir: Path) -> SupervisorState | None:
 
 
 def _hang_installed(supervisor: SupervisorState, names: Sequence[str]) -> None:
-    """Raises UsageError before any process hangs if one of them cannot."""
+    """Make these components of an installed machine hang. Raises UsageError before any process hangs if one
+    of them cannot."""
     pids = {component.name: component.pid for component in supervisor.components}
     for name in names:
         if name != SUPERVISOR and name not in pids:

@@ -114,7 +114,8 @@ def command(
 
 
 def _backup_of(restore: str | None, options: dict[str, Any]) -> Path | TargetBackup | None:
-    """Takes the options for a target out."""
+    """Return the state snapshot or the backup that --restore names, and remove the options for a target from
+    `options`."""
     keys, name, nodes = read_files(options), options.pop("backup"), options.pop("wait_for_nodes")
     if restore is None or (os.path.exists(restore) and not os.path.isdir(restore)):
         if keys or name or nodes:

@@ -94,7 +94,7 @@ def describe(layout: Layout, *, clock: Clock, proc: Path = Path("/proc")) -> lis
 
 
 def _machine(layout: Layout, *, clock: Clock, proc: Path) -> Iterator[Part]:
-    """This machine as a server or worker, if it is one."""
+    """Yield the part for this machine as a server or worker, if it is one."""
     for folder in (layout.state, layout.run):
         if folder.exists() and not os.access(folder, os.R_OK | os.X_OK):
             problem = f"{folder} cannot be read: run `sudo h9s status`"
@@ -182,7 +182,8 @@ def ask_cluster(configs: Iterable[Path], *, identity: MachineIdentity | None, cl
 async def ask_through(
     client: Client, identity: MachineIdentity | None, *, timeout: float = ANSWER_SECONDS
 ) -> ClusterState:
-    """Return the same through a client. `timeout`: for the first answer of each server."""
+    """Do what `ask_cluster` does, through an open client. `timeout` is for the first answer of each
+    server."""
     answers = await ask_servers(client, timeout=timeout)
     view = cluster_view(answers)
     if reason := replacement(answers):

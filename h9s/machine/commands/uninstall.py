@@ -11,7 +11,7 @@ from h9s.clock import SystemClock
 from h9s.machine import clones, environment
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.installation import Installation
-from h9s.machine.takeover.record import adopted_paths
+from h9s.machine.takeover.record import taken_over_paths
 from h9s.machine.uninstall import Uninstallation
 from h9s.machine_parts.layout import Layout
 from h9s.programs.progress import Progress
@@ -46,7 +46,7 @@ def command(yes: bool, force: bool, allow_last_copy: bool, keep_copies: bool) ->
         click.confirm(f"Remove h9s, and all pods, {volumes} and state snapshots on this machine?", abort=True)
     environment.load(layout.environment)
     installation = Installation()
-    kept = adopted_paths(layout)
+    kept = taken_over_paths(layout)
     is_clone = identity is not None and asyncio.run(clones.is_clone(identity, layout, clock=SystemClock()))
     if is_clone:
         click.echo("This machine is a clone, so its original stays in the cluster")

@@ -97,7 +97,8 @@ def command(no_example: bool, kubeconfig: bool | None, state_dir: Path, **option
 
 
 def _add_context(layout: Layout, is_wanted: bool | None) -> bool:
-    """Return whether the user's kubeconfig leads to the cluster now. The cluster runs in any case."""
+    """Add the cluster's context to the user's kubeconfig if that is wanted, and return whether the kubeconfig
+    leads to the cluster now. The cluster runs in any case."""
     context = UserContext(layout.state_dir)
     is_added = False
     try:

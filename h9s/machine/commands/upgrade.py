@@ -80,8 +80,8 @@ def command(source: str | None, back: bool, everywhere: bool, find_links: tuple[
 
 
 async def _warn_of_risks(upgrade: MachineUpgrade, *, everywhere: bool) -> bool:
-    """Return whether something would stop without a machine. An upgrade may be what mends a cluster, so it
-    does not depend on a plan."""
+    """Warn of what would stop without a machine, and return whether there is anything. An upgrade may be what
+    mends a cluster, so it does not depend on getting a plan."""
     try:
         async with upgrade.client() as client:
             plan = await client.plan(

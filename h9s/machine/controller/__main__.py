@@ -125,8 +125,8 @@ async def _serve(
             why_prefer_others=partial(_why_prefer_others, gateway, gateways, server_nodes, settings, layout),
         )
         group.create_task(virtual_addresses.run(), name="virtual-addresses")
-        orders = RequestWatch(client, machine=identity.node_name, layout=layout, rng=rng)
-        group.create_task(orders.run(), name="orders to upgrade")
+        upgrades = RequestWatch(client, machine=identity.node_name, layout=layout, rng=rng)
+        group.create_task(upgrades.run(), name="requests to upgrade")
         maintenances = Informer(client, Maintenance)
         participant = Participant(
             client,
@@ -200,7 +200,8 @@ def _is_haproxy_serving(layout: Layout) -> bool:
 
 
 def _present_seeds(layout: Layout) -> list[str]:
-    """The file is read again, so that a new `--join` needs no restart."""
+    """Return the API addresses of the servers of `--join`. The file is read again, so that a new `--join`
+    needs no restart."""
     try:
         return joined_apis(load_settings(layout.configuration))
     except UsageError as error:

@@ -18,10 +18,12 @@ _INTERVAL_SECONDS = 10.0
 
 
 class AdminConfigUpdater:
-    """Changes one file. Whoever copies it to another machine reaches the cluster although servers fail."""
+    """Keeps the apiservers in one client configuration current. Whoever copies the file to another machine
+    reaches the cluster although servers fail."""
 
     def __init__(self, client: Client, path: Path, *, virtual_address: str = "") -> None:
-        """`virtual_address`: the one of the API ("host:port"), which comes first; "": there is none."""
+        """Put `virtual_address`, that of the API as "host:port", first in the file. It is empty if there is
+        none."""
         self._client = client
         self._path = path
         self._virtual_address = virtual_address

@@ -25,8 +25,8 @@ _COMPARE_SECONDS = 600.0
 
 
 class FirewallUpdater:
-    """Without an active firewall it asks the cluster nothing, and while nothing changes it seldom starts a
-    program."""
+    """Keeps the rules of h9s current in the active firewalls. Without an active firewall it asks the cluster
+    nothing, and while nothing changes it seldom starts a program."""
 
     def __init__(
         self,
@@ -37,7 +37,7 @@ class FirewallUpdater:
         installed: Callable[[], Sequence[Firewall]],
         own_server: str = "",
     ) -> None:
-        """`own_server`: the address of this machine's apiserver, if it has one."""
+        """Prepare the updater. `own_server` is the address of this machine's apiserver, if it has one."""
         self._own_server = own_server
         self._client = client
         self._layout = layout

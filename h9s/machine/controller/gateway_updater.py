@@ -20,7 +20,8 @@ _INTERVAL_SECONDS = 10.0
 
 
 class GatewayUpdater:
-    """A server that has joined learns the address of the Service `kubernetes` only from the cluster."""
+    """Keeps a server's gateway certificate and kubeconfigs current. This is needed because a server that has
+    joined learns the address of the Service `kubernetes` only from the cluster."""
 
     def __init__(self, client: Client, files: GatewayFiles, *, address: str) -> None:
         self._client = client
@@ -38,7 +39,7 @@ class GatewayUpdater:
             await asyncio.sleep(_INTERVAL_SECONDS)
 
     async def update(self) -> None:
-        """Write what has changed. A finding of a file is logged once, and the next call tries again."""
+        """Write what has changed. A problem with a file is logged once, and the next call tries again."""
         findings = []
         for step in (self._update_kubeconfigs, self._update_certificate):
             try:

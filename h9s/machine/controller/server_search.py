@@ -24,8 +24,11 @@ _ANSWER_SECONDS = 3.0
 
 
 class ServerSearch:
-    """`own`: this server's present addresses. `seeds` returns further API addresses at which servers may be,
-    and is called for each search."""
+    """Looks for the other servers while this one has no leader.
+
+    `own` has this server's present addresses. `seeds` returns further API addresses at which servers may be,
+    and is called for each search.
+    """
 
     def __init__(self, client: Client, own: Replica, *, seeds: Callable[[], Iterable[str]]) -> None:
         self._client = client

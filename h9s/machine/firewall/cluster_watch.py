@@ -20,10 +20,10 @@ _REPLICAS_SECONDS = 3.0
 
 
 class ClusterWatch:
-    """Knows the facts while it runs."""
+    """Keeps the `ClusterFacts` current while it runs."""
 
     def __init__(self, client: Client, *, node_name: str, own_server: str = "") -> None:
-        """`own_server`: the address of this machine's apiserver, if it has one."""
+        """Prepare the informers. `own_server` is the address of this machine's apiserver, if it has one."""
         self._own_server = own_server
         self._client = client
         self._node_name = node_name
@@ -64,8 +64,8 @@ class ClusterWatch:
         raise AssertionError("these tasks do not end")
 
     async def _follow_servers(self) -> NoReturn:
-        """A server without pods has no Node. Replicas answer without a majority too, which a firewall may
-        have cost them."""
+        """Keep asking the replicas for the servers' addresses, because a server without pods has no Node.
+        Replicas also answer without a majority, which a firewall may have cost them."""
         while True:
             try:
                 replicas = (await self._client.cluster_status()).replicas
@@ -80,7 +80,8 @@ class ClusterWatch:
             await asyncio.sleep(_REPLICAS_SECONDS)
 
     async def _follow_announcements(self) -> NoReturn:
-        """A server with a new address has to be let in before a majority can store that address."""
+        """Keep asking this machine's apiserver for the new addresses that others have announced. A server
+        with a new address has to be let in before a majority can store that address."""
         while True:
             try:
                 status = await self._client.cluster_status(self._own_server)

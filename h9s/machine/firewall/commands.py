@@ -27,18 +27,18 @@ _LOCK_SECONDS = 0.2
 
 
 def installed_firewalls() -> list[Firewall]:
-    """Return those that this machine has, whether they are on or off."""
+    """Return the firewalls that this machine has, whether they are on or off."""
     known: dict[str, Firewall] = {"ufw": Ufw(run_command), "firewall-cmd": Firewalld(run_command)}
     return [firewall for program, firewall in known.items() if find_program(program)]
 
 
 def active_firewalls() -> list[Firewall]:
-    """Return those that are on."""
+    """Return the firewalls that are on."""
     return [firewall for firewall in installed_firewalls() if firewall.stamp() is not None]
 
 
 def this_machine(identity: MachineIdentity, settings: MachineSettings) -> Machine:
-    """This machine, as its firewall has to know it."""
+    """Describe this machine as its firewall has to know it."""
     uses_engine = (settings.runtime, settings.pod_network) == ("docker", "engine")
     return Machine(
         identity.node_name, identity.role == SERVER, settings, _range_of("docker0") if uses_engine else ""
@@ -51,7 +51,8 @@ def _range_of(device: str) -> str:
 
 
 async def ask_needs(machine: Machine, layout: Layout, *, seconds: float) -> Needs:
-    """The needs by what the cluster says within this time. Raises UsageError without credentials."""
+    """Return the machine's needs, by what the cluster says within this time. Raises UsageError without
+    credentials."""
     config = ClientConfig.load(layout.client_config(MACHINE_CONTROLLER if machine.is_server else HOWBELET))
     async with Client(
         with_generation(config), clock=SystemClock(), rng=system_random(), name="h9s"

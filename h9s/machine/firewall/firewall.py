@@ -22,13 +22,13 @@ _COMMAND_SECONDS = 120.0
 
 
 class FirewallError(H9sError):
-    """A command of the firewall has failed; the message has its own."""
+    """A command of the firewall has failed. The message quotes the command's own."""
 
 
 @dataclass(frozen=True)
 class Difference:
-    """How a firewall differs from the needs, as rules in its own words. `overruled`: the administrator's
-    rules that forbid exactly what is needed."""
+    """The difference between a firewall and the needs, as rules in the firewall's own words. `overruled` are
+    the administrator's rules that forbid exactly what is needed."""
 
     missing: tuple[str, ...] = ()
     surplus: tuple[str, ...] = ()
@@ -51,7 +51,8 @@ class Firewall(Protocol):
     listing: str
 
     def stamp(self) -> Hashable | None:
-        """None while it is off; otherwise a value that changes with its saved rules. Starts no program."""
+        """Return a value that changes with the firewall's saved rules, or None while it is off. This starts
+        no program."""
 
     async def compare(self, needs: Needs) -> Difference:
         """Return what `apply` would change."""
@@ -64,7 +65,7 @@ class Firewall(Protocol):
         """
 
     async def withdraw(self) -> bool:
-        """Remove all rules of h9s, also while it is off. Returns whether there were any."""
+        """Remove all rules of h9s, also while the firewall is off. Return whether there were any."""
 
 
 def find_program(name: str) -> str | None:
@@ -73,7 +74,7 @@ def find_program(name: str) -> str | None:
 
 
 def change_times(paths: Iterable[Path]) -> tuple[int | None, ...]:
-    """When each file was last written; None for those that are missing."""
+    """Return when each file was last written, or None for those that are missing."""
 
     def changed(path: Path) -> int | None:
         try:
@@ -85,7 +86,8 @@ def change_times(paths: Iterable[Path]) -> tuple[int | None, ...]:
 
 
 async def run_command(words: Sequence[str]) -> str:
-    """Return a `Run`. The program is never killed: it could leave half of the rules."""
+    """Run a command of a firewall, and return its output. The program is never killed, because it could leave
+    half of the rules."""
     command = (find_program(words[0]) or words[0], *words[1:])
     done = await run_program(command, seconds=_COMMAND_SECONDS, error=FirewallError, kill=False)
     return done.check(FirewallError, f"`{shlex.join(words)}` failed")

@@ -53,7 +53,7 @@ _WEB_PORTS = {"http": "80", "https": "443"}
 
 
 def rules_for(needs: Needs) -> dict[str, list[str]]:
-    """Return the rich rules of each policy, as firewalld prints them. Pure."""
+    """Return the rich rules of each policy, as firewalld prints them."""
     inward = []
     for each in needs.openings:
         to = f' destination address="{each.destination}"' if each.destination else ""
@@ -73,7 +73,7 @@ def _match(side: str, address: str) -> str:
 
 def settings_in(listing: str) -> dict[str, list[str]]:
     """Return what each zone or policy has in the output of --list-all-zones or --list-all-policies, as the
-    ends of options: "port=80/tcp" for --add-port=80/tcp. Pure."""
+    ends of options: "port=80/tcp" for --add-port=80/tcp."""
     found: dict[str, list[str]] = {}
     settings: list[str] = []
     key = ""
@@ -92,7 +92,7 @@ def settings_in(listing: str) -> dict[str, list[str]]:
 
 
 def limited_ports(zones: str) -> Iterator[PortRange]:
-    """Yield the ports that the zones of this listing open to chosen senders. Pure."""
+    """Yield the ports that the zones of this listing open to chosen senders."""
     for settings in settings_in(zones).values():
         has_sources = any(each.startswith("source=") for each in settings)
         for found in filter(None, map(_OPENS.fullmatch, settings)):
@@ -101,7 +101,8 @@ def limited_ports(zones: str) -> Iterator[PortRange]:
 
 
 def _narrowed(policies: str, zones: str, needs: Needs) -> Needs:
-    """See `Needs.narrowed`. The listings are those of the saved policies and zones."""
+    """Narrow the needs as `Needs.narrowed` describes. The listings are those of the saved policies and
+    zones."""
     saved = settings_in(policies).get(_INPUT, [])
 
     def is_open(opening: Opening) -> bool:
@@ -121,7 +122,7 @@ def _changes(wanted: list[str], present: list[str]) -> tuple[list[str], list[str
 
 
 def _rule_changes(listing: str, needs: Needs) -> Iterator[tuple[str, list[str], list[str]]]:
-    """Each policy, the rules that it lacks, and those that it has to lose."""
+    """Yield each policy with the rules that it lacks, and those that it has to lose."""
     policies = settings_in(listing)
     for policy, wanted in rules_for(needs).items():
         settings = (each.partition("=") for each in policies.get(policy, ()))
@@ -130,7 +131,7 @@ def _rule_changes(listing: str, needs: Needs) -> Iterator[tuple[str, list[str], 
 
 
 class Firewalld:
-    """A `Firewall`."""
+    """The `Firewall` that works through the commands of firewalld."""
 
     name = "firewalld"
     listing = f"firewall-cmd --info-policy {_INPUT}"
@@ -143,7 +144,7 @@ class Firewalld:
         self._process: Path | None = None
 
     def stamp(self) -> Hashable | None:
-        """See `Firewall`."""
+        """Return a value that changes with the saved rules, or None while firewalld is off."""
         if self._process is None or not _is_firewalld(self._process):
             processes = (each for each in self._proc.iterdir() if each.name.isdecimal())
             self._process = next(filter(_is_firewalld, processes), None)
@@ -152,7 +153,7 @@ class Firewalld:
         return self._process, change_times([*self._files, *sorted(self._zones.glob("*.xml"))])
 
     async def compare(self, needs: Needs) -> Difference:
-        """See `Firewall`."""
+        """Return what `apply` would change."""
         running, saved, zones = await self._read()
         changes = list(_rule_changes(running, _narrowed(saved, zones, needs)))
         devices = await self._unnamed_devices(_RUNTIME, needs)
@@ -162,7 +163,7 @@ class Firewalld:
         )
 
     async def apply(self, needs: Needs) -> Applied:
-        """See `Firewall`."""
+        """Make the rules of h9s what is needed, now and after a reboot."""
         running, saved, zones = await self._read()
         needs = _narrowed(saved, zones, needs)
         done, named = await _together(self._save_rules(saved, needs), self._name_devices(zones, needs))
@@ -176,7 +177,7 @@ class Firewalld:
         return Applied(needs, tuple(dict.fromkeys(done)))
 
     async def withdraw(self) -> bool:
-        """See `Firewall`."""
+        """Remove all rules of h9s, and return whether there were any."""
         is_on = self.stamp() is not None
         saved = [file.stem for file in self._files if file.exists()]
         command = _PERMANENT if is_on else ("firewall-offline-cmd",)
@@ -222,7 +223,8 @@ class Firewalld:
         return done
 
     async def _unnamed_devices(self, command: tuple[str, ...], needs: Needs, zones: str = "") -> list[str]:
-        """The administrator may move them to another zone. Lists the zones unless they are given."""
+        """Return the devices of h9s that no zone names yet; the administrator may move them to another zone.
+        The zones are listed unless they are given."""
         if not needs.forwarded:
             return []
         zones = zones or await self._run([*command, "--list-all-zones"])
@@ -250,8 +252,8 @@ class Firewalld:
         return done
 
     async def _reload(self) -> None:
-        """A reload forgets what the administrator has changed without --permanent: that may be the rule by
-        which they are logged in. So it is changed again."""
+        """Reload firewalld, and then repeat what the administrator has changed without --permanent. A reload
+        forgets that, and it may be the rule by which they are logged in."""
         before = await self._running_settings()
         await self._run([*_RUNTIME, "--reload"])
         after = await self._running_settings()
@@ -265,7 +267,7 @@ class Firewalld:
                 await self._run([*_RUNTIME, owner, f"--add-{setting}"])
 
     async def _running_settings(self) -> dict[str, list[str]]:
-        """By the option that selects each zone or policy."""
+        """Return the running settings of each zone and policy, by the option that selects it."""
         listings = (self._run([*_RUNTIME, f"--list-all-{kind}"]) for kind in ("zones", "policies"))
         zones, policies = map(settings_in, await _together(*listings))
         return {
@@ -276,14 +278,15 @@ class Firewalld:
 
 
 async def _together(*work: Awaitable[Any]) -> list[Any]:
-    """Each firewall-cmd spends most of its time starting. A failure is raised once all have ended."""
+    """Run commands at the same time, because each firewall-cmd spends most of its time starting. A failure is
+    raised once all have ended."""
     tasks = [asyncio.ensure_future(each) for each in work]
     await asyncio.gather(*tasks, return_exceptions=True)
     return [task.result() for task in tasks]
 
 
 def _is_firewalld(process: Path) -> bool:
-    """Return whether it is the firewalld of this machine, and not of a container."""
+    """Return whether the process is the firewalld of this machine, and not of a container."""
     try:
         name = (process / "comm").read_bytes()
         return name == b"firewalld\n" and (process / "ns/net").samefile(process.parent / "self/ns/net")

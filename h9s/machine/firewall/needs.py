@@ -27,8 +27,8 @@ PortRange = tuple[str, range]
 
 @dataclass(frozen=True)
 class ClusterFacts:
-    """What is known of the cluster. `servers`: their addresses; `pods`: those of this machine.
-    `is_complete`: otherwise there may be more, so nothing may be closed."""
+    """The known facts about the cluster. `servers` are addresses, and `pods` are those of this machine.
+    Unless `is_complete` is set, there may be more, so nothing may be closed."""
 
     network: network_pb2.ClusterNetworkSpec | None = None
     nodes: Collection[core_pb2.Node] = ()
@@ -40,8 +40,8 @@ class ClusterFacts:
 
 @dataclass(frozen=True)
 class Opening:
-    """Ports of this machine. `sources`: addresses and ranges; None: anyone. `destination` "": at all of its
-    addresses."""
+    """Some ports of this machine that have to be open. `sources` are addresses and ranges, or None for
+    anyone. An empty `destination` means all addresses of the machine."""
 
     purpose: str
     protocol: str
@@ -50,7 +50,7 @@ class Opening:
     destination: str = ""
 
     def port_words(self, dash: str = "-") -> list[str]:
-        """One word for each port, or one for a whole range."""
+        """Return one word for each port, or one for a whole range."""
         ports = self.ports
         return [f"{ports[0]}{dash}{ports[-1]}"] if isinstance(ports, range) else list(map(str, ports))
 
@@ -62,8 +62,8 @@ class Opening:
 
 @dataclass(frozen=True)
 class Needs:
-    """`forwarded`: the range from and to which packets are forwarded; "": none. `members`: the
-    addresses of all machines and pods."""
+    """All that a firewall has to let through. `forwarded` is the range from and to which packets are
+    forwarded, or empty. `members` are the addresses of all machines and pods."""
 
     openings: tuple[Opening, ...] = ()
     forwarded: str = ""
@@ -71,8 +71,12 @@ class Needs:
     members: tuple[str, ...] = ()
 
     def narrowed(self, limited: Collection[PortRange], *, is_open: Callable[[Opening], bool]) -> Needs:
-        """Open to members only what the administrator's own rules give to chosen senders. But what h9s has
-        opened to anyone stays so: a rule for one more sender must not shut out all others."""
+        """Return the needs with those ports open only to members that the administrator's own rules give to
+        chosen senders.
+
+        What h9s has already opened to anyone stays so: a rule for one more sender must not shut out all
+        others.
+        """
 
         def is_limited(opening: Opening) -> bool:
             # Not WireGuard, the only UDP for anyone: members behind NAT have unknown addresses.
@@ -90,14 +94,15 @@ class Needs:
         return replace(self, openings=tuple(openings))
 
     def describe(self) -> list[str]:
-        """One line for each need."""
+        """Return one line for each need."""
         forwarding = [f"forwarding from and to {self.forwarded} (pods)"] if self.forwarded else []
         return [*map(str, self.openings), *forwarding]
 
 
 @dataclass(frozen=True)
 class Machine:
-    """This machine. `engine_range`: that of Docker's own bridge; "" unless pods use it."""
+    """This machine, as its firewall has to know it. `engine_range` is that of Docker's own bridge, and is
+    empty unless pods use that."""
 
     node_name: str
     is_server: bool
@@ -106,12 +111,12 @@ class Machine:
 
     @property
     def runs_pods(self) -> bool:
-        """Whether it has a howbelet and a proxy."""
+        """Whether the machine has a howbelet and a proxy."""
         return self.settings.worker or not self.is_server
 
     @property
     def connects_pods(self) -> bool:
-        """Whether its pods have addresses of the cluster's range."""
+        """Whether the machine's pods have addresses of the cluster's range."""
         return self.runs_pods and (self.settings.runtime, self.settings.pod_network) == ("docker", "cluster")
 
 
@@ -135,6 +140,8 @@ def needs_of(machine: Machine, facts: ClusterFacts) -> Needs:
 
 
 class _Senders(NamedTuple):
+    """The addresses and ranges of each group of senders that a port can be opened to."""
+
     nodes: tuple[str, ...]
     servers: tuple[str, ...]
     pods: tuple[str, ...]
@@ -173,7 +180,7 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
 
 
 def _scrape_ports(machine: Machine, facts: ClusterFacts) -> tuple[int, ...]:
-    """Only the one that the howbelet has got: the other may be a kubelet's."""
+    """Return only the scrape port that the howbelet has got. The other one may be a kubelet's."""
     announced = {
         scrape_ports.port_of(node) for node in facts.nodes if node.metadata.name == machine.node_name
     }
@@ -183,8 +190,8 @@ def _scrape_ports(machine: Machine, facts: ClusterFacts) -> tuple[int, ...]:
 
 
 def _volume_peers(machine: Machine, facts: ClusterFacts, addresses: tuple[str, ...]) -> tuple[str, ...]:
-    """From where other copies connect: the nodes' `addresses`, and through WireGuard their pods' gateways.
-    Nothing if this machine keeps no copies."""
+    """Return the addresses from which other copies of volumes connect: the nodes' `addresses`, and through
+    WireGuard their pods' gateways. There are none if this machine keeps no copies."""
     others = {node.metadata.name: node for node in facts.nodes}
     if replication.offer_of(others.pop(machine.node_name, core_pb2.Node())).problem:
         return ()
@@ -204,7 +211,7 @@ def _components(machine: Machine) -> list[str]:
 
 
 def _addresses(nodes: Iterable[core_pb2.Node]) -> set[str]:
-    """Return all from which their packets may come."""
+    """Return all addresses from which the packets of these nodes may come."""
     found: set[str] = set()
     for node in nodes:
         found.update(one.address for one in node.status.addresses if one.type in ("InternalIP", "ExternalIP"))
@@ -213,19 +220,22 @@ def _addresses(nodes: Iterable[core_pb2.Node]) -> set[str]:
 
 
 def _sorted(texts: Iterable[str]) -> tuple[str, ...]:
-    """Only addresses of single machines, as firewalls write them: each node reports its own."""
+    """Return the addresses of single machines, sorted and as firewalls write them. Anything else is dropped,
+    because each node reports its own addresses."""
     found = {ip_address(text) for text in texts if is_ip(text) and "%" not in text}
     usable = [each for each in found if not (each.is_loopback or each.is_unspecified or each.is_multicast)]
     return tuple(map(str, sorted(usable, key=lambda each: (each.version, int(each)))))
 
 
 def _ports_on_the_host(pods: Iterable[core_pb2.Pod], protocol: str, *, all_pods: bool) -> tuple[int, ...]:
-    ports = {
-        port.container_port
-        for pod in pods
-        if (all_pods or pod.spec.host_network) and not is_terminal(pod)
-        for container in (*pod.spec.init_containers, *pod.spec.containers)
-        for port in container.ports
-        if (port.protocol or "TCP").lower() == protocol
-    }
+    ports: set[int] = set()
+    for pod in pods:
+        if is_terminal(pod) or not (all_pods or pod.spec.host_network):
+            continue
+        for container in (*pod.spec.init_containers, *pod.spec.containers):
+            ports.update(
+                port.container_port
+                for port in container.ports
+                if (port.protocol or "TCP").lower() == protocol
+            )
     return tuple(sorted(ports))

@@ -27,7 +27,7 @@ _ENABLED = re.compile(r"""^ENABLED=["']?yes""", re.MULTILINE | re.IGNORECASE)
 
 
 def rules_for(needs: Needs) -> Iterator[str]:
-    """Yield the arguments of `ufw` for each rule, as `ufw show added` prints them. Pure."""
+    """Yield the arguments of `ufw` for each rule, as `ufw show added` prints them."""
     for each in needs.openings:
         words = each.port_words(":")
         for first in range(0, len(words), _PORTS_IN_A_RULE):
@@ -42,7 +42,7 @@ def rules_for(needs: Needs) -> Iterator[str]:
 
 
 def difference(added: str, needs: Needs) -> Difference:
-    """Compare the output of `ufw show added` with the needs. Pure."""
+    """Compare the output of `ufw show added` with the needs."""
     wanted = dict.fromkeys(rules_for(needs))
     present, surplus, overruled = set(), [], []
     for found in filter(None, map(_ADDED.fullmatch, added.splitlines())):
@@ -57,7 +57,7 @@ def difference(added: str, needs: Needs) -> Difference:
 
 
 def narrowed(added: str, needs: Needs) -> Needs:
-    """See `Needs.narrowed`. `added`: the output of `ufw show added`. Pure."""
+    """Narrow the needs as `Needs.narrowed` describes. `added` is the output of `ufw show added`."""
     limited: list[PortRange] = []
     for found in filter(None, map(_ADDED.fullmatch, added.splitlines())):
         packets = (_OF_SOME if found["action"] in ("allow", "limit") else _OF_ANYONE).fullmatch(
@@ -74,7 +74,7 @@ def narrowed(added: str, needs: Needs) -> Needs:
 
 
 class Ufw:
-    """A `Firewall`."""
+    """The `Firewall` that works through the command `ufw`."""
 
     name = "ufw"
     listing = "ufw status"
@@ -84,7 +84,7 @@ class Ufw:
         self._etc = etc
 
     def stamp(self) -> Hashable | None:
-        """See `Firewall`."""
+        """Return a value that changes with the saved rules, or None while ufw is off."""
         try:
             settings = (self._etc / "ufw.conf").read_text(encoding="utf-8", errors="replace")
         except FileNotFoundError:
@@ -93,12 +93,12 @@ class Ufw:
         return change_times(rules) if _ENABLED.search(settings) else None
 
     async def compare(self, needs: Needs) -> Difference:
-        """See `Firewall`."""
+        """Return what `apply` would change."""
         added = await self._read()
         return difference(added, narrowed(added, needs))
 
     async def apply(self, needs: Needs) -> Applied:
-        """See `Firewall`."""
+        """Make the rules of h9s what is needed, now and after a reboot."""
         added = await self._read()
         needs = narrowed(added, needs)
         found = difference(added, needs)
@@ -109,7 +109,7 @@ class Ufw:
         return Applied(needs, (*found.missing, *deletions))
 
     async def withdraw(self) -> bool:
-        """See `Firewall`."""
+        """Remove all rules of h9s, and return whether there were any."""
         return bool((await self.apply(Needs())).changes)
 
     async def _read(self) -> str:

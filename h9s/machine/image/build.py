@@ -51,7 +51,8 @@ class ImageError(H9sError):
 
 
 def python_image() -> str:
-    """Python's own image of this minor version: the installed packages were built for that."""
+    """Return the name of Python's own image of this minor version, for which the installed packages were
+    built."""
     return f"python:{sys.version_info.major}.{sys.version_info.minor}-slim"
 
 
@@ -69,7 +70,7 @@ async def pull(image: str, *, clock: Clock) -> None:
 def build(names: Sequence[str], *, base: str) -> int:
     """Build an image of the installed version, and return its size in bytes. It gets its names once it works.
 
-    `base`: Python's own image, which the engine has, or SCRATCH for this machine's Python. Raises
+    `base` is Python's own image, which the engine has, or SCRATCH for this machine's Python. Raises
     EngineError, ImageError, UsageError.
     """
     with (

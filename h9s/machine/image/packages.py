@@ -31,7 +31,7 @@ _RECORDS = ("RECORD", "direct_url.json")
 def add_packages(root: ImageRoot, *, interpreter: str) -> None:
     """Add a virtual environment with h9s, and its programs in /usr/local/bin.
 
-    `interpreter`: the path of Python in the image, of the same minor version as this process's. Raises
+    `interpreter` is the path of Python in the image, of the same minor version as this process's. Raises
     UsageError if packages cannot be told apart from others on this machine.
     """
     folder = Path(interpreter).parent

@@ -16,7 +16,7 @@ class ImageRoot:
     relative to its root; a path that is added twice keeps its first content."""
 
     def __init__(self, archive: tarfile.TarFile) -> None:
-        """`archive`: opened with `dereference`."""
+        """Write into `archive`, which must be opened with `dereference`."""
         self._archive = archive
         self._root = RootArchive(archive)
 
@@ -35,8 +35,8 @@ class ImageRoot:
         self._add_parents(f"{path}/")
 
     def copy(self, source: Path, path: str = "") -> None:
-        """Copy a file, or what a link leads to; a Python module with its compiled form. `path`: where to;
-        default: the same place. Without a file, do nothing."""
+        """Copy a file, or what a link leads to, to `path`, or by default to the same place. A Python module
+        is copied with its compiled form. If there is no such file, do nothing."""
         path = path or str(source).lstrip("/")
         if not source.is_file() or _COMPILED in source.parts:
             return
@@ -47,7 +47,7 @@ class ImageRoot:
                 self._copy(compiled, f"{PurePosixPath(path).parent}/{_COMPILED}/{compiled.name}")
 
     def copy_tree(self, source: Path, path: str = "", *, without: tuple[str, ...] = ()) -> None:
-        """Copy all files below a folder. `without`: patterns of names that are left out."""
+        """Copy all files below a folder, except those whose names match a pattern in `without`."""
         for entry in sorted(source.iterdir()):
             if any(entry.match(pattern) for pattern in without):
                 continue

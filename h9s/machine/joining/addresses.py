@@ -17,8 +17,8 @@ from h9s.network.source_address import source_towards
 
 @dataclass(frozen=True)
 class HostAddress:
-    """An IPv4 address of this machine. `is_default`: its device has the default route. `is_bridge`: its
-    device connects containers or virtual machines."""
+    """An IPv4 address of this machine. `is_default` says that its device has the default route, and
+    `is_bridge` that its device connects containers or virtual machines."""
 
     ip: str
     device: str
@@ -28,8 +28,8 @@ class HostAddress:
 
 
 def find_address(settings: MachineSettings) -> str:
-    """This machine's address: the configured one, else the one on the way to a server that it joins, else one
-    that `choose_address` finds. Raises UsageError."""
+    """Return this machine's address: the configured one, else the one on the way to a server that it joins,
+    else one that `choose_address` finds. Raises UsageError."""
     if settings.address:
         return settings.address
     for server in settings.join:
@@ -59,7 +59,8 @@ def choose_address(addresses: Sequence[HostAddress], *, vip: str) -> str:
 
 
 def source_address(server: str) -> str:
-    """This machine's address on the way to a server ("host:port"); "" if there is no way. Sends nothing."""
+    """Return this machine's address on the way to a server ("host:port"), or "" if there is no way. Nothing
+    is sent."""
     host, _, port = server.rpartition(":")
     try:
         return source_towards(host.strip("[]"), int(port))
@@ -74,7 +75,7 @@ def is_usable(address: str, vip: str) -> bool:
 
 
 def host_addresses() -> list[HostAddress]:
-    """Return all IPv4 addresses of this machine. Must not run in an event loop's thread."""
+    """Return all IPv4 addresses of this machine. The call must not run in an event loop's thread."""
     with IPRoute() as route:
         defaults = {message.get("RTA_OIF") for message in route.get_default_routes(family=socket.AF_INET)}
     with Links() as links:
@@ -103,9 +104,8 @@ def gateways_from_here(
     listed: Collection[tuple[str, int]], *, servers: Collection[str], join: Collection[str]
 ) -> set[tuple[str, int]]:
     """Return the gateways as this machine reaches them: beyond their NAT, at the hosts where it has joined.
-    Pure.
 
-    `servers`: the addresses in its client configuration.
+    `servers` are the addresses in its client configuration.
     """
     hosts = {server.rpartition(":")[0] for server in servers}
     is_beyond = hosts <= {one.rpartition(":")[0] for one in join} and hosts.isdisjoint(dict(listed))

@@ -46,7 +46,7 @@ async def await_defaults(client: Client) -> MachineDefaults:
 
 
 def wanted_defaults(defaults: MachineDefaults, settings: MachineSettings, role: Role) -> MachineDefaults:
-    """Return the defaults that apply to this machine, and that its own settings leave open. Pure."""
+    """Return the defaults that apply to this machine, and that its own settings leave open."""
     names = set(FIELDS) - settings.given if settings.cluster_defaults else set()
     runs_ingress = settings.ingress
     if role == SERVER:
@@ -68,9 +68,10 @@ def take_defaults(
     role: Role,
     rivals: Sequence[Verdict] = (),
 ) -> MachineDefaults:
-    """Save the defaults that fit this machine and return them. Prints what it takes and what it leaves out.
+    """Save the defaults that fit this machine and return them. Print what it takes and what it leaves out.
 
-    `rivals`: what has the Ingress' ports in the cluster. Blocks, and must not run in an event loop's thread.
+    `rivals` say what has the Ingress' ports in the cluster. The call blocks, and must not run in an event
+    loop's thread.
     """
     taken = wanted_defaults(defaults, settings, role)
     if taken.vip and (problem := _vip_problem(replace(settings, vip=taken.vip))):

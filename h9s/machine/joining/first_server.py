@@ -48,7 +48,8 @@ class Decision(Enum):
 
 
 def decide(*, is_first: bool, answers: Collection[Answer], seconds: float) -> Decision:
-    """`answers`: of the other servers, which have been asked for so many seconds."""
+    """Decide whether this server joins, founds the cluster, or asks again. `answers` are those of the other
+    servers, which have been asked for `seconds`."""
     if Answer.CLUSTER in answers or not is_first:
         return Decision.JOIN
     longest = _SILENT_SECONDS if Answer.SILENT in answers else _REFUSED_SECONDS
@@ -101,7 +102,7 @@ async def _is_own(address: str, settings: MachineSettings) -> bool:
     except OSError:
         # A machine always knows its own name.
         return False
-    hosts = {str(target[0]) for *_, target in found} - {settings.vip}
+    hosts = {str(address_info[0]) for *_, address_info in found} - {settings.vip}
     if settings.external_address in hosts:
         return True
     # In a thread, because it may ask the kernel with an event loop of its own.

@@ -50,8 +50,8 @@ logger = logging.getLogger(__name__)
 async def set_up_server(
     settings: MachineSettings, layout: Layout, tokens: JoinTokens, *, clock: Clock, rng: random.Random
 ) -> MachineIdentity:
-    """Found a cluster, or join the one at `settings.join`, for as long as it takes. Errors as of `found` and
-    `join_as_server`."""
+    """Found a cluster, or join the one at `settings.join`, for as long as it takes. Raises what `found` and
+    `join_as_server` raise."""
     if layout.apiserver_config.exists():
         # The last attempt was interrupted just before its end.
         return save_identity(layout)

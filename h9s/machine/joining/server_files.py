@@ -32,7 +32,8 @@ from h9s.store.snapshot import StateSnapshot
 
 @dataclass(frozen=True)
 class Cluster:
-    """What a server has to know of its cluster. `ca`: every trusted certificate, the one that signs first."""
+    """The facts that a server has to know of its cluster. `ca` has every trusted certificate, beginning with
+    the one that signs."""
 
     id: str
     ca: pki.Credential
@@ -58,7 +59,7 @@ def save_identity(layout: Layout) -> MachineIdentity:
 
 @dataclass(frozen=True)
 class ServerFiles:
-    """Writes everything but the machine's identity."""
+    """The files of a new server: everything but the machine's identity."""
 
     cluster: Cluster
     machine: MachineSpec
@@ -68,7 +69,7 @@ class ServerFiles:
     def of(
         cls, cluster: Cluster, settings: MachineSettings, layout: Layout, address: str, *, clock: Clock
     ) -> ServerFiles:
-        """Return those of `h9s server`. `address`: this machine's."""
+        """Return the files that `h9s server` needs. `address` is this machine's."""
         machine = MachineSpec.alone(settings, layout, address, is_server=True)
         # A replica of this name is this machine's, before it lost its disk.
         others = [replica for replica in cluster.replicas if replica.id != settings.node_name]
@@ -77,8 +78,8 @@ class ServerFiles:
         )
 
     def write(self, *, incarnation: int = 0, state: StateSnapshot | None = None) -> None:
-        """`incarnation`: as for `data_dir.initialize`. `state`: what a restored cluster begins with. Raises
-        UsageError if there are files already."""
+        """Write all files. `incarnation` is passed to `data_dir.initialize`, and `state` is what a restored
+        cluster begins with. Raises UsageError if there are files already."""
         layout = self.machine.layout
         if layout.server.exists() and any(layout.server.iterdir()):
             raise UsageError(f"{layout.server} already contains files: `h9s uninstall` removes them")
@@ -101,7 +102,7 @@ class ServerFiles:
         shutil.rmtree(staging.state)
 
     def _write_apiserver(self, folder: Layout) -> None:
-        """Write its keys and its configuration."""
+        """Write the apiserver's keys and its configuration."""
         cluster, configuration = self.cluster, inventory_of(self.machine).configuration
         for path, content in zip(folder.ca_files, (cluster.ca.certificate, cluster.ca.key), strict=True):
             write_private(path, content)
@@ -117,7 +118,8 @@ class ServerFiles:
         write_private(folder.apiserver_config, yaml.safe_dump(document, sort_keys=False).encode())
 
     def write_clients(self, *, keeps_node: bool = False) -> None:
-        """Write the client configurations. `keeps_node`: not the howbelet's, which was adopted."""
+        """Write the client configurations. With `keeps_node`, the howbelet keeps the one that was taken
+        over."""
         for file in inventory_of(self.machine).clients:
             if not (keeps_node and file.role == pki.ROLE_NODE):
                 write_client(file, self.machine, self.cluster.ca, clock=self.clock)

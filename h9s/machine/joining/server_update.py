@@ -43,7 +43,8 @@ def configured_address(layout: Layout) -> str:
 
 
 def update_server(settings: MachineSettings, layout: Layout, address: str, *, clock: Clock) -> None:
-    """Call this before the components start at `address`. Raises UsageError for an unreadable file."""
+    """Adapt the server's files before its components start at `address`. Raises UsageError for an unreadable
+    file."""
     apiserver, before = Settings.load(layout.apiserver_config), configured_address(layout)
     has_moved = address not in _addresses_of(before)
     ca = Credential(certificate=read_pem(apiserver.pki.ca), key=read_pem(apiserver.pki.ca_key))

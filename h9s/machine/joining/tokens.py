@@ -23,7 +23,7 @@ def read_token(file: str, *, variable: str = TOKEN_VARIABLE, prompt: str = "") -
 
 def read_tokens(settings: MachineSettings, *, restores: bool = False) -> JoinTokens:
     """Return the tokens for a server: the one that it joins with, or that its new cluster gets, and the one
-    for the workers of a new cluster. `restores`: it needs the token of a state snapshot. Raises
+    for the workers of a new cluster. `restores` says that it needs the token of a state snapshot. Raises
     UsageError."""
     server = read_token(settings.token_file, prompt="Join token" if settings.join or restores else "")
     worker = read_token(settings.agent_token_file, variable="") if settings.agent_token_file else ""

@@ -33,9 +33,9 @@ async def join_as_worker(
 ) -> MachineIdentity:
     """Get the node's certificate, from whichever server of `settings.join` answers first.
 
-    `token`: the cluster's for workers or servers, or one of `howbectl worker join`. Raises UsageError without
-    a token or with an unsuitable name, UnauthenticatedError for a wrong token, AlreadyExistsError if another
-    node has this name, RefusedError if the clocks differ too much, or this machine cannot use the
+    `token` is the cluster's for workers or servers, or one of `howbectl worker join`. Raises UsageError
+    without a token or with an unsuitable name, UnauthenticatedError for a wrong token, AlreadyExistsError if
+    another node has this name, RefusedError if the clocks differ too much, or this machine cannot use the
     cluster's transport.
     """
     require_valid_name(settings.node_name)

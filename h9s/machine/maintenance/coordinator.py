@@ -1,4 +1,4 @@
-"""Carries out the decisions about orders, on the server that leads Raft."""
+"""Carries out the decisions about Maintenances, on the server that leads Raft."""
 
 from __future__ import annotations
 
@@ -26,32 +26,34 @@ from h9s.diagnosis.reading import Reader
 from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
 from h9s.machine.maintenance.decide import Decision, decide, uncordons
 from h9s.machine.maintenance.observed import Observed, observe
-from h9s.machine.maintenance.window import due_order
+from h9s.machine.maintenance.window import due_reboot
 from h9s.machine.upgrade.lease import MaintenanceLock
 
 logger = logging.getLogger(__name__)
 
 _STEP_SECONDS, _WINDOW_SECONDS, _STATUS_SECONDS = 1.0, 30.0, 5.0
 _RACES = (AlreadyExistsError, ConflictError, NotFoundError)
-#: How many orders are kept of each action and outcome.
+#: How many Maintenances are kept of each action and outcome.
 _KEPT = 3
 
 
 class Coordinator:
-    """Runs on every server. Without an order or a reboot window, it only waits."""
+    """The part of every server's controller that takes Maintenances through their steps. Without a
+    Maintenance or a reboot window, it only waits."""
 
-    def __init__(self, client: Client, orders: Informer[Maintenance], *, api_server: str) -> None:
-        """`api_server` is the address of this machine's apiserver. The caller runs `orders`."""
-        self._client, self._orders, self._api_server = client, orders, api_server
+    def __init__(self, client: Client, requests: Informer[Maintenance], *, api_server: str) -> None:
+        """Follow the Maintenances in `requests`, an informer that the caller runs. `api_server` is the
+        address of this machine's apiserver."""
+        self._client, self._requests, self._api_server = client, requests, api_server
         self._settings = Informer(client, ClusterSettings)
         self._changed = asyncio.Event()
         self._is_tidy = False
-        orders.add_handler(lambda _old, _new: self._changed.set())
+        requests.add_handler(lambda _old, _new: self._changed.set())
         self._settings.add_handler(lambda _old, _new: self._changed.set())
 
     async def run(self) -> NoReturn:
         """Run until cancelled."""
-        await self._orders.synced.wait()
+        await self._requests.synced.wait()
         async with asyncio.TaskGroup() as group:
             group.create_task(follow_new_kind(self._settings), name="cluster settings")
             while True:
@@ -66,13 +68,13 @@ class Coordinator:
 
     async def _look(self) -> float | None:
         """Do what is due. Return how long to wait for a change before the next look."""
-        if any(map(maintenance.is_active, self._orders.items())):
+        if any(map(maintenance.is_active, self._requests.items())):
             self._is_tidy = False
             own = await self._client.cluster_status(self._api_server, timeout=_STATUS_SECONDS)
             if own.role == "leader":
-                orders = maintenance.by_age((await self._client.list(Maintenance)).items)
-                for order in filter(maintenance.is_active, reversed(orders)):
-                    await self._advance(order, own)
+                requests = maintenance.by_age((await self._client.list(Maintenance)).items)
+                for request in filter(maintenance.is_active, reversed(requests)):
+                    await self._advance(request, own)
             return 0.0
         if not self._is_tidy:
             await self._tidy()
@@ -83,29 +85,29 @@ class Coordinator:
                 return _WINDOW_SECONDS
         return None
 
-    async def _advance(self, order: Maintenance, leader: ClusterStatusResponse) -> None:
-        client, name = self._client, order.metadata.name
+    async def _advance(self, request: Maintenance, leader: ClusterStatusResponse) -> None:
+        client, name = self._client, request.metadata.name
         lock = await MaintenanceLock.read(client)
         # In a thread, since the Leases of virtual addresses share this event loop.
         reader = Reader(client, asks_scheduler=False, run=asyncio.to_thread)
-        observed = await reader.ask(partial(observe, leader=leader), order)
+        observed = await reader.ask(partial(observe, leader=leader), request)
         observed = replace(observed, obstacle=lock.refusal(name))
-        if order.status.step == maintenance.PLANNING and not observed.missing:
-            observed = await self._with_plan(order, observed)
-        decision = decide(order, observed)
+        if request.status.step == maintenance.PLANNING and not observed.missing:
+            observed = await self._with_plan(request, observed)
+        decision = decide(request, observed)
         for pod in decision.evictions:
-            if refusal := await self._try([operations.unchanged(order), operations.evict(pod)]):
+            if refusal := await self._try([operations.unchanged(request), operations.evict(pod)]):
                 decision.order.status.message = refusal
-        if refusal := await self._store(order, decision, lock):
-            waiting = copy.deepcopy(order)
+        if refusal := await self._store(request, decision, lock):
+            waiting = copy.deepcopy(request)
             waiting.status.message = refusal
-            if refusal := await self._store(order, Decision(waiting), lock):
+            if refusal := await self._store(request, Decision(waiting), lock):
                 logger.warning("%s cannot go on: %s", name, refusal)
 
-    async def _with_plan(self, order: Maintenance, observed: Observed) -> Observed:
-        machine = order.status.remaining[0]
+    async def _with_plan(self, request: Maintenance, observed: Observed) -> Observed:
+        machine = request.status.remaining[0]
         try:
-            plan = await plan_absence(self._client, order.spec, machine, observed.nodes.get(machine))
+            plan = await plan_absence(self._client, request.spec, machine, observed.nodes.get(machine))
         except H9sError as error:
             if is_retriable(error):
                 raise
@@ -133,25 +135,25 @@ class Coordinator:
         return ""
 
     async def _tidy(self) -> None:
-        """Delete old orders, and free the node and the lock of one that was deleted while it ran."""
+        """Delete old Maintenances, and free the node and the lock of one that was deleted while it ran."""
         nodes, lock = (await self._client.list(Node)).items, await MaintenanceLock.read(self._client)
-        orders = maintenance.by_age((await self._client.list(Maintenance)).items)
-        if any(map(maintenance.is_active, orders)):
+        requests = maintenance.by_age((await self._client.list(Maintenance)).items)
+        if any(map(maintenance.is_active, requests)):
             return
         writes, seen = [*uncordons(nodes), *lock.release()], Counter[tuple[str, str]]()
-        for order in orders:
-            seen[order.spec.action, order.status.phase] += 1
-            if seen[order.spec.action, order.status.phase] > _KEPT:
-                writes.append(operations.delete(order))
+        for request in requests:
+            seen[request.spec.action, request.status.phase] += 1
+            if seen[request.spec.action, request.status.phase] > _KEPT:
+                writes.append(operations.delete(request))
         if writes:
             await self._client.commit(writes)
 
     async def _open_window(self, settings: ClusterSettings) -> None:
         now = self._client.clock.wall()
-        if (order := due_order(settings, now=now)) is None:
+        if (request := due_reboot(settings, now=now)) is None:
             return
         restored_at = generations.of_cluster((await self._client.cluster_status()).cluster_id) / 1000
-        if due_order(settings, now=now, after=restored_at) is not None:
+        if due_reboot(settings, now=now, after=restored_at) is not None:
             used = copy.deepcopy(settings)
             used.status.last_reboot_window.seconds = int(now)
-            await self._client.commit([operations.update_status(used), operations.create(order)])
+            await self._client.commit([operations.update_status(used), operations.create(request)])

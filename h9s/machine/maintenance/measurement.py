@@ -50,10 +50,10 @@ class Measurement:
     cut, so nothing on the machine counts while it lasts."""
 
     def __init__(
-        self, client: Client, order: Maintenance, *, send: Callable[[Probe], Awaitable[bool]]
+        self, client: Client, request: Maintenance, *, send: Callable[[Probe], Awaitable[bool]]
     ) -> None:
-        self._client, self._order, self._send = client, order, send
-        self._machine = order.spec.machines[0]
+        self._client, self._request, self._send = client, request, send
+        self._machine = request.spec.machines[0]
         self._watched: dict[Subject, Watched] = {}
         self._presences: dict[Subject, Presence] = {}
         self._cut_begins = self._cut_ends = math.inf
@@ -64,7 +64,7 @@ class Measurement:
     def expect_cut(self) -> None:
         """Note that the machine has announced its cut. Only the first call counts."""
         self._cut_begins = min(self._cut_begins, self._client.clock.monotonic() + NOTICE_SECONDS)
-        self._cut_ends = self._cut_begins + self._order.spec.cut_seconds
+        self._cut_ends = self._cut_begins + self._request.spec.cut_seconds
 
     def results(self) -> list[DrillResult]:
         """Return what was measured so far: differences first, then the longest times away."""
@@ -84,7 +84,9 @@ class Measurement:
             while True:
                 await asyncio.sleep(max(_SAMPLE_SECONDS, len(self._watched) / _SAMPLES_A_SECOND))
                 now = self._client.clock.monotonic()
-                for subject, watched in self._watched.items() if now >= self._cut_begins - 1 else ():
+                is_due = now >= self._cut_begins - 1
+                due = self._watched if is_due else {}
+                for subject, watched in due.items():
                     if watched.probe is not None:
                         group.create_task(self._sample(watched, watched.probe, now, now - before))
                     elif presence := self._presences.get(subject):
@@ -108,7 +110,7 @@ class Measurement:
                 nodes = await reader.ask(lambda cls, snapshot: snapshot.find(cls), Node)
                 self._was_missed |= self._machine not in ready_names(nodes)
                 if not self.has_begun:
-                    self._watched = await reader.ask(to_watch, self._order)
+                    self._watched = await reader.ask(to_watch, self._request)
                     await gather_bounded(map(self._try_first, self._watched.values()))
                     self.has_begun = True
             except H9sError as error:

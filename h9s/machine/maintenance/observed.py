@@ -39,7 +39,7 @@ class Observed:
     workloads: Mapping[str, str] = field(default_factory=dict)
     #: What is not whole, and why.
     missing: Mapping[Subject, str] = field(default_factory=dict)
-    #: Why the order cannot go on at all: somebody else has the lock, or no plan can be made.
+    #: Why the Maintenance cannot go on at all: somebody else has the lock, or no plan can be made.
     obstacle: str = ""
     #: In the step Planning, once all is whole: the plan for the machine whose turn it is.
     plan: PlanResponse | None = None
@@ -49,11 +49,12 @@ class Observed:
         return [pod for pod in self.pods if pod.spec.node_name == machine]
 
 
-def observe(order: Maintenance, snapshot: Snapshot, *, leader: ClusterStatusResponse) -> Observed:
-    """Return a rule for `Reader.ask`."""
+def observe(request: Maintenance, snapshot: Snapshot, *, leader: ClusterStatusResponse) -> Observed:
+    """Return what a decision about this Maintenance needs to know of the cluster. This is a rule for
+    `Reader.ask`."""
     objects = listed_objects("", snapshot, (*WORKLOADS, "Pod", "Node", "ReplicatedVolume"))
     workloads = [each for each in objects if isinstance(each, Replicated)]
-    missing = dict(_missing_machines_and_copies(order, snapshot, leader))
+    missing = dict(_missing_machines_and_copies(request, snapshot, leader))
     for each in top_level(workloads):
         verdict = problem_of(each, snapshot)
         # A DaemonSet that matches no node lacks no pod.
@@ -67,7 +68,7 @@ def observe(order: Maintenance, snapshot: Snapshot, *, leader: ClusterStatusResp
         replicas={each.metadata.uid: getattr(each.spec, "replicas", 0) for each in workloads},
         workloads={each.metadata.uid: str(_top_of(each)) for each in workloads},
         missing={
-            subject: why for subject, why in missing.items() if str(subject) not in order.status.ignored
+            subject: why for subject, why in missing.items() if str(subject) not in request.status.ignored
         },
     )
 
@@ -79,13 +80,13 @@ def _top_of(workload: Replicated) -> Subject:
 
 
 def _missing_machines_and_copies(
-    order: Maintenance, snapshot: Snapshot, leader: ClusterStatusResponse
+    request: Maintenance, snapshot: Snapshot, leader: ClusterStatusResponse
 ) -> Iterator[tuple[Subject, str]]:
     for replica in leader.replicas:
         if missing_replica(leader, replica.id):
             yield Subject(SERVER, "", replica.id), "it lags behind" if replica.connected else "it is away"
     for node in snapshot.find(Node):
-        answer = order.status.answers.get(node.metadata.name)
+        answer = request.status.answers.get(node.metadata.name)
         has_ingress = answer is not None and answer.ingress
         if why := missing_from_node(node, has_ingress=has_ingress, awaits_proxies=has_ingress):
             yield subject_of(node), f"waiting for {why}"

@@ -1,4 +1,4 @@
-"""Does this machine's part of an order, and answers for it."""
+"""Does this machine's part of a Maintenance, and answers for it."""
 
 from __future__ import annotations
 
@@ -23,25 +23,27 @@ _RETRY_SECONDS = _WATCH_SECONDS = 1.0
 
 
 class Participant:
-    """Runs on every machine."""
+    """The part of every machine's controller that reboots it, cuts it off, or measures the drill of another
+    one."""
 
     def __init__(
         self,
         client: Client,
-        orders: Informer[Maintenance],
+        requests: Informer[Maintenance],
         *,
         machine: str,
         system: System,
         measure: Callable[[Maintenance], Measurement],
     ) -> None:
-        """The caller runs `orders`."""
-        self._client, self._orders, self._machine = client, orders, machine
+        """Follow the Maintenances in `requests`, an informer that the caller runs."""
+        self._client, self._requests, self._machine = client, requests, machine
         self._system, self._measure = system, measure
         self._changed = asyncio.Event()
-        #: By the order's uid: what this machine measures, and its answer if the reboot or cut has failed.
+        #: By the uid of a Maintenance: what this machine measures, and its answer if the reboot or cut has
+        #: failed.
         self._measurements: dict[str, tuple[Measurement, asyncio.Task[NoReturn]]] = {}
         self._failures: dict[str, MachineAnswer] = {}
-        orders.add_handler(self._on_change)
+        requests.add_handler(self._on_change)
 
     def _on_change(self, old: Maintenance | None, new: Maintenance | None) -> None:
         self._changed.set()
@@ -57,44 +59,44 @@ class Participant:
         async with asyncio.TaskGroup() as group:
             while True:
                 self._changed.clear()
-                asking = [each for each in self._orders.items() if self._machine in asked_machines(each)]
-                for order in asking:
-                    uid = order.metadata.uid
-                    if order.status.step == words.PROBING and uid not in self._measurements:
-                        measurement = self._measure(order)
+                asking = [each for each in self._requests.items() if self._machine in asked_machines(each)]
+                for request in asking:
+                    uid = request.metadata.uid
+                    if request.status.step == words.PROBING and uid not in self._measurements:
+                        measurement = self._measure(request)
                         self._measurements[uid] = measurement, group.create_task(measurement.run())
                     try:
-                        await self._follow(order)
+                        await self._follow(request)
                     except H9sError as error:
-                        logger.warning("cannot answer %s yet: %s", order.metadata.name, error.message)
+                        logger.warning("cannot answer %s yet: %s", request.metadata.name, error.message)
                 await is_set_within(self._changed, _RETRY_SECONDS if asking else None)
         raise AssertionError("the loop does not end")
 
-    async def _follow(self, order: Maintenance) -> None:
-        step, given = order.status.step, answer_of(order, self._machine)
+    async def _follow(self, request: Maintenance) -> None:
+        step, given = request.status.step, answer_of(request, self._machine)
         is_disruptive = step in (words.REBOOTING, words.CUTTING)
         if given is None:
-            answer = await self._first_answer(order)
+            answer = await self._first_answer(request)
             if (
                 answer is not None
-                and await self._send(order, answer)
+                and await self._send(request, answer)
                 and is_disruptive
                 and not answer.refusal
             ):
-                await self._act(order)
+                await self._act(request)
         elif is_disruptive and not given.returned and not given.refusal:
-            if failure := self._failures.get(order.metadata.uid):
-                await self._send(order, failure)
+            if failure := self._failures.get(request.metadata.uid):
+                await self._send(request, failure)
             elif step == words.CUTTING:
                 await self._system.remove_cut()
-                await self._send(order, MachineAnswer(returned=True))
+                await self._send(request, MachineAnswer(returned=True))
             elif given.boot_id != self._system.boot_id and await self._system.is_serving():
-                await self._send(order, MachineAnswer(returned=True))
+                await self._send(request, MachineAnswer(returned=True))
 
-    async def _first_answer(self, order: Maintenance) -> MachineAnswer | None:
+    async def _first_answer(self, request: Maintenance) -> MachineAnswer | None:
         """Return the answer to a step, or None if there is none to give now."""
-        status = order.status
-        if is_restored(order, (await self._client.cluster_status()).cluster_id):
+        status = request.status
+        if is_restored(request, (await self._client.cluster_status()).cluster_id):
             return None
         if abs(self._client.clock.wall() - status.since.seconds) > words.ANSWER_SECONDS:
             answer = MachineAnswer(
@@ -103,11 +105,11 @@ class Participant:
         elif status.step not in (words.PROBING, words.REPORTING):
             try:
                 answer = await self._system.examine(
-                    order.spec.action if self._machine in status.remaining else ""
+                    request.spec.action if self._machine in status.remaining else ""
                 )
             except (H9sError, OSError) as error:
                 answer = MachineAnswer(refusal=str(error), reboot_reason="it could not be examined")
-        elif (measuring := self._measurements.get(order.metadata.uid)) is None:
+        elif (measuring := self._measurements.get(request.metadata.uid)) is None:
             answer = MachineAnswer(refusal="it was restarted during the drill, and has lost its measurements")
         elif not measuring[0].has_begun:
             return None
@@ -116,12 +118,12 @@ class Participant:
         answer.step, answer.boot_id = status.step, self._system.boot_id
         return answer
 
-    async def _send(self, order: Maintenance, answer: MachineAnswer) -> bool:
-        """Add to this machine's answer. Return False if the order has moved on, or if the step that `answer`
-        names was answered or cancelled before."""
+    async def _send(self, request: Maintenance, answer: MachineAnswer) -> bool:
+        """Add to this machine's answer. Return False if the Maintenance has moved on, or if the step that
+        `answer` names was answered or cancelled before."""
         while True:
-            current = await self._client.get(Maintenance, order.metadata.name)
-            if (current.metadata.uid, current.status.step) != (order.metadata.uid, order.status.step):
+            current = await self._client.get(Maintenance, request.metadata.name)
+            if (current.metadata.uid, current.status.step) != (request.metadata.uid, request.status.step):
                 return False
             if self._machine not in asked_machines(current):
                 return False
@@ -137,26 +139,27 @@ class Participant:
                 if answer.step in (words.REBOOTING, words.CUTTING):
                     # The answer may be stored all the same, and then the cluster thinks that this one acts.
                     why = f"it did nothing, because the cluster did not confirm its response: {error}"
-                    self._failures = {order.metadata.uid: MachineAnswer(refusal=why)}
+                    self._failures = {request.metadata.uid: MachineAnswer(refusal=why)}
                 raise
             else:
                 return True
 
-    async def _act(self, order: Maintenance) -> None:
-        logger.warning("%s: this machine begins its %s", order.metadata.name, order.spec.action.lower())
+    async def _act(self, request: Maintenance) -> None:
+        logger.warning("%s: this machine begins its %s", request.metadata.name, request.spec.action.lower())
         self._failures = {}
         try:
-            if order.spec.action == words.REBOOT:
+            if request.spec.action == words.REBOOT:
                 await self._system.reboot()
             else:
                 await asyncio.sleep(NOTICE_SECONDS)
-                await self._hold_cut(order)
+                await self._hold_cut(request)
         except (H9sError, OSError) as error:
-            self._failures = {order.metadata.uid: MachineAnswer(refusal=str(error))}
+            self._failures = {request.metadata.uid: MachineAnswer(refusal=str(error))}
 
-    async def _hold_cut(self, order: Maintenance) -> None:
-        """A cut that was shorter than ordered proves nothing, so it must not count as a success."""
-        clock, seconds = self._client.clock, order.spec.cut_seconds
+    async def _hold_cut(self, request: Maintenance) -> None:
+        """Cut this machine off for the requested time, and note a failure if the cut ends early. A shorter
+        cut proves nothing, so it must not count as a success."""
+        clock, seconds = self._client.clock, request.spec.cut_seconds
         await self._system.cut_off(seconds)
         began = clock.monotonic()
         while (elapsed := clock.monotonic() - began) < seconds:
@@ -165,7 +168,7 @@ class Participant:
                     f"the cut of {self._machine} ended after {elapsed:.0f} of {seconds} s, because its rules "
                     "were removed by hand or by a reload of the firewall"
                 )
-                self._failures = {order.metadata.uid: MachineAnswer(refusal=why, returned=True)}
+                self._failures = {request.metadata.uid: MachineAnswer(refusal=why, returned=True)}
                 break
             await asyncio.sleep(_WATCH_SECONDS)
         await self._system.remove_cut()

@@ -39,7 +39,8 @@ _END_SECONDS = 5.0
 
 
 class Presence(NamedTuple):
-    """Whether something serves by its status: at all, without the machine, and with all its pods."""
+    """The state of something by its status: whether it serves at all, without the machine, and with all its
+    pods."""
 
     serves: bool
     serves_without: bool
@@ -59,9 +60,8 @@ class Probe(NamedTuple):
     def __str__(self) -> str:
         if self.path:
             return f"GET {self.host}{self.path} at {self.address}:{self.port}"
-        return f"TCP to {self.address}:{self.port}" + f" and {self.virtual_address}" * bool(
-            self.virtual_address
-        )
+        text = f"TCP to {self.address}:{self.port}"
+        return f"{text} and {self.virtual_address}" if self.virtual_address else text
 
 
 class Sample(NamedTuple):
@@ -84,8 +84,8 @@ class Watched:
 
 
 def presences(machine: str, snapshot: Snapshot) -> dict[Subject, Presence]:
-    """Return a rule for `Reader.ask`, about workloads, claims, and Services that have pods but cannot be
-    probed."""
+    """Return the presence of workloads, claims, and Services that have pods but cannot be probed. This is a
+    rule for `Reader.ask`."""
     found = {}
     ready_pods: dict[str, list[Pod]] = defaultdict(list)
     for workload, ready in _workloads(snapshot):
@@ -124,12 +124,15 @@ def _workloads(snapshot: Snapshot) -> Iterator[tuple[Replicated | Pod, list[Pod]
             yield each, [each] if pods.is_ready(each) else []
 
 
-def to_watch(order: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
-    """Return a rule for `Reader.ask`. A Service shares the fate of its best workload, and an Ingress that of
-    its Service, unless the plan says something worse about it."""
-    machine = order.spec.machines[0]
+def to_watch(drill: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
+    """Return the objects that a drill watches, each with its predicted fate. This is a rule for `Reader.ask`.
+
+    A Service shares the fate of its best workload, and an Ingress that of its Service, unless the plan says
+    something worse about it.
+    """
+    machine = drill.spec.machines[0]
     predicted: dict[str, str] = {}
-    for each in order.status.predictions:
+    for each in drill.status.predictions:
         fate = {plans.OUTAGE: STOPS, plans.DEGRADED: DEGRADED}.get(each.severity)
         if fate or each.reason == PAUSES:
             predicted.setdefault(each.subject, fate or PAUSES)
@@ -202,8 +205,10 @@ def result_of(subject: Subject, watched: Watched, *, cut_ends: float) -> DrillRe
     )
     if not any(each.serves for each in last):
         result.observed = STOPS
+    elif not last[-1].is_complete:
+        result.observed = DEGRADED
     else:
-        result.observed = DEGRADED if not last[-1].is_complete else PAUSES if failed else STAYS
+        result.observed = PAUSES if failed else STAYS
     if planned == STOPS and result.observed != STOPS:
         result.difference = "it kept serving without the machine, although the plan said that it would stop"
     elif planned != STOPS and result.observed == STOPS:

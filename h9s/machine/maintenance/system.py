@@ -39,7 +39,7 @@ _INSIDE = re.compile(r"lo|docker0|br-[0-9a-f]{12}|h9s-.+|h9p.+")
 
 
 class System:
-    """The real machine. Its methods raise H9sError and OSError."""
+    """The real machine, with its operating system. Its methods raise H9sError and OSError."""
 
     def __init__(
         self,
@@ -96,7 +96,8 @@ class System:
             raise
 
     async def _finish_requests(self, addresses: frozenset[str]) -> None:
-        """No connection survives the move of its address, so let as few as possible be open then."""
+        """Hold back new connections to these addresses, and give open ones time to end. No connection
+        survives the move of its address, so as few as possible should be open then."""
         # Imported here, since it would register the Ingress' metrics in this process.
         from h9s.ingress.haproxy import running_haproxies
 
@@ -146,7 +147,7 @@ def why_not_a_machine(root: Path = Path("/")) -> str:
 
 
 def reboot_reason(root: Path = Path("/")) -> str:
-    """Return why the system needs a reboot, or "". Blocks."""
+    """Return why the system needs a reboot, or "". The call blocks."""
     for marker in ("run/reboot-required", "run/reboot-needed"):
         if (root / marker).exists():
             return f"/{marker} exists"

@@ -9,17 +9,18 @@ from h9s.settings.table import RebootWindow
 from h9s.syntax import cron_schedules
 
 
-def due_order(settings: ClusterSettings, *, now: float, after: float = 0.0) -> Maintenance | None:
-    """Return the order for a window that is open, has had none yet, and has opened later than `after`."""
+def due_reboot(settings: ClusterSettings, *, now: float, after: float = 0.0) -> Maintenance | None:
+    """Return the Maintenance for a window that is open, has had none yet, and has opened later than
+    `after`."""
     window = settings.spec.reboot_window
     seconds = 60 * (window.minutes or RebootWindow.minutes)
     after = max(after, now - seconds, settings.status.last_reboot_window.seconds)
     opened = cron_schedules.parse(window.schedule, window.time_zone).latest(after=after, until=now)
     if opened is None:
         return None
-    order = Maintenance()
-    order.metadata.generate_name = "reboot-window-"
-    spec = order.spec
+    request = Maintenance()
+    request.metadata.generate_name = "reboot-window-"
+    spec = request.spec
     spec.action, spec.if_required, spec.not_after.seconds = REBOOT, not window.always, int(opened + seconds)
     spec.delete_empty_dir_data, spec.ignore_unready = window.delete_empty_dir_data, window.ignore_unready
-    return order
+    return request

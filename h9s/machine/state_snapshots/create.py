@@ -46,8 +46,8 @@ async def create_state_snapshot(
 ) -> StateSnapshotSummary:
     """Write this machine's keys and the records of `Client.backup` to `path`, or replace it.
 
-    `rng`: the system's. Raises what the records raise, DamagedError, DiskFullError, and UsageError if a file
-    cannot be read or written; `path` is then unchanged.
+    `rng` must be the system's. Raises what the records raise, DamagedError, DiskFullError, and UsageError if
+    a file cannot be read or written; `path` is then unchanged.
     """
     async with aclosing(records):
         writer = await asyncio.to_thread(_Writer, path, layout=layout, rng=rng, free_bytes=free_bytes)

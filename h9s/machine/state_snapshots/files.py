@@ -16,7 +16,7 @@ _ABANDONED_SECONDS = 3600
 
 
 class StateSnapshotFile(NamedTuple):
-    """A snapshot in the directory. `made_at`: seconds since 1970, as its name says."""
+    """A snapshot in the directory. `made_at` is the time in its name, in seconds since 1970."""
 
     made_at: float
     path: Path
@@ -35,7 +35,8 @@ def unfinished(path: Path) -> Path:
 
 
 def list_state_snapshots(directory: Path) -> list[StateSnapshotFile]:
-    """Return the snapshots that have such a name, the oldest first. Raises UsageError."""
+    """Return the snapshots whose names have the form that `new_path` gives, the oldest first. Raises
+    UsageError."""
     with usage_error_from_os(f"cannot read {directory}"):
         paths = list(directory.iterdir()) if directory.exists() else []
     return sorted(

@@ -36,7 +36,7 @@ class KeyEncryption:
     """Encrypts the keys of one snapshot."""
 
     def __init__(self, token: str, *, rng: random.Random) -> None:
-        """Blocks for some 0.2 s. `rng` must be the system's."""
+        """Derive the key from the token, which blocks for about 0.2 s. `rng` must be the system's."""
         self._rng = rng
         self._salt = rng.randbytes(_SALT_BYTES)
         self._key, self._fingerprint = _derive(token, self._salt)
@@ -54,9 +54,9 @@ class KeyEncryption:
 
 
 def decrypt_keys(encrypted: backup_pb2.EncryptedKeys, token: str, *, name: str) -> backup_pb2.ClusterKeys:
-    """Return the keys of the snapshot `name`. Blocks for some 0.2 s.
+    """Return the keys of the snapshot `name`. The call blocks for about 0.2 s.
 
-    Raises UnauthenticatedError if they were encrypted with another token, DamagedError.
+    Raises UnauthenticatedError if they were encrypted with another token, and DamagedError.
     """
     key, fingerprint = _derive(token, encrypted.salt)
     if not hmac.compare_digest(fingerprint, encrypted.token_fingerprint):

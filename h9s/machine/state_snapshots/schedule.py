@@ -58,7 +58,8 @@ class ScheduledStateSnapshots:
         rng: random.Random,
         create: Callable[[Path], Awaitable[object]] | None = None,
     ) -> None:
-        """`client`: an administrator's. `create` replaces what writes a snapshot to a path, for tests."""
+        """Prepare the schedule. `client` must be an administrator's. In tests, `create` replaces what writes
+        a snapshot to a path."""
         self._client = client
         self._settings = settings
         self._layout = layout
@@ -86,7 +87,7 @@ class ScheduledStateSnapshots:
             await asyncio.sleep(min(wait, _INTERVAL_SECONDS))
 
     def _due_in(self) -> float:
-        """Seconds until the next snapshot is due; 0 or less: now."""
+        """Return the seconds until the next snapshot is due. With 0 or less, it is due now."""
         now = self._clock.wall()
         # A later name comes from a clock that was wrong, and must not delay the next snapshot.
         newest = max(

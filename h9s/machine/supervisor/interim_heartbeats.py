@@ -32,7 +32,7 @@ _FAILURE = "no heartbeats are sent until the howbelet runs again"
 
 
 def start_interim_heartbeats(node_name: str, former: str, layout: Layout) -> None:
-    """Run `beat_until_moved` in a process that ends by itself. `former`: the address that is gone."""
+    """Run `beat_until_moved` in a process that ends by itself. `former` is the address that is gone."""
 
     async def beat() -> None:
         config = load_checked(layout.client_config(HOWBELET))

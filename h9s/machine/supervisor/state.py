@@ -20,8 +20,8 @@ _COMPLETE_SUFFIX = ".v2.json"
 
 @dataclass(frozen=True)
 class ComponentState:
-    """One component. `pid` is 0 while it waits for its restart or was stopped. `last_exit`: the exit code of
-    its last process, negative for a signal."""
+    """One component. `pid` is 0 while it waits for its restart or was stopped. `last_exit` is the exit code
+    of its last process, negative for a signal."""
 
     name: str
     pid: int

@@ -161,7 +161,7 @@ class Supervisor:
         return max(0.0, min(due) - now)
 
     def _start(self, process: _Process) -> bool:
-        """Return whether it runs. Otherwise it is tried again later."""
+        """Start a process, and return whether it runs. If not, it is tried again later."""
         process.started_at, process.started_monotonic = self._clock.wall(), self._clock.monotonic()
         process.restart_at = None
         try:
@@ -185,7 +185,7 @@ class Supervisor:
         return True
 
     def _prepare(self, process: _Process, parent: int) -> None:
-        """Runs in the new process, before its components."""
+        """Set up the new process from within, before its components start."""
         # If the supervisor is killed, its components stop. Pods go on.
         stop_with(parent)
         name_process(process.name, [TITLE, *(each.name for each in process.components)])
@@ -262,7 +262,7 @@ class Supervisor:
             self._processes[each.name] = replace(process, name=each.name, components=[each])
 
     def _restart_later(self, process: _Process) -> float:
-        """Return in how many seconds it starts again."""
+        """Schedule the restart of a process, and return in how many seconds it starts."""
         now = self._clock.monotonic()
         is_stable = now - process.started_monotonic >= _STABLE_SECONDS
         process.failures = 1 if is_stable else process.failures + 1
@@ -286,7 +286,8 @@ class Supervisor:
         return True
 
     def _shut_down_pods(self) -> None:
-        """The howbelet ends its pods, has them replaced elsewhere, and then ends. It does not start again."""
+        """Tell the howbelet to end its pods, have them replaced elsewhere, and then end. It is not started
+        again."""
         process = self._processes.get(HOWBELET)
         if process is None:
             return

@@ -1,4 +1,4 @@
-"""The join tokens of an adopted cluster. Pure."""
+"""The join tokens of a cluster that was taken over. Pure."""
 
 from __future__ import annotations
 
@@ -18,8 +18,9 @@ _LENGTH = 40
 
 
 def derive_tokens(ca_key: bytes, *, cluster_id: str) -> JoinTokens:
-    """Tokens made from the key of the cluster's CA, which all servers have: so all adopted servers get the
-    same ones, in any order, without asking each other. A token says nothing about the key."""
+    """Derive the join tokens from the key of the cluster's CA. All servers have that key, so all get the same
+    tokens, in whatever order they are taken over, without asking each other. A token says nothing about the
+    key."""
     key = load_pem_private_key(ca_key, password=None).private_bytes(
         Encoding.DER, PrivateFormat.PKCS8, NoEncryption()
     )

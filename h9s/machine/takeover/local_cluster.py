@@ -46,7 +46,7 @@ _MIB = 1 << 20
 
 
 def stop_local_cluster(state_dir: Path) -> None:
-    """Stop the cluster as the user who started it, so that its files stay his. Raises UsageError."""
+    """Stop the cluster as the user who started it, so that its files stay theirs. Raises UsageError."""
     command = [sys.executable, "-m", "h9s.machine", "down", "--state-dir", str(state_dir)]
     uid = state_dir.stat().st_uid
     if uid != os.geteuid():
@@ -56,7 +56,7 @@ def stop_local_cluster(state_dir: Path) -> None:
 
 @dataclass(frozen=True)
 class LocalClusterTakeover:
-    """The local cluster in one state directory."""
+    """The takeover of the local cluster in one state directory."""
 
     local: LocalLayout
     found: Settings
@@ -64,7 +64,8 @@ class LocalClusterTakeover:
 
     @classmethod
     def of(cls, state_dir: Path) -> LocalClusterTakeover:
-        """Raises UsageError if there is no local cluster."""
+        """Return the takeover of the cluster in this state directory. Raises UsageError if there is no local
+        cluster."""
         state_dir = state_dir.resolve()
         found = load_settings(state_dir)
         if found is None:

@@ -38,7 +38,8 @@ def has_local_services(state: StateSnapshot) -> bool:
 
 
 class MovedState:
-    """Moves everything to the node `node`. `directories`: the new path of each volume's directory."""
+    """The state of a local cluster while everything in it moves to the node `node`. `directories` has the new
+    path of each volume's directory."""
 
     def __init__(self, state: StateSnapshot, *, node: str, directories: Mapping[Path, Path]) -> None:
         self._state = state
@@ -49,7 +50,8 @@ class MovedState:
         self._old_nodes = {stored.key.rpartition("/")[2] for stored, _ in self._each(core_pb2.Node)}
 
     def finish(self, *, new_network: bool) -> StateSnapshot:
-        """Return the state with which the new cluster begins. `new_network`: it gets other addresses."""
+        """Return the state with which the new cluster begins. With `new_network`, the cluster gets other
+        addresses."""
         for stored, _ in self._each(core_pb2.Node):
             self._delete(stored.key)
         for stored, pod in self._each(core_pb2.Pod):
@@ -97,7 +99,8 @@ class MovedState:
         self._set(stored, volume)
 
     def _forget_addresses(self) -> None:
-        """The first leader makes a new network, and allocates what then is missing."""
+        """Remove the network and all addresses that were allocated from it. The first leader makes a new
+        network, and allocates what then is missing."""
         self._delete(cluster_network.KEY)
         for stored, _ in self._each(network_pb2.Allocation):
             self._delete(stored.key)

@@ -44,7 +44,7 @@ from h9s.machine.takeover.processes import (
     howbelet_config,
     stop,
 )
-from h9s.machine.takeover.record import save_adopted_paths
+from h9s.machine.takeover.record import save_taken_over_paths
 from h9s.machine.takeover.replica_data import separate_replica_data
 from h9s.machine.upgrade import skipped_releases
 from h9s.machine.upgrade.majority import check_majority
@@ -60,9 +60,9 @@ _DATA = {HOWBELET_PROGRAM: HOWBELET, PROXY_PROGRAM: PROXY, INGRESS_PROGRAM: INGR
 
 
 def stop_old_processes(layout: Layout) -> None:
-    """End the old processes of an adopted machine, if any run. Call this just before the new ones start.
-    Raises UsageError."""
-    if not layout.adoption.exists():
+    """End the old processes of a machine that was taken over, if any run. Call this just before the new ones
+    start. Raises UsageError."""
+    if not layout.takeover_record.exists():
         return
     if layout.apiserver_config.exists():
         apiserver = Settings.load(layout.apiserver_config)
@@ -74,8 +74,8 @@ def stop_old_processes(layout: Layout) -> None:
 
 @dataclass(frozen=True)
 class MachineTakeover:
-    """A server or worker as it was arranged. `apiserver`: None on a worker; `client`: the client
-    configuration of the howbelet, None on a server without one."""
+    """The takeover of a server or worker that was arranged by hand. `apiserver` is None on a worker. `client`
+    is the client configuration of the howbelet, or None on a server without one."""
 
     processes: tuple[OldProcess, ...]
     apiserver: Settings | None = None
@@ -83,7 +83,8 @@ class MachineTakeover:
 
     @classmethod
     def of_server(cls, path: Path) -> MachineTakeover:
-        """`path`: the configuration of the machine's apiserver. Raises UsageError."""
+        """Return the takeover of the server whose apiserver has the configuration `path`. Raises
+        UsageError."""
         apiserver = Settings.load(path.absolute())
         data_dir.require(apiserver.data_dir, cluster_id=apiserver.cluster_id, replica_id=apiserver.replica_id)
         processes = find_old_processes(read_pem(apiserver.pki.ca), replica_data=apiserver.data_dir)
@@ -92,7 +93,8 @@ class MachineTakeover:
 
     @classmethod
     def of_worker(cls, path: Path) -> MachineTakeover:
-        """`path`: the howbelet's data directory or client configuration. Raises UsageError."""
+        """Return the takeover of the worker whose howbelet has the data directory or client configuration
+        `path`. Raises UsageError."""
         client = howbelet_config(path) if path.is_dir() else path.absolute()
         processes = find_old_processes(load_checked(client).ca)
         if _howbelet(processes) is None:
@@ -157,7 +159,7 @@ class MachineTakeover:
         self._take_over_data(layout)
         if self.apiserver is not None:
             await self._set_up_server(settings, layout, tokens, clock=clock, rng=rng)
-        save_adopted_paths(layout, self._paths())
+        save_taken_over_paths(layout, self._paths())
         identity.save(layout.identity)
         return identity
 
@@ -215,12 +217,12 @@ class MachineTakeover:
             config = ClientConfig.load(layout.admin_config)
             async with Client(config, clock=clock, rng=rng, name="h9s") as client:
                 await skipped_releases.check_cluster(client)
-                # The server that was adopted just before this one may still be catching up.
+                # The server that was taken over just before this one may still be catching up.
                 check = partial(_require_dispensable, client, old.replica_id)
                 await retry_on(RefusedError, check, clock=clock, seconds=_CATCH_UP_SECONDS)
         layout.server.mkdir(parents=True, exist_ok=True, mode=0o700)
         write_private(layout.join_tokens, format_tokens(tokens))
-        document = json_mapping.write(adopted_configuration(old, settings, layout))
+        document = json_mapping.write(adapted_configuration(old, settings, layout))
         write_private(layout.apiserver_config, yaml.safe_dump(document, sort_keys=False).encode())
 
     def _paths(self) -> Iterator[Path]:
@@ -242,7 +244,7 @@ class MachineTakeover:
         yield from (process.options["data_dir"] for process in self.processes if process.program in _DATA)
 
 
-def adopted_configuration(
+def adapted_configuration(
     old: Settings, settings: MachineSettings, layout: Layout
 ) -> apiserver_pb2.ApiserverConfiguration:
     """Return the old configuration with absolute paths, and with what h9s needs besides."""

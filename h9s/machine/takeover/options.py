@@ -35,7 +35,7 @@ def options_of(
     processes: Collection[OldProcess], apiserver: Settings | None
 ) -> machine_pb2.MachineConfiguration:
     """Return the settings with which `h9s server` or `h9s agent` goes on as the processes were started.
-    `apiserver`: None on a worker."""
+    `apiserver` is None on a worker."""
     found = machine_pb2.MachineConfiguration()
     howbelet = next((process for process in processes if process.program == HOWBELET_PROGRAM), None)
     base = DEFAULT_BASE_PORT
@@ -86,7 +86,7 @@ def options_of(
 
 
 def differences(processes: Collection[OldProcess], wanted: Iterable[Component]) -> Iterator[str]:
-    """Options of the old processes that the new components will not have."""
+    """Yield the options of the old processes that the new components will not have."""
     new = {
         _PROGRAMS[component.name]: parse_options(_PROGRAMS[component.name], component.arguments)
         for component in wanted

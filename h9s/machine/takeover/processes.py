@@ -40,8 +40,8 @@ _STOP_SECONDS = 30.0
 
 @dataclass(frozen=True)
 class OldProcess:
-    """A process of the cluster. `options`: those of its command line, with their defaults, by the names of
-    their parameters. `unit`: the systemd service that it is the main process of, or ""."""
+    """A process of the cluster. `options` are those of its command line, with their defaults, by the names of
+    their parameters. `unit` is the systemd service whose main process it is, or ""."""
 
     program: str
     pid: int
@@ -78,7 +78,7 @@ def find_old_processes(ca: bytes, *, replica_data: Path | None = None) -> list[O
 
 
 def _old_process(process: ProgramProcess, ca: bytes, replica_data: Path | None) -> OldProcess | None:
-    """None if it belongs to another cluster, or has just ended."""
+    """Describe a process, or return None if it belongs to another cluster or has just ended."""
     try:
         folder = Path(f"/proc/{process.pid}/cwd").readlink()
         if process.program == APISERVER_PROGRAM:

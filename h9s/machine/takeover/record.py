@@ -16,21 +16,21 @@ from h9s.files.yaml_files import read_yaml
 from h9s.machine_parts.layout import Layout
 
 
-def save_adopted_paths(layout: Layout, paths: Iterable[Path]) -> None:
-    """Write the file."""
-    layout.adoption.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+def save_taken_over_paths(layout: Layout, paths: Iterable[Path]) -> None:
+    """Write the list of the files and folders that this machine has taken over."""
+    layout.takeover_record.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     document = {"paths": sorted({str(path) for path in paths})}
-    write_private(layout.adoption, yaml.safe_dump(document).encode())
+    write_private(layout.takeover_record, yaml.safe_dump(document).encode())
 
 
-def adopted_paths(layout: Layout) -> list[Path]:
-    """Return what still exists of it, and is not in a folder that `h9s uninstall` removes. Raises
-    UsageError."""
-    if not layout.adoption.exists():
+def taken_over_paths(layout: Layout) -> list[Path]:
+    """Return the paths that were taken over, still exist, and are not in a folder that `h9s uninstall`
+    removes. Raises UsageError."""
+    if not layout.takeover_record.exists():
         return []
-    document = read_yaml(layout.adoption, what="the list of adopted files")
+    document = read_yaml(layout.takeover_record, what="the list of adopted files")
     if not isinstance(document, dict) or not isinstance(document.get("paths"), list):
-        raise UsageError(f"{layout.adoption} is damaged: expected a list of paths")
+        raise UsageError(f"{layout.takeover_record} is damaged: expected a list of paths")
     paths = [Path(str(path)) for path in document["paths"]]
     own = [folder.resolve() for folder in (layout.state, layout.etc)]
     return [

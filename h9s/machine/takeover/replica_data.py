@@ -1,4 +1,4 @@
-"""Gives an adopted replica's data a directory of its own.
+"""Gives the data of a replica that was taken over a directory of its own.
 
 The data may be in /var/lib/h9s itself, as in the documentation of version 0.2.0. All files of the machine are
 there now, and `howbe-apiserver repair` sets everything aside that it finds in its data directory.

@@ -33,7 +33,7 @@ class Takeover(Protocol):
         """Yield what will change. Raises UsageError."""
 
     def read_tokens(self, given: JoinTokens) -> JoinTokens:
-        """Return the cluster's join tokens. `given`: those that the user chose. Raises UsageError."""
+        """Return the cluster's join tokens. `given` are those that the user chose. Raises UsageError."""
 
     async def set_up(
         self,
@@ -48,7 +48,8 @@ class Takeover(Protocol):
 
 
 def find_takeover(path: Path, *, role: Role) -> Takeover:
-    """Look at what is there. Raises UsageError if it cannot be taken over."""
+    """Return the takeover of the server, worker or local cluster at `path`. Raises UsageError if it cannot be
+    taken over."""
     if role != SERVER:
         return MachineTakeover.of_worker(path)
     return LocalClusterTakeover.of(path) if path.is_dir() else MachineTakeover.of_server(path)

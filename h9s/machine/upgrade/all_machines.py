@@ -36,10 +36,10 @@ _CLEAN_UP_SECONDS = 5.0
 
 
 class ClusterUpgrade:
-    """Gives one machine after the other the order to install a wheel."""
+    """Asks one machine after the other to install a wheel."""
 
     def __init__(self, client: Client, *, progress: Progress, rng: random.Random) -> None:
-        """`client`: an administrator's."""
+        """Prepare the upgrade. `client` must be an administrator's."""
         self._client = client
         self._progress = progress
         self._rng = rng
@@ -60,9 +60,9 @@ class ClusterUpgrade:
         wheel = await store_wheel(self._client, file, content)
         try:
             for machine in machines:
-                order_id = f"{self._rng.getrandbits(64):016x}"
+                request_id = f"{self._rng.getrandbits(64):016x}"
                 with self._progress.step(machine) as step:
-                    await self._upgrade(replace(wheel, id=order_id, machine=machine), step)
+                    await self._upgrade(replace(wheel, id=request_id, machine=machine), step)
         except H9sError as error:
             raise RefusedError(f"{machine} was not upgraded: {error.message}") from error
         finally:
@@ -76,42 +76,42 @@ class ClusterUpgrade:
             # The next upgrade replaces it.
             logger.info("the wheel stays in the cluster: %s", error)
 
-    async def _upgrade(self, order: UpgradeRequest, step: Step) -> None:
-        await write_request(self._client, order)
+    async def _upgrade(self, request: UpgradeRequest, step: Step) -> None:
+        await write_request(self._client, request)
         answer: Answer | None = None
 
         async def missing_begin() -> str:
-            if await read_answer(self._client, order) is not None:
+            if await read_answer(self._client, request) is not None:
                 return ""
             current = await read_request(self._client)
-            if current is None or current.id != order.id:
+            if current is None or current.id != request.id:
                 raise RefusedError("somebody else has already started to upgrade all machines")
             return "its upgrade to begin"
 
         async def missing_end() -> str:
             nonlocal answer
-            answer = await read_answer(self._client, order)
+            answer = await read_answer(self._client, request)
             return "" if answer is not None and answer.is_finished else "its upgrade to finish"
 
         try:
-            await self._wait(missing_begin, order, _BEGIN_SECONDS, step)
+            await self._wait(missing_begin, request, _BEGIN_SECONDS, step)
         except TimeoutExpiredError as error:
             raise TimeoutExpiredError(
                 "the upgrade did not start; run `h9s status` there, or if the machine is permanently gone, "
-                f"`howbectl delete node {order.machine}` here"
+                f"`howbectl delete node {request.machine}` here"
             ) from error
-        await self._wait(missing_end, order, _FINISH_SECONDS, step)
+        await self._wait(missing_end, request, _FINISH_SECONDS, step)
         assert answer is not None
         if answer.error:
             raise RefusedError(answer.error)
-        step.result = f"runs {order.file}"
+        step.result = f"runs {request.file}"
 
     async def _wait(
-        self, missing: Callable[[], Awaitable[str]], order: UpgradeRequest, timeout: float, step: Step
+        self, missing: Callable[[], Awaitable[str]], request: UpgradeRequest, timeout: float, step: Step
     ) -> None:
         await wait_until(
             missing,
-            what=f"the upgrade of {order.machine}",
+            what=f"the upgrade of {request.machine}",
             timeout=timeout,
             interval=_INTERVAL_SECONDS,
             on_missing=step.waiting_for,

@@ -42,8 +42,8 @@ def require_compatible(layout: Layout, *, feature_level: int) -> None:
 
 
 def stored_feature_level(layout: Layout) -> int:
-    """Return the feature level that this server's own data have reached. Blocks, and needs memory for the
-    whole state. Raises RefusedError if they are damaged."""
+    """Return the feature level that this server's own data have reached. The call blocks, and needs memory
+    for the whole state. Raises RefusedError if the data are damaged."""
     settings = Settings.load(layout.apiserver_config)
     report = inspect(settings.data_dir, cluster_id=settings.cluster_id, replica_id=settings.replica_id)
     if report.problems:
@@ -52,7 +52,8 @@ def stored_feature_level(layout: Layout) -> int:
 
 
 def ask(program: Path, *, feature_level: int) -> None:
-    """Ask another installed version whether it can take over. Raise RefusedError with its reasons if not."""
+    """Ask another installed version whether it can take over. Raises RefusedError with its reasons. `claims`
+    are those of which this machine keeps copies."""
     done = run_blocking([str(program), "check-files", f"--feature-level={feature_level}"], error=RefusedError)
     if done.code:
         reason = (done.errors or done.output).strip().removeprefix("error: ")

@@ -49,7 +49,7 @@ async def reserved_for_upgrades(client: Client) -> AsyncIterator[None]:
     """Keep reboots and drills from taking the Lease. Raises RefusedError if one has it."""
     async with upgrade_lease(client, _ALL_MACHINES, RESERVATION):
         lock = await MaintenanceLock.read(client)
-        if lock.order and (reason := refusal(lock.lease, _ALL_MACHINES, now=lock.now)):
+        if lock.maintenance and (reason := refusal(lock.lease, _ALL_MACHINES, now=lock.now)):
             raise RefusedError(reason)
         yield
 
@@ -70,31 +70,41 @@ class MaintenanceLock:
         return cls(lease or _new(UPGRADE), reservation or _new(RESERVATION), client.clock.wall())
 
     @property
-    def order(self) -> str:
+    def maintenance(self) -> str:
         """The name of the Maintenance that has taken the Lease, or ""."""
         return self.lease.spec.holder_identity.partition(_MAINTENANCE)[2]
 
-    def refusal(self, order: str) -> str:
+    def refusal(self, maintenance: str) -> str:
         """Return why the Maintenance of this name cannot have the Lease, or ""."""
-        if self.order == order:
+        if self.maintenance == maintenance:
             return ""
         return refusal(self.lease, "", now=self.now) or refusal(self.reservation, "", now=self.now)
 
-    def hold(self, order: str) -> list[operations.Operation]:
+    def hold(self, maintenance: str) -> list[operations.Operation]:
         """Return the operations that take the Lease, or renew it if that is due."""
-        if self.order == order and abs(self.now - self.lease.spec.renew_time.seconds) < _INTERVAL_SECONDS:
+        if (
+            self.maintenance == maintenance
+            and abs(self.now - self.lease.spec.renew_time.seconds) < _INTERVAL_SECONDS
+        ):
             return []
-        if self.refusal(order):
+        if self.refusal(maintenance):
             return []
-        return [operations.unchanged(self.reservation), _held_by(self.lease, _MAINTENANCE + order, self.now)]
+        return [
+            operations.unchanged(self.reservation),
+            _held_by(self.lease, _MAINTENANCE + maintenance, self.now),
+        ]
 
-    def release(self, order: str = "") -> list[operations.Operation]:
+    def release(self, maintenance: str = "") -> list[operations.Operation]:
         """Return the operations that free the Lease if this Maintenance has it, or by default any."""
-        return [_held_by(self.lease, "", self.now)] if self.order and order in ("", self.order) else []
+        return (
+            [_held_by(self.lease, "", self.now)]
+            if self.maintenance and maintenance in ("", self.maintenance)
+            else []
+        )
 
 
 def refusal(lease: coordination_pb2.Lease, machine: str, *, now: float) -> str:
-    """Return why this machine may not take the Lease now; "" if it may. Pure."""
+    """Return why this machine may not take the Lease now, or "" if it may."""
     spec = lease.spec
     left = spec.renew_time.seconds + spec.lease_duration_seconds - now
     if spec.holder_identity == machine or not is_held(lease, now=now):

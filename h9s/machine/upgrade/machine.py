@@ -60,7 +60,7 @@ def load_upgrade() -> MachineUpgrade:
 
 
 class MachineUpgrade:
-    """The steps on this machine. Each may be repeated after an interruption."""
+    """The steps of an upgrade on this machine. Each may be repeated after an interruption."""
 
     def __init__(
         self,
@@ -86,8 +86,8 @@ class MachineUpgrade:
         return self._identity.node_name
 
     def install(self, source: str, *, find_links: Sequence[str] = ()) -> str:
-        """Install a version beside the running one; return its name. `source`: as for `Installation.install`,
-        or an installed version.
+        """Install a version beside the running one; return its name. `source` is as for
+        `Installation.install`, or an installed version.
 
         Raises RefusedError, before anything is installed, if the cluster could not do without this machine.
         """
@@ -159,7 +159,7 @@ class MachineUpgrade:
                 await self._replace(client, name, feature_level=leader.feature_level)
 
     async def _replace(self, client: Client, name: str, *, feature_level: int) -> None:
-        """Restart with an installed version if it can take over. `feature_level`: the cluster's."""
+        """Restart with an installed version if it can take over. `feature_level` is the cluster's."""
         before = self._versions.running()
         program = self._versions.program(name)
         await asyncio.to_thread(compatibility.ask, program, feature_level=feature_level)

@@ -16,7 +16,7 @@ def restart_problem(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> 
     """Return why the cluster would lose its majority without this machine's replica; "" if it would not.
 
     A cluster of one or two servers has no majority without either: the others must be healthy, and writes
-    wait during the restart. `leader`: its status.
+    wait during the restart. `leader` is the leader's status.
     """
     voters = [replica for replica in leader.replicas if replica.voter]
     others = [replica for replica in voters if replica.id != machine]
@@ -40,7 +40,7 @@ def missing_replica(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> 
 
 
 def missing_components(state: SupervisorState | None, *, started_after: float) -> str:
-    """Return what of the machine's processes does not run yet, or "". `started_after`: when the supervisor
+    """Return which of the machine's processes do not run yet, or "". `started_after` is when the supervisor
     that ends had started."""
     if state is None or state.started_at <= started_after:
         return "h9s to start again"
@@ -51,7 +51,8 @@ def missing_components(state: SupervisorState | None, *, started_after: float) -
 
 
 def broken_component(state: SupervisorState | None, *, started_after: float) -> str:
-    """Return the component that will not run however long one waits, or "". `started_after`: as above."""
+    """Return the component that will not run however long one waits, or "". `started_after` is when the
+    supervisor that ends had started."""
     if state is None or state.started_at <= started_after:
         return ""
     for one in state.components:

@@ -1,4 +1,4 @@
-"""Watches for orders to upgrade this machine, and starts a process for each.
+"""Watches for requests to upgrade this machine, and starts a process for each.
 
 That process does not belong to the machine controller, which the upgrade restarts.
 """
@@ -33,7 +33,7 @@ _OLD_SERVERS_SECONDS = 60.0
 
 
 def start_upgrade() -> None:
-    """Carry the present order out in a process of its own, which outlives this one."""
+    """Carry the present request out in a process of its own, which outlives this one."""
     command = [sys.executable, "-m", "h9s.machine", "follow-upgrade-order"]
     subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True, cwd="/")
 
@@ -52,7 +52,7 @@ class RequestWatch:
     ) -> None:
         self._client = client
         self._machine = machine
-        # The last order that was followed: after its restart, this machine sees the same one again.
+        # The last request that was followed: after its restart, this machine sees the same one again.
         self._note = layout.run / "upgrade-order"
         self._start = start
         self._backoff = Backoff(DEFAULT_POLICY, rng)
@@ -74,7 +74,7 @@ class RequestWatch:
                 await asyncio.sleep(_OLD_SERVERS_SECONDS)
 
     async def _read(self) -> None:
-        # Nodes may not list ConfigMaps, and an order that does not exist has no revision.
+        # Nodes may not list ConfigMaps, and a request that does not exist has no revision.
         self._revision = (await self._client.cluster_status()).revision
         found, _ = await self._client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
         if found is not None:
@@ -96,17 +96,17 @@ class RequestWatch:
 
     async def _follow(self, stored: config_pb2.ConfigMap) -> None:
         try:
-            order = UpgradeRequest.of(stored)
+            request = UpgradeRequest.of(stored)
         except InvalidError as error:
             logger.warning("%s", error.message)
             return
         followed = self._note.read_text(encoding="utf-8") if self._note.exists() else ""
-        if order.machine != self._machine and followed:
-            await self._release_after(replace(order, id=followed))
-        if order.machine != self._machine or order.id == followed:
+        if request.machine != self._machine and followed:
+            await self._release_after(replace(request, id=followed))
+        if request.machine != self._machine or request.id == followed:
             return
-        logger.info("this machine was told to upgrade to %s", order.file)
-        self._note.write_text(order.id, encoding="utf-8")
+        logger.info("this machine was told to upgrade to %s", request.file)
+        self._note.write_text(request.id, encoding="utf-8")
         self._start()
 
     async def _release_after(self, own: UpgradeRequest) -> None:

@@ -1,8 +1,8 @@
-"""Orders to upgrade: what `h9s upgrade --all` tells one machine after the other.
+"""Requests to upgrade: what `h9s upgrade --all` tells one machine after the other.
 
-An order is a ConfigMap, and so is each part of its wheel. Only administrators may write them
-(`h9s.api.machines.upgrades`). The machine that an order names answers with an Event, whose name has the
-order's id.
+A request is a ConfigMap, and so is each part of its wheel. Only administrators may write them
+(`h9s.api.machines.upgrades`). The machine that a request names answers with an Event, whose name has the
+request's id.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ _BEGUN, _DONE, _FAILED = "Upgrading", "Upgraded", "UpgradeFailed"
 
 @dataclass(frozen=True)
 class UpgradeRequest:
-    """`machine` has to install the wheel `file`, stored in so many `parts`, and to restart with it. `id`
-    differs between orders."""
+    """A request that `machine` install the wheel `file`, which is stored in so many `parts`, and restart with
+    it. Each request has its own `id`."""
 
     id: str
     machine: str
@@ -37,7 +37,7 @@ class UpgradeRequest:
 
     @classmethod
     def of(cls, stored: config_pb2.ConfigMap) -> UpgradeRequest:
-        """Raises InvalidError if something is missing."""
+        """Read a request from its ConfigMap. Raises InvalidError if something is missing."""
         names = [field.name for field in fields(cls)]
         if missing := [name for name in names if not stored.data.get(name)]:
             raise InvalidError(f"the upgrade order is missing {', '.join(missing)}")
@@ -46,7 +46,7 @@ class UpgradeRequest:
 
 @dataclass(frozen=True)
 class Answer:
-    """What a machine says about an order. `error`: why the upgrade has failed."""
+    """A machine's answer to a request. `error` says why the upgrade has failed."""
 
     is_finished: bool = False
     error: str = ""
@@ -55,7 +55,7 @@ class Answer:
 
 
 async def store_wheel(client: Client, file: str, content: bytes) -> UpgradeRequest:
-    """Store a wheel in the cluster; return an order for it that has no id and names no machine yet."""
+    """Store a wheel in the cluster, and return a request for it that has no id and names no machine yet."""
     parts = [content[start : start + _PART_BYTES] for start in range(0, len(content), _PART_BYTES)]
     for number, part in enumerate(parts):
         await _put(client, config_pb2.ConfigMap(metadata=_part(number), binary_data={_CONTENT: part}))
@@ -63,51 +63,57 @@ async def store_wheel(client: Client, file: str, content: bytes) -> UpgradeReque
     return UpgradeRequest(id="", machine="", file=file, sha256=digest, parts=str(len(parts)))
 
 
-async def fetch_wheel(client: Client, order: UpgradeRequest) -> bytes:
-    """Raises InvalidError if the stored wheel is not the one that was ordered."""
+async def fetch_wheel(client: Client, request: UpgradeRequest) -> bytes:
+    """Return the content of the request's wheel. Raises InvalidError if the stored wheel is not the one that
+    was requested."""
     content = bytearray()
-    for number in range(int(order.parts)):
+    for number in range(int(request.parts)):
         stored = await client.get(config_pb2.ConfigMap, _part(number).name, NAMESPACE)
         content += stored.binary_data[_CONTENT]
-    if hashlib.sha256(content).hexdigest() != order.sha256:
-        raise InvalidError(f"the stored wheel {order.file} is damaged, or another one has replaced it")
+    if hashlib.sha256(content).hexdigest() != request.sha256:
+        raise InvalidError(f"the stored wheel {request.file} is damaged, or another one has replaced it")
     return bytes(content)
 
 
-async def write_request(client: Client, order: UpgradeRequest) -> None:
-    """Store an order, in place of the one before."""
+async def write_request(client: Client, request: UpgradeRequest) -> None:
+    """Store a request, in place of the one before."""
     metadata = meta_pb2.ObjectMeta(name=UPGRADE, namespace=NAMESPACE)
-    await _put(client, config_pb2.ConfigMap(metadata=metadata, data=asdict(order)))
+    await _put(client, config_pb2.ConfigMap(metadata=metadata, data=asdict(request)))
 
 
 async def read_request(client: Client) -> UpgradeRequest | None:
-    """Return the order that the cluster has now."""
+    """Return the request that the cluster has now, or None."""
     found, _ = await client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
     return None if found is None else UpgradeRequest.of(found)
 
 
-async def remove_request(client: Client, order: UpgradeRequest) -> None:
-    """Remove an order and its wheel."""
-    for name in (UPGRADE, *(_part(number).name for number in range(int(order.parts)))):
+async def remove_request(client: Client, request: UpgradeRequest) -> None:
+    """Remove a request and its wheel."""
+    for name in (UPGRADE, *(_part(number).name for number in range(int(request.parts)))):
         try:
             await client.delete(config_pb2.ConfigMap, name, NAMESPACE)
         except NotFoundError:
-            # The order was never answer.
+            # The request may never have been written, or somebody has removed this part already.
             continue
 
 
-async def send_answer(client: Client, order: UpgradeRequest, answer: Answer) -> None:
+async def send_answer(client: Client, request: UpgradeRequest, answer: Answer) -> None:
     """Tell how the upgrade of this machine goes."""
-    reason = _FAILED if answer.error else _DONE if answer.is_finished else _BEGUN
+    if answer.error:
+        reason = _FAILED
+    elif answer.is_finished:
+        reason = _DONE
+    else:
+        reason = _BEGUN
     now = now_timestamp(client.clock)
     event = core_pb2.Event(
-        metadata=meta_pb2.ObjectMeta(name=_event(order), namespace=NAMESPACE),
+        metadata=meta_pb2.ObjectMeta(name=_event(request), namespace=NAMESPACE),
         involved_object=meta_pb2.ObjectReference(
             api_version="v1", kind="ConfigMap", namespace=NAMESPACE, name=UPGRADE
         ),
         reason=reason,
-        message=answer.error or f"{order.machine}: {order.file}",
-        source=core_pb2.EventSource(component="h9s upgrade", host=order.machine),
+        message=answer.error or f"{request.machine}: {request.file}",
+        source=core_pb2.EventSource(component="h9s upgrade", host=request.machine),
         type="Warning" if answer.error else "Normal",
         first_timestamp=now,
         last_timestamp=now,
@@ -116,9 +122,9 @@ async def send_answer(client: Client, order: UpgradeRequest, answer: Answer) -> 
     await _put(client, event)
 
 
-async def read_answer(client: Client, order: UpgradeRequest) -> Answer | None:
-    """Return what the machine has answered; None: nothing yet."""
-    event, _ = await client.look_up(core_pb2.Event, _event(order), NAMESPACE)
+async def read_answer(client: Client, request: UpgradeRequest) -> Answer | None:
+    """Return what the machine has answered, or None if it has not answered yet."""
+    event, _ = await client.look_up(core_pb2.Event, _event(request), NAMESPACE)
     if event is None:
         return None
     error = event.message if event.reason == _FAILED else ""
@@ -137,5 +143,5 @@ def _part(number: int) -> meta_pb2.ObjectMeta:
     return meta_pb2.ObjectMeta(name=f"{UPGRADE}-wheel-{number}", namespace=NAMESPACE)
 
 
-def _event(order: UpgradeRequest) -> str:
-    return f"{UPGRADE}.{order.id}"
+def _event(request: UpgradeRequest) -> str:
+    return f"{UPGRADE}.{request.id}"

@@ -14,7 +14,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.machine.checks.listeners import Listener
 from h9s.machine.maintenance import system
 from h9s.machine.maintenance.decide import is_restored
-from h9s.machine.maintenance.window import due_order
+from h9s.machine.maintenance.window import due_reboot
 
 
 def root_with(root, files):
@@ -78,8 +78,8 @@ def test_the_window_follows_its_time_zone_and_stays_shut_after_a_restore(time, i
         )
     )
     now = datetime.fromisoformat(f"2027-{time}Z").timestamp()
-    assert (due_order(settings, now=now) is not None) == is_open
-    assert due_order(settings, now=now + 1, after=now) is None
+    assert (due_reboot(settings, now=now) is not None) == is_open
+    assert due_reboot(settings, now=now + 1, after=now) is None
 
 
 def test_an_order_that_was_saved_before_any_server_saw_it_counts_as_restored():

@@ -29,7 +29,7 @@ from h9s.machine.takeover.join_tokens import derive_tokens
 from h9s.machine.takeover.machine import MachineTakeover, stop_old_processes
 from h9s.machine.takeover.options import differences, options_of
 from h9s.machine.takeover.processes import OldProcess, parse_options
-from h9s.machine.takeover.record import adopted_paths
+from h9s.machine.takeover.record import taken_over_paths
 from h9s.machine_parts.inventory import Component
 from h9s.machine_parts.layout import HOWBELET, Layout, Ports
 from h9s.machine_parts.settings import MachineSettings, load_settings
@@ -118,7 +118,7 @@ async def test_a_server_goes_on_with_its_files_and_its_processes_end_when_it_sta
     assert load_tokens(layout.join_tokens) == tokens
     assert layout.data(HOWBELET).resolve() == old / "howbelet-data"
     assert ClientConfig.load(layout.client_config(HOWBELET)) == ClientConfig.load(old / "node.yaml")
-    assert {old / "data", old / "howbelet-data", old / "ca.key"} <= set(adopted_paths(layout))
+    assert {old / "data", old / "howbelet-data", old / "ca.key"} <= set(taken_over_paths(layout))
 
     stop_old_processes(layout)
     assert None not in [process.poll() for process in processes]
