@@ -163,7 +163,8 @@ def shortage(signal: Signal, level: Level) -> str:
 
 
 def eviction_message(signal: Signal, level: Level, use: Use) -> str:
-    """Return why the pod is evicted. It begins as Kubernetes' does: people and alerts search for that."""
+    """Return why the pod is evicted. The message begins as Kubernetes' does, because people and alerts search
+    for that."""
     resource, request = _RESOURCES.get(signal, EPHEMERAL_STORAGE), _request(use.pod, signal)
     return (
         f"The node was low on resource: {resource}. {shortage(signal, level)}. The pod used"
@@ -180,7 +181,7 @@ def has_disk_limits(pod: core_pb2.Pod) -> bool:
 
 
 def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
-    """Return which limit the pod exceeds, in words; "" if none. The pod's own limit is the sum of its
+    """Return in words which limit the pod exceeds, or "" if none. The pod's own limit is the sum of its
     containers', or that of one init container. Raises InvalidError."""
     checks = [
         (f"emptyDir volume {each.name!r}", disk.volumes[each.name].bytes, each.empty_dir.size_limit)
@@ -207,8 +208,8 @@ def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
 
 
 def pause(before: Reading, after: Reading, seconds: float) -> float:
-    """Return how long to wait with the next measurement: shorter the sooner a falling level would be
-    short."""
+    """Return how long to wait before the next measurement. The sooner a falling level would be short, the
+    shorter the wait."""
     found = _LONGEST_PAUSE
     for signal, level in after.levels.items():
         fall = before.levels.get(signal, level).available - level.available

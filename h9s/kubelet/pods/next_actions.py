@@ -248,8 +248,8 @@ class _ActionComputer:
         return pod_actions
 
     def _has_work_under_way(self) -> bool:
-        """Return whether a container runs that should end by itself. Stopped for a new sandbox, it would
-        count as failed, or do its work twice."""
+        """Return whether a container runs that should end by itself. If it were stopped for a new sandbox, it
+        would count as failed, or do its work twice."""
         running = {run.name for run in self.observed.running}
         return any(
             container.name in running and restart_policy(self.pod, container) != "Always"

@@ -1,4 +1,4 @@
-"""Says which resyncs and comparisons have to wait, so that each node takes part in one at a time. Pure.
+"""Says which resyncs and comparisons have to wait, so that each node takes part in one at a time.
 
 All nodes put them into the same order, from the reports in the records, and each goes ahead unless an earlier
 one occupies either of its nodes. Only the node that sets the pace holds one back: the target of a resync, or
@@ -7,6 +7,8 @@ reports, two may run at once, or none.
 
 Resyncs come before comparisons, and then the one with the least left comes first. For a part of each minute
 the order is a lottery instead. So none starves, not even behind one whose howbelet is gone.
+
+The functions are pure.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api.volumes.replication import copy_on, current_nodes
 from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Device
 
-#: So little is not worth a pause, and the next one begins while it ends.
+#: A resync with so little left is not worth a pause, and the next one begins while it ends.
 _TRIFLE_BYTES = 4 << 20
 _ROUND_SECONDS, _LOTTERY_SECONDS = 60, 15
 _COMPARE_SECONDS = 7 * 24 * 3600
