@@ -299,7 +299,11 @@ def sign_csr(
             *([_APPROVED] if is_approved else ()),
         ]
     )
-    uses = [ExtendedKeyUsageOID.CLIENT_AUTH] * client + [ExtendedKeyUsageOID.SERVER_AUTH] * server
+    uses = []
+    if client:
+        uses.append(ExtendedKeyUsageOID.CLIENT_AUTH)
+    if server:
+        uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
     # A user's certificate begins now, so that it tells its own lifetime.
     authority = None if uid else ca_certificate
     builder = (

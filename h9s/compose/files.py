@@ -75,7 +75,8 @@ def disk() -> Disk:
 
 def admitted(path: str | Path) -> str:
     """Return the path in its normal form. Raises InvalidError if a project may not use it."""
-    SOURCE.get().admit(normal := os.path.normpath(path))
+    normal = os.path.normpath(path)
+    SOURCE.get().admit(normal)
     return normal
 
 
@@ -135,7 +136,8 @@ def or_empty_file(path: Path) -> Iterator[Path]:
         yield path
         return
     with tempfile.TemporaryDirectory() as folder:
-        (empty := Path(folder, path.name)).touch()
+        empty = Path(folder, path.name)
+        empty.touch()
         # The image's user is not known. Traefik refuses certificates that others can read.
         empty.chmod(0o600 if "acme" in path.name else 0o666)
         # A source that confines the project would refuse this file, which is ours.

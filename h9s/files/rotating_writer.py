@@ -106,7 +106,8 @@ class RotatingWriter:
         """Append a batch to the file. The file is opened for each batch, so others may move or delete it."""
         path = self._path
         path.parent.mkdir(mode=0o700, exist_ok=True)
-        if path.is_file() and 0 < path.stat().st_size > self._max_bytes - len(batch):
+        size = path.stat().st_size if path.is_file() else 0
+        if size > 0 and size + len(batch) > self._max_bytes:
             self._rotate()
         descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
         try:

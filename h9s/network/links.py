@@ -353,7 +353,7 @@ def _route_arguments(route: KernelRoute) -> dict[str, Any]:
 def _link(message: Any) -> Link:
     info = message.get("IFLA_LINKINFO")
     kind = str(info.get("IFLA_INFO_KIND") or "") if info else ""
-    data = (info.get("IFLA_INFO_DATA") if info else None) if kind == "vxlan" else None
+    data = info.get("IFLA_INFO_DATA") if kind == "vxlan" else None
     return Link(
         index=message["index"],
         name=str(message.get("IFLA_IFNAME")),

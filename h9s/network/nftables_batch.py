@@ -132,7 +132,8 @@ class Batch:
         parts = [_message(_BEGIN, 0, 0, marker)]
         head = struct.pack("=BBH", self._family, 0, 0)
         for number, (kind, flags, payload) in enumerate(self.messages, start=1):
-            flags |= ACK if number == len(self.messages) else 0
+            if number == len(self.messages):
+                flags |= ACK
             parts.append(_message(kind, flags, number, head + payload))
         parts.append(_message(_END, 0, len(self.messages) + 1, marker))
         return b"".join(parts)

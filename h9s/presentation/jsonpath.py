@@ -328,9 +328,12 @@ def _select(value: Any, step: _Step) -> Sequence[Any]:
 
 def _descendants(value: Any) -> Iterator[Any]:
     yield value
-    below = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    for each in below:
-        yield from _descendants(each)
+    if isinstance(value, dict):
+        for field in value.values():
+            yield from _descendants(field)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _descendants(item)
 
 
 def _syntax_error(text: str) -> UsageError:

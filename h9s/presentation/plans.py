@@ -96,4 +96,6 @@ def finding_lines(findings: Iterable[PlanFinding]) -> Iterator[str]:
 def _some(names: Sequence[str], *, last: str = ", ") -> str:
     if len(names) > _MOST_NAMES:
         names = [*names[: _MOST_NAMES - 1], f"{len(names) - _MOST_NAMES + 1} more"]
-    return last.join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+    if not names:
+        return ""
+    return last.join(filter(None, (", ".join(names[:-1]), names[-1])))

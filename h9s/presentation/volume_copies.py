@@ -19,13 +19,11 @@ def claim_of(record: ReplicatedVolume) -> str:
 
 def home_of(volume: PersistentVolume) -> str:
     """Return the node that has a local volume; "" if the volume does not name exactly one."""
-    names = {
-        name
-        for term in volume.spec.node_affinity.required.node_selector_terms
-        for each in (*term.match_expressions, *term.match_fields)
-        if each.key in (storage.HOSTNAME_LABEL, "metadata.name") and each.operator == "In"
-        for name in each.values
-    }
+    names: set[str] = set()
+    for term in volume.spec.node_affinity.required.node_selector_terms:
+        for each in (*term.match_expressions, *term.match_fields):
+            if each.key in (storage.HOSTNAME_LABEL, "metadata.name") and each.operator == "In":
+                names.update(each.values)
     return names.pop() if len(names) == 1 else ""
 
 
@@ -50,10 +48,12 @@ def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] 
         words.append("node not ready")
     elif report.waiting and record.status.phase in (replication.REPLICATED, replication.DEGRADED):
         words.append(f"{'comparison' if report.disk == replication.UP_TO_DATE else 'resync'} is queued")
-        words += [f"{format_bytes(report.bytes_left)} left"] if report.bytes_left else []
+        if report.bytes_left:
+            words.append(f"{format_bytes(report.bytes_left)} left")
     elif work and not record.status.restored and (ready is not None or report == resync_of(record)):
         words.append(f"{work} {report.percent_done}%")
-        words += [f"{human_duration(report.seconds_left)} left"] if report.seconds_left else []
+        if report.seconds_left:
+            words.append(f"{human_duration(report.seconds_left)} left")
     return ", ".join(words)
 
 

@@ -131,13 +131,12 @@ class Changes:
     def _warn_of_deleted_lines(self, given: dict[str, Any]) -> None:
         """Warn about lines that were deleted from the printed document. The user may expect that to remove
         the settings."""
-        missing = [
-            _first_missing(given, path)
-            for section in document.sections(self._found)
-            for row in section.rows
-            if not (row.is_default or row.is_fixed or section.name == MACHINES)
-            for path, _ in document.leaves(row.value, row.path)
-        ]
+        missing: list[str] = []
+        for section in document.sections(self._found):
+            for row in section.rows:
+                if not (row.is_default or row.is_fixed or section.name == MACHINES):
+                    leaves = document.leaves(row.value, row.path)
+                    missing += [_first_missing(given, path) for path, _ in leaves]
         if names := ", ".join(dict.fromkeys(filter(None, missing))):
             self.warnings.append(
                 f"the settings that you left out are unchanged: {names}. To reset a setting, set it to null"
@@ -153,9 +152,11 @@ def path_in_document(stored: Any, path: str) -> str:
     """Translate the path of an object's field, as the apiserver's errors have it."""
     for section, group in GROUPS.items():
         place = group.place
-        for field in group.fields.values() if place.kind is type(stored) else ():
+        if place.kind is not type(stored):
+            continue
+        for field in group.fields.values():
             if found := re.search(rf"[.\[]{re.escape(field.key)}(?:\]|(\[\d+\]))?$", path):
-                name = f".{stored.metadata.name}" * place.is_plural
+                name = f".{stored.metadata.name}" if place.is_plural else ""
                 return f"{section}{name}.{field.name}{found[1] or ''}"
     return f"{type(stored).__name__} {stored.metadata.name}: {path}"
 
@@ -246,7 +247,7 @@ def _text(given: dict[str, Any], key: str) -> str:
 
 def _mapping(given: Any, *, or_null: bool = False) -> dict[str, Any]:
     if not isinstance(given, dict):
-        raise InvalidError("must be a mapping" + ", or null to turn it off" * or_null)
+        raise InvalidError("must be a mapping, or null to turn it off" if or_null else "must be a mapping")
     return given
 
 

@@ -169,8 +169,11 @@ def _row_lines(rows: Sequence[Row]) -> Iterator[str]:
             # Other blocks may have empty lines or an end marker, which indenting them would spoil.
             quoted = yaml.safe_dump(row.value, default_style='"', default_flow_style=True, width=2**30)
             text = f"{row.path[-1]}: {quoted.rstrip()}"
-        remark = "  # fixed" if row.is_fixed else "  # default" if row.is_default else ""
-        yield textwrap.indent(text + remark, "  " * (len(row.path) - 1))
+        if row.is_fixed:
+            text += "  # fixed"
+        elif row.is_default:
+            text += "  # default"
+        yield textwrap.indent(text, "  " * (len(row.path) - 1))
         last = row.path
 
 

@@ -115,7 +115,9 @@ class Place(NamedTuple):
             return "files on each server, which its apiserver.yaml names"
         if not self.name:
             return f"{self.kind.__name__} objects"
-        return f"{self.kind.__name__} {self.namespace}{'/' * bool(self.namespace)}{self.name}"
+        if self.namespace:
+            return f"{self.kind.__name__} {self.namespace}/{self.name}"
+        return f"{self.kind.__name__} {self.name}"
 
 
 @dataclass_transform(frozen_default=True)

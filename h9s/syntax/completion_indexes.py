@@ -78,7 +78,8 @@ class Indexes:
 def parse(text: str, *, limit: int) -> Indexes:
     """Return the indexes below `limit`. Raises InvalidError if the text is not a list of indexes."""
     runs = []
-    for part in text.split(",") if text else ():
+    parts = text.split(",") if text else []
+    for part in parts:
         match = _PART.fullmatch(part)
         if match is None:
             raise InvalidError(f"{text!r} is not a list of indexes: use a value such as 1,3-5,7")

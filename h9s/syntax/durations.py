@@ -69,7 +69,8 @@ def exact_duration(seconds: float) -> str:
     hours, rest = divmod(round(abs(seconds), 3), HOUR)
     minutes, rest = divmod(rest, MINUTE)
     parts = (f"{hours:.0f}h", f"{minutes:.0f}m", f"{round(rest, 3):g}s")
-    return "-" * (seconds < 0) + ("".join(part for part in parts if part[:-1] != "0") or "0s")
+    text = "".join(part for part in parts if part[:-1] != "0") or "0s"
+    return f"-{text}" if seconds < 0 else text
 
 
 def parse_duration(text: str) -> float:

@@ -16,9 +16,16 @@ def nearest(name: str, candidates: Iterable[str]) -> str:
 
     A short word may have one mistake, and a long one up to three.
     """
-    allowed = 1 if len(name) < 6 else 2 if len(name) < 12 else 3
+    if len(name) < 6:
+        allowed = 1
+    elif len(name) < 12:
+        allowed = 2
+    else:
+        allowed = 3
     distances = [(typing_mistakes(name.lower(), one.lower(), allowed), one) for one in candidates]
-    return min((found for found in distances if found[0] <= allowed), default=(0, ""))[1]
+    near = [(mistakes, one) for mistakes, one in distances if mistakes <= allowed]
+    _, best = min(near, default=(0, ""))
+    return best
 
 
 def typing_mistakes(a: str, b: str, limit: int) -> int:
@@ -35,7 +42,8 @@ def typing_mistakes(a: str, b: str, limit: int) -> int:
         for column in range(max(1, row - limit), min(len(b), row + limit) + 1):
             other = b[column - 1]
             left_out = min(last.get(column, too_many), current.get(column - 1, too_many)) + 1
-            cost = min(left_out, last.get(column - 1, too_many) + (letter != other))
+            replaced = last.get(column - 1, too_many) + (0 if letter == other else 1)
+            cost = min(left_out, replaced)
             if row > 1 and column > 1 and letter == b[column - 2] and a[row - 2] == other:
                 cost = min(cost, before.get(column - 2, too_many) + 1)
             current[column] = cost

@@ -27,11 +27,12 @@ class ApiEndpoint(NamedTuple):
 
 def gateways_in(slices: Iterable[services_pb2.EndpointSlice]) -> list[ApiEndpoint]:
     """Return the gateways in these slices, sorted."""
-    return sorted(
-        ApiEndpoint(address, port.port, endpoint.conditions.ready)
-        for each in slices
-        if each.metadata.namespace == API_NAMESPACE and each.metadata.name.startswith(SLICE_PREFIX)
-        for port in each.ports
-        for endpoint in each.endpoints
-        for address in endpoint.addresses
-    )
+    gateways: list[ApiEndpoint] = []
+    for each in slices:
+        if each.metadata.namespace != API_NAMESPACE or not each.metadata.name.startswith(SLICE_PREFIX):
+            continue
+        for port in each.ports:
+            for endpoint in each.endpoints:
+                is_ready = endpoint.conditions.ready
+                gateways += [ApiEndpoint(address, port.port, is_ready) for address in endpoint.addresses]
+    return sorted(gateways)

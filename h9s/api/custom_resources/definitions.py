@@ -54,17 +54,17 @@ def name_conflicts(
 ) -> list[FieldError]:
     """Return an error for each name that another definition of the same group has already."""
     resources, kinds = _resource_names(definition.spec.names), _kind_names(definition.spec.names)
-    return [
-        FieldError(f"spec.names.{own[name]}", f"{name!r} is already in use by {other.metadata.name}")
-        for other in others
-        if other.spec.group == definition.spec.group and other.metadata.name != definition.metadata.name
-        for own, taken in (
-            (resources, _resource_names(other.spec.names)),
-            (kinds, _kind_names(other.spec.names)),
-        )
-        for name in own
-        if name in taken
-    ]
+    errors: list[FieldError] = []
+    for other in others:
+        if other.spec.group != definition.spec.group or other.metadata.name == definition.metadata.name:
+            continue
+        taken_resources, taken_kinds = _resource_names(other.spec.names), _kind_names(other.spec.names)
+        for own, taken in ((resources, taken_resources), (kinds, taken_kinds)):
+            for name, field in own.items():
+                if name in taken:
+                    message = f"{name!r} is already in use by {other.metadata.name}"
+                    errors.append(FieldError(f"spec.names.{field}", message))
+    return errors
 
 
 def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition | None) -> bool:

@@ -62,10 +62,13 @@ def _cheap_size(schema: Schema) -> int:
     nodes = list(schema.nodes())
     if any(node.rules or node.pattern or node.embedded for node in nodes):
         return -1
-    repeated = {
-        below for node in nodes for part in (node.items, node.values) if part for below in part.nodes()
-    }
-    work = sum(bool(node.default) + len(node.default) // 8 for node in repeated)
+    # The nodes below lists and maps, which an object can use any number of times.
+    repeated: set[Schema] = set()
+    for node in nodes:
+        for part in (node.items, node.values):
+            if part:
+                repeated.update(part.nodes())
+    work = sum(1 + len(node.default) // 8 for node in repeated if node.default)
     # Each alternative walks all that is below its place again.
     work += sum(len(node.junctors) for node in nodes)
     # A missing field is an error, and there are few of those, unless it only rules out an alternative.

@@ -101,7 +101,9 @@ class _Evaluation:
             # It was stored by another version, or its nesting just fitted the stack when it was checked.
             return FieldError(path_text(at), f"Invalid value: rule compile error: {printable(str(error))}")
         is_transition = "oldSelf" in program.variables
-        if (old is None and not rule.optional_old_self) if is_transition else unchanged:
+        if is_transition and old is None and not rule.optional_old_self:
+            return None
+        if not is_transition and unchanged:
             return None
         bindings = {"self": self._typed(value, schema), "oldSelf": self._typed(old, schema)}
         if rule.optional_old_self:

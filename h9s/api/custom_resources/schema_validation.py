@@ -172,7 +172,9 @@ def _rule_errors(rule: ValidationRule, place: _Place) -> _FieldErrors:
 
 
 def _cost_errors(place: _Place, tolerated: Callable[[], set[str]]) -> _FieldErrors:
-    for index, field, expression in _over_budget(place.schema) if place.can_exist else ():
+    if not place.can_exist:
+        return
+    for index, field, expression in _over_budget(place.schema):
         if expression not in tolerated():
             yield FieldError(
                 f"{place.path}.x-kubernetes-validations[{index}].{field}",
@@ -200,12 +202,11 @@ def _over_budget(schema: Schema) -> Iterator[tuple[int, str, str]]:
 
 
 def _stored_over_budget(definition: bytes) -> set[str]:
-    return {
-        expression
-        for version in CustomResourceDefinition.FromString(definition).spec.versions
-        for schema in schema_of(version).nodes()
-        for _, _, expression in _over_budget(schema)
-    }
+    expressions: set[str] = set()
+    for version in CustomResourceDefinition.FromString(definition).spec.versions:
+        for schema in schema_of(version).nodes():
+            expressions.update(expression for _, _, expression in _over_budget(schema))
+    return expressions
 
 
 def _default_errors(place: _Place) -> _FieldErrors:

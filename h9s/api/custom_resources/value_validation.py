@@ -78,7 +78,9 @@ def _errors(value: Any, schema: Schema, old: Any, at: Location) -> _FieldErrors:
         yield from _number_errors(value, schema, at)
     if schema.enum and canonical(value) not in schema.enum and not _is_listed_number(value, schema):
         listed = [shown(each) for each in islice(schema.enum.values(), _MAX_LISTED)]
-        supported = ", ".join(listed + ["..."] * (len(schema.enum) > _MAX_LISTED))
+        if len(schema.enum) > _MAX_LISTED:
+            listed.append("...")
+        supported = ", ".join(listed)
         yield FieldError(
             path_text(at),
             f"Unsupported value: {shown(value)}: supported values: {supported}",
@@ -127,10 +129,9 @@ def _list_errors(value: list[Any], schema: Schema, old: Any, at: Location) -> _F
 
 def _count_errors(count: int, schema: Schema, what: str, at: Location) -> _FieldErrors:
     if count > (most := schema.bounds.get(f"max{what}", math.inf)):
+        unit = "item" if most == 1 else "items"
         yield FieldError(
-            path_text(at),
-            f"Too many: {count}: must have at most {most} item{'s' * (most != 1)}",
-            FieldCode.TOO_MANY,
+            path_text(at), f"Too many: {count}: must have at most {most} {unit}", FieldCode.TOO_MANY
         )
     if count < (least := schema.bounds.get(f"min{what}", 0)):
         yield _invalid(at, count, f"should have at least {least} {what.lower()}")
@@ -138,11 +139,8 @@ def _count_errors(count: int, schema: Schema, what: str, at: Location) -> _Field
 
 def _string_errors(value: str, schema: Schema, at: Location) -> _FieldErrors:
     if len(value) > (most := schema.bounds.get("maxLength", math.inf)):
-        yield FieldError(
-            path_text(at),
-            f"Too long: may not be more than {most} byte{'s' * (most != 1)}",
-            FieldCode.TOO_LONG,
-        )
+        unit = "byte" if most == 1 else "bytes"
+        yield FieldError(path_text(at), f"Too long: may not be more than {most} {unit}", FieldCode.TOO_LONG)
     elif len(value) < (least := schema.bounds.get("minLength", 0)):
         yield _invalid(at, value, f"should be at least {least} chars long")
     elif schema.pattern:
@@ -211,8 +209,10 @@ def _resource_errors(resource: dict[str, Any], at: Location) -> _FieldErrors:
             yield FieldError(path_text(path), f"{REQUIRED}: must not be empty", FieldCode.REQUIRED)
         elif not isinstance(text, str):
             yield _invalid(path, text, "must be a string")
-        elif text.count("/") > 1 if name == "apiVersion" else names.dns_label_problem(text.lower()):
-            yield _invalid(path, text, f"is not a valid {name}")
+        elif name == "apiVersion" and text.count("/") > 1:
+            yield _invalid(path, text, "is not a valid apiVersion")
+        elif name == "kind" and names.dns_label_problem(text.lower()):
+            yield _invalid(path, text, "is not a valid kind")
     if resource.get("metadata") is not None:
         yield from _metadata_errors(resource["metadata"], (at, "metadata"))
 

@@ -89,8 +89,10 @@ def parse_field(line: str, version: str) -> Field:
 @cache
 def json_fields(type_name: str) -> dict[str, Field]:
     """Return the fields of a type in JSON, by name; none if Kubernetes has no such type."""
+    if type_name not in types():
+        return {}
     found: dict[str, Field] = {}
-    for field in fields_of(type_name) if type_name in types() else ():
+    for field in fields_of(type_name):
         found |= json_fields(field.type) if field.name == INLINE else {field.name: field}
     return found
 
@@ -106,7 +108,8 @@ def type_of(message: str) -> str:
 
 def is_atomic(message: str) -> bool:
     """Return whether the message of this name is merged as one value."""
-    return bool(name := type_of(message)) and types()[name].is_atomic
+    name = type_of(message)
+    return bool(name) and types()[name].is_atomic
 
 
 @cache

@@ -85,8 +85,9 @@ def settings_in(secret: config_pb2.Secret) -> DnsSettings:
     problems = [] if entries.get("provider") else ["it has no entry provider"]
 
     def take(name: str, parse: Callable[[str], T], default: T) -> T:
+        text = entries.pop(name, "")
         try:
-            return parse(text) if (text := entries.pop(name, "")) else default
+            return parse(text) if text else default
         except ValueError as error:
             problems.append(f"its entry {name} {error}")
             return default

@@ -101,7 +101,8 @@ def confined_auth_problem(ingress: networking_pb2.Ingress, allowed: Collection[s
     except ValueError as error:
         return f"auth-url: {error}"
     service = url.service(domain)
-    if service[0] == ingress.metadata.namespace if service else url.is_own_host(ingress):
+    is_own = (service[0] == ingress.metadata.namespace) if service else url.is_own_host(ingress)
+    if is_own:
         return ""
     if text not in allowed:
         return (

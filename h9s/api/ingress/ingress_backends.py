@@ -28,6 +28,7 @@ def find_port(service: Service, wanted: ServiceBackendPort) -> ServicePort | Non
     for port in service.spec.ports:
         if port.protocol not in ("", "TCP"):
             continue
-        if port.name == wanted.name if wanted.name else port.port == wanted.number:
+        matches = (port.name == wanted.name) if wanted.name else (port.port == wanted.number)
+        if matches:
             return port
     return None

@@ -56,13 +56,12 @@ def serves(node: Node) -> bool:
 
 def announced_classes(nodes: Iterable[Node]) -> set[str]:
     """Return the classes that these machines serve without an IngressClass object."""
-    return {DEFAULT_CLASS} | {
-        name
-        for node in nodes
-        for key, text in node.metadata.annotations.items()
-        if key.startswith(NODE_CLASSES_PREFIX)
-        for name in text.split(",")
-    }
+    names = {DEFAULT_CLASS}
+    for node in nodes:
+        for key, text in node.metadata.annotations.items():
+            if key.startswith(NODE_CLASSES_PREFIX):
+                names.update(text.split(","))
+    return names
 
 
 def canary_annotation(ingress: Ingress) -> str:

@@ -37,7 +37,8 @@ def stored_document(obj: ApiObject, kind: Kind) -> Document:
     """Return the object as the apiserver would store it. Raises InvalidError if it is nested too deeply."""
     if not isinstance(obj, CustomObject):
         return json_mapping.write(obj)
-    refuse_too_deep(content := content_of(obj))
+    content = content_of(obj)
+    refuse_too_deep(content)
     schema = _schema(kind)
     stored = content if schema is None else content_as_read(obj, schema)
     return {**stored, "metadata": json_mapping.write(obj.metadata)}
@@ -48,7 +49,8 @@ def declared_content(config: ApiObject, kind: Kind) -> Document:
     that would be pruned, or is nested too deeply."""
     if not isinstance(config, CustomObject):
         return {}
-    refuse_too_deep(content := content_of(config))
+    content = content_of(config)
+    refuse_too_deep(content)
     if schema := _schema(kind):
         unknown = prune(content_of(config), schema)
         _refuse(config, [FieldError(f".{path}", "field not declared in schema") for path in unknown])

@@ -107,10 +107,11 @@ def _cpu_metric(metrics: list[Any], side: _Side) -> Any:
 def _sources(document: Document) -> Iterator[tuple[_Side, str, Document]]:
     for side in _SIDES:
         metrics = _map(document.get(side.part)).get(side.metrics)
-        for metric in metrics if isinstance(metrics, list) else ():
-            for name in _SOURCES:
-                if source := _map(_map(metric).get(name)):
-                    yield side, name, source
+        if isinstance(metrics, list):
+            for metric in metrics:
+                for name in _SOURCES:
+                    if source := _map(_map(metric).get(name)):
+                        yield side, name, source
 
 
 def _old_names(side: _Side, source: str) -> dict[str, dict[str, str]]:

@@ -95,7 +95,9 @@ def _all_pods() -> Document:
 def _endpoint_slice(document: Document) -> None:
     """Move each endpoint's zone and node out of its topology, where the old version had them."""
     endpoints = document.get("endpoints")
-    for endpoint in endpoints if isinstance(endpoints, list) else ():
+    if not isinstance(endpoints, list):
+        return
+    for endpoint in endpoints:
         if "topology" not in _map(endpoint):
             continue
         _set(endpoint, "deprecatedTopology", endpoint.pop("topology"))
@@ -126,11 +128,14 @@ def _ingress(spec: Document) -> None:
 
 def _ingress_paths(spec: Document) -> Iterator[Document]:
     rules = spec.get("rules")
-    for rule in rules if isinstance(rules, list) else ():
+    if not isinstance(rules, list):
+        return
+    for rule in rules:
         paths = _map(_map(rule).get("http")).get("paths")
-        for path in paths if isinstance(paths, list) else ():
-            if isinstance(path, dict):
-                yield path
+        if isinstance(paths, list):
+            for path in paths:
+                if isinstance(path, dict):
+                    yield path
 
 
 def _ingress_backend(backend: Any) -> Any:

@@ -178,7 +178,7 @@ class Reader:
         value_field = _fields(cast(Descriptor, field.message_type))["value"]
         takes_text = value_field.type == FieldDescriptor.TYPE_STRING
         for key, item in value.items():
-            if takes_text and type(item) is type(key) is str and item.isascii() and key.isascii():
+            if takes_text and type(key) is str and type(item) is str and item.isascii() and key.isascii():
                 # Nothing can be wrong with this entry, so its place is not needed.
                 entries[key] = item
                 continue
@@ -346,7 +346,11 @@ def _described(value: Any, text: str = "") -> str:
         return f"the number {_shortened(text or str(value))}"
     if isinstance(value, str):
         return f"the string {_shortened(value)!r}"
-    return "an object" if isinstance(value, dict) else "a list" if isinstance(value, list) else repr(value)
+    if isinstance(value, dict):
+        return "an object"
+    if isinstance(value, list):
+        return "a list"
+    return repr(value)
 
 
 def _shortened(text: str) -> str:

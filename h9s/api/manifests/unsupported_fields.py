@@ -213,9 +213,10 @@ def _parts(descriptor: Descriptor) -> dict[str, _Part]:
     for field in descriptor.fields:
         name = f"{descriptor.name}.{field.json_name}"
         reason = IGNORED.get(name)
-        deep = reason is None and (below := _below(field)) is not None and bool(_parts(below))
+        below = _below(field) if reason is None else None
+        has_parts_below = below is not None and bool(_parts(below))
         is_status = field.name == "status" and "metadata" in descriptor.fields_by_name
-        if (reason is not None or deep) and not is_status:
+        if (reason is not None or has_parts_below) and not is_status:
             parts[field.name] = _Part(reason, HARMLESS.get(name, ()))
     return parts
 

@@ -46,7 +46,8 @@ def service_of(endpoint_slice: services_pb2.EndpointSlice) -> Key | None:
 
 def service_keys(endpoint_slice: services_pb2.EndpointSlice) -> tuple[Key, ...]:
     """Return the key of the slice's Service as an index wants it: a tuple of one key or none."""
-    return (key,) if (key := service_of(endpoint_slice)) else ()
+    key = service_of(endpoint_slice)
+    return (key,) if key else ()
 
 
 class ServicesByPod:
@@ -191,7 +192,7 @@ def _keep_node_ports(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpe
 def _drop_other_type(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec) -> None:
     """Clear the unchanged fields that only the former type has. Changed ones stay, so that validation reports
     them."""
-    if new.type == "ExternalName" != old.type:
+    if new.type == "ExternalName" and old.type != "ExternalName":
         if new.cluster_ip == old.cluster_ip:
             new.ClearField("cluster_ip")
         for name in ("cluster_ips", "ip_families", "ip_family_policy", "internal_traffic_policy"):
@@ -205,7 +206,7 @@ def _drop_other_type(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpe
                 port.ClearField("node_port")
     if not needs_health_check_port(new) and needs_health_check_port(old):
         _drop_same(new, old, "health_check_node_port")
-    if new.type != "LoadBalancer" == old.type:
+    if old.type == "LoadBalancer" and new.type != "LoadBalancer":
         for name in ("allocate_load_balancer_node_ports", "load_balancer_class", "load_balancer_ip"):
             _drop_same(new, old, name)
 

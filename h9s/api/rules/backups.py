@@ -61,7 +61,8 @@ def restore_errors(restore: BackupRestore) -> FieldErrors:
         errors += check.error("spec", "may have only one of stack and claimName")
     if spec.copy_to:
         errors += check.dns_label("spec.copyTo", spec.copy_to)
-        errors += check.error("spec.copyTo", "must be another namespace" * (spec.copy_to == spec.namespace))
+        if spec.copy_to == spec.namespace:
+            errors += check.error("spec.copyTo", "must be another namespace")
     if spec.reach and (spec.claim_name or not spec.copy_to):
         errors += check.error("spec.reach", "is only for the copy of a namespace or a stack")
     for index, each in enumerate(spec.reach):

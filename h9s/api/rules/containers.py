@@ -221,9 +221,9 @@ def limit_problem(name: str, limit: str) -> str:
     """Return what is wrong with the limit of huge pages or of a resource with a domain; "" if nothing."""
     if name.startswith(_HUGE_PAGES):
         size = name.removeprefix(_HUGE_PAGES)
-        is_whole = (
-            not check.amount("", size) and (page := quantity.parse(size)) and not quantity.parse(limit) % page
-        )
+        is_valid_size = not check.amount("", size)
+        page = quantity.parse(size) if is_valid_size else 0
+        is_whole = page > 0 and quantity.parse(limit) % page == 0
         return "" if is_whole else f"{limit} is not a whole number of pages of {size}"
     return "only the names in a quota begin with 'requests.'" if name.startswith("requests.") else ""
 

@@ -56,7 +56,8 @@ def label_and_annotation_errors(metadata: meta_pb2.ObjectMeta, path: str) -> Fie
     size = 0
     for key, value in annotations.items():
         # `apply` writes this annotation, and it is as long as the manifest: it does not count.
-        size += len(key) + len(value) if key != LAST_APPLIED else 0
+        if key != LAST_APPLIED:
+            size += len(key) + len(value)
         # As in Kubernetes, the prefix may have upper case letters, unlike that of labels.
         if message := names.label_key_problem(key) and names.label_key_problem(key.lower()):
             errors += check.error(f"{path}.annotations[{key}]", message)

@@ -61,8 +61,9 @@ def claim_spec_errors(spec: volumes_pb2.PersistentVolumeClaimSpec, path: str) ->
     errors += check.recent(check.subdomain(f"{path}.volumeAttributesClassName", attributes))
     if not spec.volume_name:
         errors += check.recent(check.error(f"{path}.dataSource", data_source_problem(spec)))
-        unknown = "h9s has no such classes, so a new volume would lack its attributes" * bool(attributes)
-        errors += check.recent(check.error(f"{path}.volumeAttributesClassName", unknown))
+        if attributes:
+            message = "h9s has no such classes, so a new volume would lack its attributes"
+            errors += check.recent(check.error(f"{path}.volumeAttributesClassName", message))
     return errors + check.label_selector(spec.selector, f"{path}.selector")
 
 

@@ -23,9 +23,10 @@ def set_defaults(spec: core_pb2.PodSpec) -> None:
     for name, amount in limits.items():
         if name.startswith(_HUGE_PAGES) and name not in own.limits and name not in own.requests:
             own.limits[name] = quantity.format_amount(name, amount)
-    for name in resize.RESOURCES if own.limits else ():
-        if name in requests and name not in own.requests:
-            own.requests[name] = quantity.format_amount(name, requests[name])
+    if own.limits:
+        for name in resize.RESOURCES:
+            if name in requests and name not in own.requests:
+                own.requests[name] = quantity.format_amount(name, requests[name])
     for name, limit in own.limits.items():
         if name not in own.requests and _is_supported(name):
             own.requests[name] = limit

@@ -58,7 +58,8 @@ def _service_defaults(service: services_pb2.Service) -> None:
 def service_errors(service: services_pb2.Service) -> FieldErrors:
     spec = service.spec
     errors = check.enum("spec.type", spec.type, SERVICE_TYPES)
-    errors += check.labels(spec.selector, "spec.selector") if spec.selector else []
+    if spec.selector:
+        errors += check.labels(spec.selector, "spec.selector")
     errors += check.enum("spec.sessionAffinity", spec.session_affinity, ("None", "ClientIP"))
     if spec.session_affinity == "ClientIP":
         seconds = spec.session_affinity_config.client_ip.timeout_seconds

@@ -53,7 +53,8 @@ def _places(spec: core_pb2.PodSpec) -> Iterator[tuple[meta_pb2.LabelSelector, st
     for constraint in spec.topology_spread_constraints:
         if constraint.HasField("label_selector"):
             yield constraint.label_selector, "In", constraint.match_label_keys
-    for _, term in pod_affinity_terms(spec) if spec.HasField("affinity") else ():
-        if term.HasField("label_selector"):
-            yield term.label_selector, "In", term.match_label_keys
-            yield term.label_selector, "NotIn", term.mismatch_label_keys
+    if spec.HasField("affinity"):
+        for _, term in pod_affinity_terms(spec):
+            if term.HasField("label_selector"):
+                yield term.label_selector, "In", term.match_label_keys
+                yield term.label_selector, "NotIn", term.mismatch_label_keys

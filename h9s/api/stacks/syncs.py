@@ -46,10 +46,11 @@ def remote_of(url: str) -> Remote:
     Raises InvalidError, whose message does not repeat the URL, because that may have a password.
     """
     is_ssh = not url.startswith("https:")
-    for pattern in _URLS if len(url) <= 1000 else ():
-        if found := re.fullmatch(pattern, url, re.ASCII):
-            port = found.groupdict().get("port") or (22 if is_ssh else 443)
-            return Remote(found["host"].strip("[]"), int(port), is_ssh)
+    if len(url) <= 1000:
+        for pattern in _URLS:
+            if found := re.fullmatch(pattern, url, re.ASCII):
+                port = found.groupdict().get("port") or (22 if is_ssh else 443)
+                return Remote(found["host"].strip("[]"), int(port), is_ssh)
     if re.match(r"https://[^/]*@", url):
         raise InvalidError(
             "must not contain a user or password: provide them with --username and --token-file"

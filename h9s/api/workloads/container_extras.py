@@ -91,9 +91,10 @@ def tmpfs(text: str) -> Tmpfs:
     path, _, options = text.partition(":")
     if not path.startswith("/") or not path.isprintable() or not posixpath.normpath(path).strip("/"):
         raise ValueError(f"{path!r} is not an absolute path below /")
-    for option in options.split(",") if options else ():
-        if not _TMPFS_OPTION.fullmatch(option):
-            raise ValueError(f"{option!r} is not a tmpfs option such as size=64m, mode=770 or exec")
+    if options:
+        for option in options.split(","):
+            if not _TMPFS_OPTION.fullmatch(option):
+                raise ValueError(f"{option!r} is not a tmpfs option such as size=64m, mode=770 or exec")
     return Tmpfs(posixpath.normpath(path), options)
 
 

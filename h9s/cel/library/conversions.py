@@ -23,8 +23,10 @@ _BOOLS = {
 
 def double_text(number: float) -> str:
     """Return the shortest digits that give the number again, as Go's `%g` writes them."""
-    if not math.isfinite(number):
-        return "NaN" if math.isnan(number) else "+Inf" if number > 0 else "-Inf"
+    if math.isnan(number):
+        return "NaN"
+    if math.isinf(number):
+        return "+Inf" if number > 0 else "-Inf"
     digits = Decimal(repr(number)).normalize()
     if -4 <= digits.adjusted() < 6:
         return f"{digits:f}"

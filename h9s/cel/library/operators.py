@@ -116,6 +116,14 @@ def _calendar(name: str, part: Callable[[datetime], int]) -> Iterator[Overload]:
         yield Overload(name, (Duration,), int, lambda duration: _quotient(duration.nanoseconds, unit))
 
 
+def _comparisons(name: str, compare: Callable[[Any, Any], bool]) -> Iterator[Overload]:
+    """Yield the operator for each type that has an order. Numbers also compare across their types."""
+    for first in ORDERED:
+        comparable = NUMBERS if first in NUMBERS else (first,)
+        for second in comparable:
+            yield Overload(name, (first, second), bool, compare)
+
+
 OVERLOADS = [
     Overload("!", (bool,), bool, operator.not_),
     Overload("-", (int,), int, lambda number: checked_int(-number)),
@@ -138,17 +146,10 @@ OVERLOADS = [
     _times("-", Timestamp, Duration, Timestamp),
     _times("-", Timestamp, Timestamp, Duration),
     _times("-", Duration, Duration, Duration),
-    *(
-        Overload(name, (first, second), bool, compare)
-        for name, compare in {
-            "<": operator.lt,
-            "<=": operator.le,
-            ">": operator.gt,
-            ">=": operator.ge,
-        }.items()
-        for first in ORDERED
-        for second in (NUMBERS if first in NUMBERS else (first,))
-    ),
+    *_comparisons("<", operator.lt),
+    *_comparisons("<=", operator.le),
+    *_comparisons(">", operator.gt),
+    *_comparisons(">=", operator.ge),
     Overload("in", (object, list), bool, _in_list, metered=True),
     Overload("in", (object, dict), bool, _in_map, metered=True),
     *(

@@ -51,10 +51,17 @@ def succeeds(parse: Callable[..., object]) -> Callable[..., bool]:
     return test
 
 
+def compare(a: Any, b: Any) -> int:
+    """Return -1, 0 or 1 if `a` is less than, equal to or greater than `b`."""
+    if a < b:
+        return -1
+    return 1 if a > b else 0
+
+
 def comparisons(kind: type, key: Callable[[Any], Any]) -> list[Overload]:
     """Return the methods that order quantities and versions."""
     return [
         Overload(".isLessThan", (kind, kind), bool, lambda a, b: key(a) < key(b)),
         Overload(".isGreaterThan", (kind, kind), bool, lambda a, b: key(a) > key(b)),
-        Overload(".compareTo", (kind, kind), int, lambda a, b: (key(a) > key(b)) - (key(a) < key(b))),
+        Overload(".compareTo", (kind, kind), int, lambda a, b: compare(key(a), key(b))),
     ]

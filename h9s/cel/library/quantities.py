@@ -6,7 +6,7 @@ import operator
 from fractions import Fraction
 
 from h9s.cel.errors import EvaluationError
-from h9s.cel.library.overloads import Overload, comparisons, succeeds
+from h9s.cel.library.overloads import Overload, compare, comparisons, succeeds
 from h9s.cel.values import TYPE_NAMES
 from h9s.errors import InvalidError
 from h9s.syntax import quantity
@@ -31,7 +31,7 @@ def _as_integer(amount: Fraction) -> int:
 OVERLOADS = [
     Overload("quantity", (str,), Fraction, _parse),
     Overload("isQuantity", (str,), bool, succeeds(_parse)),
-    *(Overload(name, (Fraction,), int, lambda q: (q > 0) - (q < 0)) for name in ("sign", ".sign")),
+    *(Overload(name, (Fraction,), int, lambda amount: compare(amount, 0)) for name in ("sign", ".sign")),
     Overload(".isInteger", (Fraction,), bool, succeeds(_as_integer)),
     Overload(".asInteger", (Fraction,), int, _as_integer),
     Overload(".asApproximateFloat", (Fraction,), float, float),

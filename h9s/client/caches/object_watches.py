@@ -165,8 +165,9 @@ class ObjectWatches:
         )
         async with aclosing(changes):
             async for batch in changes:
-                for event in batch.events if batch.revision > watched.revision else ():
-                    self._update(watched, None if event.type is EventType.DELETED else event.object)
+                if batch.revision > watched.revision:
+                    for event in batch.events:
+                        self._update(watched, None if event.type is EventType.DELETED else event.object)
                 watched.revision = max(watched.revision, batch.revision)
                 backoff.reset()
         raise AssertionError("a watch ends only with an error")

@@ -33,7 +33,8 @@ def ready_endpoints(
     if not names:
         raise UnavailableError(f'no service port {port} found for service "{name}"')
     found = []
-    for subset in endpoints.subsets if endpoints else ():
+    subsets = endpoints.subsets if endpoints else ()
+    for subset in subsets:
         for number in (each.port for each in subset.ports if each.name == names[0]):
             for address in subset.addresses:
                 target = address.target_ref

@@ -89,7 +89,8 @@ class Exchange:
         data = None
         try:
             while (event := self._http.next_event()) is h11.NEED_DATA and may_wait:
-                self._http.receive_data(data := await self.stream.read())
+                data = await self.stream.read()
+                self._http.receive_data(data)
                 self.beginning += data[: _BEGINNING_BYTES - len(self.beginning)]
         except h11.RemoteProtocolError as error:
             if data == b"":

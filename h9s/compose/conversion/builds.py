@@ -38,9 +38,12 @@ def build_of(service: Keys, name: str, stack: str) -> Build:
     """Return the build of a service that has one."""
     keys = service.section("build")
     options = [f"--{key.replace('_', '-')}" for key in ("no_cache", "pull") if keys.boolean(key)]
-    options += (f"--network={keys.take('network')}",) if "network" in keys else ()
-    options += (f"--shm-size={keys.take('shm_size')}",) if "shm_size" in keys else ()
-    options += (f"--platform={service.peek('platform')}",) if "platform" in service else ()
+    if "network" in keys:
+        options.append(f"--network={keys.take('network')}")
+    if "shm_size" in keys:
+        options.append(f"--shm-size={keys.take('shm_size')}")
+    if "platform" in service:
+        options.append(f"--platform={service.peek('platform')}")
     options += (f"--add-host={host.replace('=', ':', 1)}" for host in keys.take("extra_hosts", ()))
     options += (f"--cache-from={image}" for image in keys.take("cache_from", ()))
     options += (f"--tag={tag}" for tag in keys.take("tags", ()))

@@ -30,7 +30,7 @@ _FILE_ENDINGS = (
 def shared_ending(source: str, target: str) -> str:
     """Return the ending that both have, such as `.conf`: a sign of a file. "" if there is none."""
     ending = Path(source).suffix
-    return ending if ending == Path(target).suffix != ".d" else ""
+    return ending if ending == Path(target).suffix and ending != ".d" else ""
 
 
 @dataclass(frozen=True)
@@ -106,7 +106,7 @@ class Folders:
         for path, entry, service in sorted(binds, key=lambda bind: len(bind[0].parts)):
             if self.holding(path) is None and self._needs_claim(path, entry, service):
                 user = str(service.get("user", "")).partition(":")[0]
-                is_owned = disk.exists(path) and user == str(disk.status(path).st_uid) != "0"
+                is_owned = disk.exists(path) and user == str(disk.status(path).st_uid) and user != "0"
                 is_file = disk.is_file(path) or path in self.missing_files
                 self._add(self._folder(path, entry, is_file=is_file, is_owned=is_owned))
 
@@ -193,11 +193,16 @@ class Folders:
     def _folder(self, path: Path, entry: Model, *, is_file: bool = False, is_owned: bool = False) -> Folder:
         name = self._name(path, entry)
         plain = name.replace("..", "up")
-        stem = f"home-{plain[2:]}" if entry["local"] == "home" else plain if is_file else f"folder-{plain}"
+        if entry["local"] == "home":
+            stem = f"home-{plain[2:]}"
+        elif is_file:
+            stem = plain
+        else:
+            stem = f"folder-{plain}"
         claim = object_name(f"file-{stem}" if is_file else stem)
         owner = self._deployed.claims.get(claim, {}).get(stack_volumes.FOLDER, name)
         has_other_path = bool(self._paths_of_claim[claim] - {path})
         own = f"{claim}-{digest(name)}"
-        # `./a/b` and `./a-b`.
+        # Different paths can give the same name, as `./a/b` and `./a-b` do.
         is_taken = owner != name or has_other_path or claim in self._named or own in self._deployed.claims
         return Folder(path, own if is_taken else claim, name, is_file=is_file, is_owned=is_owned)

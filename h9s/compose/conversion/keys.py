@@ -208,7 +208,8 @@ class Keys:
             elif not key.startswith("x-") and (key != "bind" or value.keys() != {"selinux"}):
                 is_loss = key not in _HARMLESS | _MINOR and value is not False
                 message = f"ignored: {_REASONS.get(key, 'it has no counterpart in h9s')}"
-                message += f"; {_ADVICE.get(key, _LAST_RESORT)}" if is_loss else ""
+                if is_loss:
+                    message += f"; {_ADVICE.get(key, _LAST_RESORT)}"
                 yield Note(self._path_of(key), message, key, is_harmless=key in _HARMLESS, is_loss=is_loss)
         for child in self._children.values():
             yield from child._all_notes()

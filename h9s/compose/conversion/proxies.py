@@ -129,9 +129,10 @@ def _note_handover(project: Project, stack: Stack, around: FindProxiesResponse) 
             f"the entry points of stack {other.stack} protect only Ingresses: give their protection to the "
             "running Traefik, or deploy with --routing ingress",
         )
-    for name, service in project.services.items() if around.has_ingresses else ():
-        labels = labels_of(service)
-        has_port = service.get("ports") or service.get("expose") or named(labels, "services")
-        if not has_port and any("service" not in each for each in named(labels, "routers").values()):
-            text = "Traefik does not assume port 80: unless the image exposes a port, set one in `expose`"
-            stack.entry("services", name).note("labels", text)
+    if around.has_ingresses:
+        for name, service in project.services.items():
+            labels = labels_of(service)
+            has_port = service.get("ports") or service.get("expose") or named(labels, "services")
+            if not has_port and any("service" not in each for each in named(labels, "routers").values()):
+                text = "Traefik does not assume port 80: unless the image exposes a port, set one in `expose`"
+                stack.entry("services", name).note("labels", text)

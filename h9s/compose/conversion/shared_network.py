@@ -129,7 +129,8 @@ def _join(guest: Service, host: Service) -> None:
     host.local_volumes |= guest.local_volumes
     _join_volumes(guest, host)
     for key in _SHARED:
-        pod |= {key: guest.pod[key]} if guest.pod.get(key) else {}
+        if guest.pod.get(key):
+            pod[key] = guest.pod[key]
     if pod["hostPID"]:
         pod.pop("shareProcessNamespace", None)
     for key in ("pid", "ipc"):

@@ -116,10 +116,11 @@ def convert(
         workloads.add_dependencies(service, services)
     tasks = {name for name, each in services.items() if workloads.is_task(each, awaited.get(name, set()))}
     sizes = stated_sizes(services.values())
-    for name, service in services.items() if routing.is_viewed else ():
-        add_description(service, host_of(service, services))
-        if name not in tasks:
-            outlast_proxies(service)
+    if routing.is_viewed:
+        for name, service in services.items():
+            add_description(service, host_of(service, services))
+            if name not in tasks:
+                outlast_proxies(service)
     services = join_pods(services, tasks)
     volumes.keep_together(list(services.values()))
     volumes.keep_writers_apart(list(services.values()))

@@ -26,7 +26,9 @@ def convert_entry(service: Service, entry: Keys, target: str) -> None:
         keys.note("mode", "it is read as octal, which Compose does not do: write 0o1777")
     if mode:
         options.append(f"mode={mode:o}" if isinstance(mode, int) and mode != 1777 else f"mode={mode}")
-    _mount(service, entry, "", target, options + ["ro"] * entry.boolean("read_only"))
+    if entry.boolean("read_only"):
+        options.append("ro")
+    _mount(service, entry, "", target, options)
 
 
 def convert_keys(service: Service) -> None:
@@ -51,7 +53,8 @@ def _mount(service: Service, keys: Keys, key: str, target: str, options: list[st
         if found := re.fullmatch(r"size=([^%]*)", option):
             size = checked(keys, key, quantity_of, found[1])
             options[index] = f"size={quantity.byte_count(size or '0')}"
-            source |= {"sizeLimit": size} if size else {}
+            if size:
+                source["sizeLimit"] = size
     tmpfs = checked(keys, key, container_extras.tmpfs, f"{target}:{','.join(options)}")
     annotate(service, stack_labels.TMPFS, f"{tmpfs.path}:{tmpfs.options}".removesuffix(":"), "\n")
     volumes = service.pod.setdefault("volumes", [])

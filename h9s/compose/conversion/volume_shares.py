@@ -47,8 +47,9 @@ def _read_options(text: str, keys: Keys) -> tuple[dict[str, bytes], list[str]]:
         elif not _WITHOUT_EFFECT.fullmatch(option.strip()):
             options[number] = option.strip()
     if problem := smb.login_problem(login) or smb.options_problem(options):
-        advice = ". If the password has a comma, write the comma twice" * ("password" in login)
-        raise keys.error("driver_opts", f"o: {problem}{advice}")
+        if "password" in login:
+            problem += ". If the password has a comma, write the comma twice"
+        raise keys.error("driver_opts", f"o: {problem}")
     if names_file and "username" not in login:
         advice = "write username=${SMB_USER},password=${SMB_PASSWORD}, and set these in .env"
         raise keys.error("driver_opts", f"{_NO_FILE}: {advice}")

@@ -59,7 +59,9 @@ def default_files(directory: Path, environment: Mapping[str, str]) -> list[str]:
     )
     if not main:
         raise InvalidError(f"there is no compose.yaml or docker-compose.yml in {directory.absolute()}")
-    return [str(path) for path in (main[0], *override[:1])]
+    if override:
+        return [str(main[0]), str(override[0])]
+    return [str(main[0])]
 
 
 def read_project(

@@ -73,7 +73,8 @@ def volume(text: str, warn: Callable[[str], None]) -> Model:
         return {"type": "volume", "target": text}
     kind = "bind" if words[0][0] in "./~" else "volume"
     long: Model = {"type": kind, "source": words[0], "target": words[1]}
-    for option in words[2].split(",") if len(words) == 3 else ():
+    options = words[2].split(",") if len(words) == 3 else []
+    for option in options:
         if option and option not in _VOLUME_OPTIONS:
             warn(f"the unknown option {option!r} is ignored{suggestion(option, _VOLUME_OPTIONS)}")
         elif option in ("ro", "rw"):

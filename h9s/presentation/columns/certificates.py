@@ -17,7 +17,12 @@ def _duration(request: CertificateSigningRequest) -> str:
 def _condition(request: CertificateSigningRequest) -> str:
     types = {each.type for each in request.status.conditions}
     decision = next((each for each in ("Denied", "Approved") if each in types), "Pending")
-    return decision + ",Failed" * ("Failed" in types) + ",Issued" * bool(request.status.certificate)
+    words = [decision]
+    if "Failed" in types:
+        words.append("Failed")
+    if request.status.certificate:
+        words.append("Issued")
+    return ",".join(words)
 
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {

@@ -20,7 +20,12 @@ def node_status(node: core_pb2.Node) -> str:
     """Return the STATUS column: `Ready`, `NotReady` or `Unknown`, then problems with services and
     scheduling."""
     ready = conditions.get(node.status.conditions, "Ready")
-    words = ["Unknown" if ready is None else "Ready" if ready.status == "True" else "NotReady"]
+    if ready is None:
+        words = ["Unknown"]
+    elif ready.status == "True":
+        words = ["Ready"]
+    else:
+        words = ["NotReady"]
     proxy = conditions.get(node.status.conditions, SERVICE_PROXY_READY)
     if words == ["Ready"] and proxy is not None and proxy.status != "True":
         words.append("ServiceProxyNotReady")

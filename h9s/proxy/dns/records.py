@@ -95,8 +95,9 @@ def slice_records(
         further = [*further, *filter(None, (_try_below(each, "tasks") for each in (name, *aliases)))]
     everybody = _Collector()
     for endpoint in _published(service, endpoint_slice):
-        for address in endpoint.addresses if further else ():
-            everybody.add_address(name, address)
+        if further:
+            for address in endpoint.addresses:
+                everybody.add_address(name, address)
         target = _target(endpoint, name) if is_headless or endpoint.hostname else None
         if target is None:
             continue

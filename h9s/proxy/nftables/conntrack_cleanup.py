@@ -97,8 +97,10 @@ def _stale(
             targets = allowed.get(("", flow.destination_port))
         if targets is not None and EndpointAddress(flow.target, flow.target_port) not in targets:
             found.append(flow)
-        elif targets is None and (anywhere := allowed.get((flow.destination, 0))) is not None:
-            found += [flow] if EndpointAddress(flow.target, 0) not in anywhere else []
+        elif targets is None:
+            anywhere = allowed.get((flow.destination, 0))
+            if anywhere is not None and EndpointAddress(flow.target, 0) not in anywhere:
+                found.append(flow)
     return found
 
 

@@ -64,7 +64,12 @@ def parse_signin(text: str, parameter: str) -> str:
     query = template.partition("?")[2]
     if parameter in parse_qs(query):
         return template
-    separator = "&" if query else "" if template.endswith("?") else "?"
+    if query:
+        separator = "&"
+    elif template.endswith("?"):
+        separator = ""
+    else:
+        separator = "?"
     return f"{template}{separator}{parameter}=${{scheme}}://${{http_host}}${{escaped_request_uri}}"
 
 

@@ -87,9 +87,13 @@ def _check_tokens(text: str) -> bool:
             raise PatternError(f"{text[position : position + 10]!r} is not supported")
         if token["least"] and previous == "close":
             copies *= max(int(token["least"]) + 1, int(token["most"] or 0))
-        groups += bool(token["open"])
-        depth += bool(token["open"]) - bool(token["close"])
-        has_alternatives |= token[0] == "|" and depth == 0
+        if token["open"]:
+            groups += 1
+            depth += 1
+        if token["close"]:
+            depth -= 1
+        if token[0] == "|" and depth == 0:
+            has_alternatives = True
         position, previous = token.end(), token.lastgroup
     if groups > _MAX_GROUPS or copies * len(text) > _MAX_EXPANDED_LENGTH:
         raise PatternError("it has too many groups, or repeats them too often")

@@ -64,10 +64,13 @@ def _routes(routers: Sequence[Router]) -> Iterator[_Route]:
             if problem and not effects.protects:
                 router.lose(f"not served: {problem}")
                 continue
-            # An address can only reach the rules without a host.
-            hosts = (
-                [""] if _ADDRESS.fullmatch(match.host) else [match.host] if match.host else ["", *backends]
-            )
+            if _ADDRESS.fullmatch(match.host):
+                # An address can only reach the rules without a host.
+                hosts = [""]
+            elif match.host:
+                hosts = [match.host]
+            else:
+                hosts = ["", *backends]
             # Only what the stack serves need be closed in place of a rule that means less.
             hosts = [
                 host
@@ -163,13 +166,24 @@ def _path(route: _Route, *, rewrites: bool) -> tuple[str, str]:
     if "rewrite-target" in _annotations(route):
         start = route.stripped.rstrip("/")
         rest = _escaped(path.removeprefix(start).removeprefix("/"))
-        slash = "/" if not start else "/+" if path.startswith(f"{start}/") else "/?"
-        return f"{_escaped(start)}{slash}({rest}{')($)' if is_whole else '.*)'}", "ImplementationSpecific"
+        if not start:
+            slash = "/"
+        elif path.startswith(f"{start}/"):
+            slash = "/+"
+        else:
+            slash = "/?"
+        groups = f"({rest})($)" if is_whole else f"({rest}.*)"
+        return f"{_escaped(start)}{slash}{groups}", "ImplementationSpecific"
     if is_whole and "+" not in path:
         return path, "Exact"
     if path == "/":
         return path, "Prefix"
-    return _escaped(path) + ("($)" if is_whole else "/?(.*)" if rewrites else ""), "ImplementationSpecific"
+    pattern = _escaped(path)
+    if is_whole:
+        pattern += "($)"
+    elif rewrites:
+        pattern += "/?(.*)"
+    return pattern, "ImplementationSpecific"
 
 
 def _escaped(path: str) -> str:

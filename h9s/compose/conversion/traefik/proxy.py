@@ -230,7 +230,10 @@ def _options(service: Model) -> Iterator[tuple[str, str]]:
     for word, following in zip(words, [*words[1:], "-"], strict=False):
         if word.startswith("--"):
             name, equals, value = word[2:].partition("=")
-            yield name.lower(), value if equals else "true" if following.startswith("-") else following
+            if not equals:
+                # The value is the next word, unless that is another option.
+                value = "true" if following.startswith("-") else following
+            yield name.lower(), value
 
 
 def _file_options(service: Model, model: Model, chosen: str) -> Iterator[tuple[str, str]]:

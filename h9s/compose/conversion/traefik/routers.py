@@ -130,8 +130,9 @@ def _protect_https(routers: Sequence[Router], labels: Named) -> None:
     """
     lowest: dict[str, int] = {}
     for router in routers:
-        for match in router.matches if router.has_tls else ():
-            lowest[match.host] = min(router.priority, lowest.get(match.host, router.priority))
+        if router.has_tls:
+            for match in router.matches:
+                lowest[match.host] = min(router.priority, lowest.get(match.host, router.priority))
     for router in routers:
         own = labels[str(router.origin.path[-1])]
         if router.effects.protects and f"http.routers.{router.name}.entrypoints" not in own:

@@ -102,4 +102,8 @@ def _both(a: Match, b: Match) -> Match | None:
         return None
     host, lacks = a.host or b.host, a.lacks or b.lacks
     a, b = a._replace(host=host, lacks=lacks), b._replace(host=host, lacks=lacks)
-    return b if a.covers(b) else a if b.covers(a) else None
+    if a.covers(b):
+        return b
+    if b.covers(a):
+        return a
+    return None
