@@ -347,12 +347,11 @@ class _ActionComputer:
         return last.sandbox_id in ("", sandbox.id)
 
     def _wait_for_init_containers(self) -> PodActions:
-        names = [
-            container.name
-            for container in self.pod.spec.containers
-            if (last := self.sync_state.of(container.name).last) is None
-            or (last.state is State.EXITED and may_restart(self.pod, container, last))
-        ]
+        names = []
+        for container in self.pod.spec.containers:
+            last = self.sync_state.of(container.name).last
+            if last is None or (last.state is State.EXITED and may_restart(self.pod, container, last)):
+                names.append(container.name)
         return PodActions(waiting=dict.fromkeys(names, creating(self.pod)))
 
     def _start_unless_it_runs(
