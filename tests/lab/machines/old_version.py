@@ -1,4 +1,4 @@
-"""Clusters of version 0.2.0 on bare hosts, from the project's history."""
+"""Released versions on bare hosts, from the project's history, and a cluster that was arranged by hand."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from cluster.lab.machines import pipe_through
 from h9s import pki
 from h9s.config import ClientConfig
 from tests.conftest import ROOT
+from tests.releases import LAST_RELEASE
 
-COMMIT = "fa971c2"
 PROGRAMS = {
     "howbe-apiserver": "h9s.apiserver",
     "howbe-scheduler": "h9s.scheduler",
@@ -33,17 +33,23 @@ main()
 FOLDER = "/srv/cluster"
 
 
-def install_old_version(lab: BareLaboratory, names: Iterable[str]) -> None:
-    """Put the old version into /opt/old, beside the installed one."""
+def unpack_on(lab: BareLaboratory, host: str, commit: str, folder: str) -> None:
+    """Put the source of a commit into a folder of a host."""
     archive = subprocess.run(
-        ["git", "archive", COMMIT, "h9s", "cluster"], cwd=ROOT, capture_output=True, check=False
+        ["git", "archive", commit, "h9s", "cluster"], cwd=ROOT, capture_output=True, check=False
     )
     if archive.returncode != 0:
-        pytest.skip(f"this copy has no commit {COMMIT}: {archive.stderr.decode().strip()}")
+        pytest.skip(f"this copy has no commit {commit}: {archive.stderr.decode().strip()}")
+    lab.run(host, "mkdir", "-p", folder)
+    pipe_through(lab.command(host, ["tar", "--extract", f"--directory={folder}"]), archive.stdout)
+
+
+def install_old_version(lab: BareLaboratory, names: Iterable[str]) -> None:
+    """Put the last release into /opt/old, beside the installed version."""
     first, *others = names
     python = python_of(lab, first)
-    lab.run(first, "mkdir", "-p", "/opt/old/bin")
-    pipe_through(lab.command(first, ["tar", "--extract", "--directory=/opt/old"]), archive.stdout)
+    unpack_on(lab, first, LAST_RELEASE.commit, "/opt/old")
+    lab.run(first, "mkdir", "/opt/old/bin")
     for program, module in PROGRAMS.items():
         lab.run(first, "tee", f"/opt/old/bin/{program}", text=_PROGRAM.format(python=python, module=module))
     lab.run(first, "sh", "-c", "chmod +x /opt/old/bin/*")
@@ -60,7 +66,7 @@ def python_of(lab: BareLaboratory, name: str) -> str:
 
 
 class OldCluster:
-    """The files of a cluster as the manual of that commit describes them. Replica r1 is on h1."""
+    """The files of a cluster as the manual of 0.2.0 describes them. Replica r1 is on h1."""
 
     def __init__(self, lab: BareLaboratory, servers: Mapping[str, str]) -> None:
         """`servers`: the host of each replica."""

@@ -1,4 +1,4 @@
-"""`--adopt`: servers, workers and local clusters of version 0.2.0 go on with this version."""
+"""`--adopt`: machines of the last release, and a local cluster of 0.2.0, go on with this version."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from h9s.clock import SystemClock, system_random
 from h9s.machine_parts.probes import missing_from_control_plane
 from tests.e2e.support import await_ready_pods, until
 from tests.lab.machines.objects import wait_for
-from tests.lab.machines.old_version import FOLDER, OldCluster, install_old_version, python_of
+from tests.lab.machines.old_version import FOLDER, OldCluster, install_old_version, python_of, unpack_on
 from tests.lab.machines.rest_api import nodes_seen_on, roots_kubeconfig
 from tests.lab.machines.support import require_all_stored
 from tests.waiting import TIMEOUT_SECONDS
@@ -147,7 +147,8 @@ async def test_servers_and_workers_are_adopted_while_the_cluster_serves(hosts: B
 
 
 async def test_a_server_goes_on_with_everything_from_a_local_cluster(hosts: BareLaboratory):
-    old = ("env", "PYTHONPATH=/opt/old", python_of(hosts, WORKER), "-m", "cluster.local")
+    unpack_on(hosts, WORKER, "fa971c2", "/opt/oldest")
+    old = ("env", "PYTHONPATH=/opt/oldest", python_of(hosts, WORKER), "-m", "cluster.local")
     await run_on(hosts, WORKER, *old, "up", "--workers=2", "--runtime=docker", "--no-example")
     hosts.run(WORKER, "howbectl", "apply", "-f", "-", text=STATEFUL)
     wait_for(hosts, WORKER, "condition=Ready", "pod/db-0")

@@ -21,13 +21,12 @@ from tests.lab.events.python import advised, await_repaired, shell
 from tests.lab.machines import notes
 from tests.lab.machines.objects import wait_for
 from tests.lab.machines.support import print_journals
+from tests.releases import LAST_RELEASE
 from tests.waiting import block_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 HOST = "h1"
-#: A released version, which knows nothing of repairs.
-RELEASE = "aa39fdc8"
 APT = "DEBIAN_FRONTEND=noninteractive apt-get --yes -o Dpkg::Options::=--force-confold"
 UPGRADE = f"""
 sed -i s/{OLDER_SUITE}/{SUITE}/ /etc/apt/sources.list
@@ -60,7 +59,7 @@ def lab() -> Iterator[BareLaboratory]:
 
 def test_a_server_without_internet_comes_through_the_upgrade(lab: BareLaboratory, tmp_path: Path):
     run = partial(shell, lab, HOST)
-    source = subprocess.check_output(["git", "archive", RELEASE], cwd=ROOT)
+    source = subprocess.check_output(["git", "archive", LAST_RELEASE.commit], cwd=ROOT)
     pipe_through(["tar", "--extract", f"--directory={tmp_path}"], source)
     released = provide_wheels(lab.layout, source=tmp_path, folder="released", suite=OLDER_SUITE)
     run(f"PYTHONPATH={released} python3 -m h9s.machine.installation; h9s server --install")

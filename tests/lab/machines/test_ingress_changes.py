@@ -1,19 +1,14 @@
-"""One installed server: an upgrade closes a protected Ingress, and then a proxy takes over port 80."""
+"""One installed server: a protected Ingress is closed, and then a proxy takes over port 80."""
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
-
 import pytest
 
-from cluster.lab.bare.four_machines import provide_version
+from cluster.lab.bare.installation import install
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
-from tests.lab.machines.upgrades import NEW_VERSION, install_release, running_versions
-from tests.releases import release_of
 from tests.waiting import block_until
 
 MIDDLEWARES = "traefik.ingress.kubernetes.io/router.middlewares"
@@ -56,32 +51,19 @@ def await_status(lab: BareLaboratory, host: str, status: str) -> None:
     block_until(lambda: lab.neighbour.run(["sh", "-c", f"{ask} {lab.address('h1')}/hosts || true"]) == status)
 
 
-# These releases ignore the protections of other ingress controllers.
-@pytest.mark.parametrize("version", ["0.3.0", "0.2.0"])
-def test_no_ingress_closes_unannounced_and_port_80_has_one_owner(version: str, tmp_path: Path):
+def test_no_ingress_closes_unannounced_and_port_80_has_one_owner():
     with temporary_bare_laboratory(hosts=1) as lab:
-        install_release(lab, release_of(version), tmp_path)
+        install(lab, lab.topology.hosts)
         shell(lab, "h9s server --install --ingress")
         shell(
             lab, "howbectl apply -f -", POD + "".join(INGRESS.replace("NAME", it) for it in ("admin", "shop"))
         )
-        upgrade(lab)
+        close(lab)
         hand_over(lab)
 
 
-def upgrade(lab: BareLaboratory) -> None:
-    wheel = provide_version(lab.layout.wheels_dir, NEW_VERSION)
-    await_status(lab, "admin.test", "200")
-    with pytest.raises(MachineError, match=r"(?s)default/admin.*default/shop") as refusal:
-        shell(lab, f"h9s upgrade --all {wheel}")
-    print(refusal.value.message)
-    _, harmless, accept = re.findall(r"`(howbectl annotate .*?)`", refusal.value.message)
-    shell(lab, harmless)
-    with pytest.raises(MachineError, match="default/admin") as refusal:
-        shell(lab, f"h9s upgrade {wheel}")
-    assert "default/shop" not in refusal.value.message
-    assert running_versions(lab) != [NEW_VERSION]
-    shell(lab, f"{accept} && h9s upgrade --all {wheel}")
+def close(lab: BareLaboratory) -> None:
+    shell(lab, "howbectl annotate ingress shop h9s.io/guards-nothing=shop@file")
     await_status(lab, "admin.test", "503")
     await_status(lab, "shop.test", "200")
     assert "guards-nothing=admin@file" in shell(lab, "howbectl why ingress/admin || true")

@@ -1,5 +1,5 @@
 """`h9s upgrade`: all machines go from a release to this checkout while the cluster serves and pods
-call each other; one returns from a broken version."""
+call each other; one returns from a broken version; no release can be skipped."""
 
 from __future__ import annotations
 
@@ -22,11 +22,17 @@ from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.lifecycle import temporary_bare_laboratory
 from cluster.lab.machines import MachineError
 from cluster.slowness import scaled
-from h9s.api.kinds import MAINTENANCE_LEVEL, SETTINGS_LEVEL
+from h9s.api.cluster.releases import HOW_TO_GO_ON
 from tests.lab.machines.support import print_journals, require_all_stored
 from tests.lab.machines.traffic import Callers
-from tests.lab.machines.upgrades import BROKEN_VERSION, NEW_VERSION, install_release, running_versions
-from tests.releases import RELEASES, Release
+from tests.lab.machines.upgrades import (
+    BROKEN_VERSION,
+    NEW_VERSION,
+    install_release,
+    provide_last_release,
+    running_versions,
+)
+from tests.releases import LAST_RELEASE, RELEASES, Release
 from tests.waiting import TIMEOUT_SECONDS
 
 
@@ -44,17 +50,48 @@ def containers(lab: BareLaboratory) -> dict[str, str]:
     return {name: lab.run(name, "docker", "ps", "--quiet", "--no-trunc") for name in lab.topology.hosts}
 
 
-def require_no_maintenance(lab: BareLaboratory) -> None:
-    for order in ("cluster reboot --yes", "drill h4 --yes"):
-        with pytest.raises(MachineError, match="older version of h9s: run `h9s upgrade --all` first"):
-            lab.run("h2", "howbectl", *order.split())
+def require_refusal(lab: BareLaboratory, reason: str, *command: str) -> None:
+    """Fail unless the command on h1 is refused with the way to go on, and leaves all versions as they are."""
+    before = running_versions(lab), lab.run("h1", "readlink", "/opt/h9s/current")
+    with pytest.raises(MachineError, match=f"cannot skip a release, and {reason}.*{HOW_TO_GO_ON}"):
+        lab.run("h1", *command, timeout=scaled(300))
+    assert (running_versions(lab), lab.run("h1", "readlink", "/opt/h9s/current")) == before
 
 
-@pytest.mark.parametrize("release", RELEASES[:3], ids=["last_release", "older_release", "oldest_release"])
-async def test_all_machines_are_upgraded_while_the_cluster_serves(
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("release", RELEASES[1:3], ids=["older_release", "oldest_release"])
+async def test_an_older_release_is_upgraded_only_by_way_of_the_previous_one(
     lab: BareLaboratory, release: Release, tmp_path: Path
 ):
     install_release(lab, release, tmp_path)
+    previous = provide_last_release(lab, tmp_path / "previous")
+    wheel = provide_version(lab.layout.wheels_dir, NEW_VERSION)
+    await asyncio.to_thread(form_cluster, lab)
+    async with open_client(lab) as client:
+        await await_machines(client)
+        callers = await Callers.start(lab, client)
+        await callers.await_all_paths()
+        before = containers(lab)
+
+        installer = ("env", f"PYTHONPATH={wheel}", "python3", "-m", "h9s.machine.installation")
+        for command in (("h9s", "upgrade", wheel), ("h9s", "upgrade", "--all", wheel), installer):
+            await asyncio.to_thread(
+                require_refusal, lab, f"this machine runs h9s {release.version}", *command
+            )
+        await asyncio.to_thread(lab.run, "h1", "h9s", "upgrade", previous, timeout=scaled(300))
+        await asyncio.to_thread(require_refusal, lab, "these nodes .*: h2, h3, h4", "h9s", "upgrade", wheel)
+
+        for step in (previous, wheel):
+            await asyncio.to_thread(lab.run, "h1", "h9s", "upgrade", "--all", step, timeout=scaled(300))
+        assert running_versions(lab) == [NEW_VERSION] * 4
+        await callers.await_all_paths()
+    assert containers(lab) == before
+
+
+async def test_all_machines_are_upgraded_from_the_last_release_while_the_cluster_serves(
+    lab: BareLaboratory, tmp_path: Path
+):
+    install_release(lab, LAST_RELEASE, tmp_path)
     wheel = provide_version(lab.layout.wheels_dir, NEW_VERSION)
     broken = provide_version(lab.layout.wheels_dir, BROKEN_VERSION, works=False)
     vip = lab.topology.free_address
@@ -78,11 +115,8 @@ async def test_all_machines_are_upgraded_while_the_cluster_serves(
                 False,
             ]
             await callers.await_all_paths()
-            # A new server gets the address from the ClusterSettings, or from its command if there are none.
-            join_command = await asyncio.to_thread(lab.run, "h2", "h9s", "join-command")
-            assert (f"--vip {vip}" in join_command) == (release.feature_level < SETTINGS_LEVEL)
-            if release.feature_level < MAINTENANCE_LEVEL:
-                await asyncio.to_thread(require_no_maintenance, lab)
+            # A new server gets the address from the ClusterSettings.
+            assert "--vip" not in await asyncio.to_thread(lab.run, "h2", "h9s", "join-command")
 
             upgrade = ("h9s", "upgrade", "--all", wheel)
             print(await asyncio.to_thread(lab.run, "h1", *upgrade, timeout=scaled(300)))

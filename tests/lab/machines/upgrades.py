@@ -8,7 +8,7 @@ from cluster.lab.bare.installation import install
 from cluster.lab.bare.laboratory import BareLaboratory
 from cluster.lab.bare.wheels import provide_wheels
 from cluster.lab.lifecycle import lock_laboratories
-from tests.releases import Release, release_of, unpack_release
+from tests.releases import LAST_RELEASE, Release, release_of, unpack_release
 
 #: A checkout keeps the number of the last release, so the hosts get it under other numbers.
 NEW_VERSION, BROKEN_VERSION = "99.0", "99.1"
@@ -26,6 +26,14 @@ def install_release(lab: BareLaboratory, release: Release, scratch: Path) -> Non
     with lock_laboratories():
         wheel = provide_wheels(lab.layout, source=scratch, folder="released")
     install(lab, lab.topology.hosts, wheel)
+
+
+def provide_last_release(lab: BareLaboratory, scratch: Path) -> str:
+    """Give the hosts the wheel of the last release, and return its path there."""
+    scratch.mkdir()
+    unpack_release(LAST_RELEASE.commit, scratch)
+    with lock_laboratories():
+        return provide_wheels(lab.layout, source=scratch, folder="last-release")
 
 
 def running_versions(lab: BareLaboratory) -> list[str]:
