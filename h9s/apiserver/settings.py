@@ -68,9 +68,9 @@ class AuditSettings:
     """Where the audit log is, and how much of it is kept."""
 
     path: Path
-    #: Of one file.
+    #: The size of one file.
     max_bytes: int = 32 << 20
-    #: With the current one.
+    #: The number of files, including the current one.
     max_files: int = 4
 
 
@@ -99,7 +99,7 @@ class Settings:
     #: With less free space on the data folder's disk, writes that add data are refused.
     disk_reserve_bytes: int = 256 << 20
     history: HistorySettings = field(default_factory=HistorySettings)
-    #: Of a new cluster. Once the cluster has a ClusterNetwork, that counts.
+    #: The network of a new cluster. Once the cluster has a ClusterNetwork, that counts.
     network: network_pb2.ClusterNetwork = field(default_factory=lambda: default_network())
     #: None: there is no audit log.
     audit: AuditSettings | None = None

@@ -74,14 +74,17 @@ class Succession:
         self._generation = generations.of_cluster(settings.cluster_id)
         #: The last answer of each. It counts on while the machine is silent, which may only be restarting.
         self._witnesses: dict[str, Witness] = {}
-        #: By whether there is a leader.
-        self._evidence: dict[bool, list[str]] = {True: [], False: []}
+        #: The `evidence` of the last look, for both cases. With a leader, there is never more than without.
+        self._evidence_with_leader: list[str] = []
+        self._evidence_without_leader: list[str] = []
         #: Until the first look with the cluster's whole state has ended.
         self.is_looking = False
 
     def moved(self) -> list[str]:
         """Return the present `evidence`. It is asked for at every call, and there seldom is any."""
-        return self._evidence[False] and self._evidence[bool(self._store.leadership().leader_id)]
+        if self._evidence_without_leader and self._store.leadership().leader_id:
+            return self._evidence_with_leader
+        return self._evidence_without_leader
 
     def require_in_use(self) -> None:
         """Raise UnavailableError if the cluster was replaced."""
@@ -127,7 +130,8 @@ class Succession:
                 logger.warning("cannot ask other machines for their certificates: %s", error)
             except UnavailableError as error:
                 if error.message != told:
-                    logger.error("%s", told := error.message)
+                    told = error.message
+                    logger.error("%s", told)
             if is_current:
                 self.is_looking = False
                 await asyncio.sleep(pause)
@@ -179,7 +183,8 @@ class Succession:
         listed = [self._witnesses[name] for name in self._witnesses.keys() & {*nodes, *apiservers}]
         # An election between two looks is no sign of anything.
         had_leader = bool(self._store.leadership().leader_id)
-        self._evidence = {it: evidence(listed, has_leader=it or had_leader) for it in (True, False)}
+        self._evidence_with_leader = evidence(listed, has_leader=True)
+        self._evidence_without_leader = evidence(listed, has_leader=had_leader)
 
 
 async def _generation_at(address: str, name: str, tls: ssl.SSLContext) -> int:

@@ -83,7 +83,7 @@ class Admission:
         self._custom_kinds = custom_kinds
         self._keys = keys
         self._charged_quotas: list[TrackedKey] = []
-        #: Of new pods, by operation.
+        #: The fields about priority that do not act in new pods, by operation.
         self._unmet_priorities: dict[int, list[IgnoredField]] = {}
         self._now = now
         self._rng = rng

@@ -22,7 +22,8 @@ from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import TooManyDisruptionsError
 
 _NODE, _POD, _RECORD = kind_of(Node), kind_of(Pod), kind_of(ReplicatedVolume)
-#: A drain sends its evictions in any order. So long after the cordon, that of the guard waits for the others.
+#: A drain sends its evictions in any order. So long after the cordon, that of the drain guard waits for the
+#: others.
 _FIRST_SECONDS = 4
 
 
@@ -34,10 +35,10 @@ def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list
         return []
     key = keys.read_object(_POD, drain_guards.NAMESPACE, drain_guards.name_for(name), index)
     if key.value is None:
-        guard = drain_guards.new_drain_guard(node)
-        guard.metadata.uid, guard.metadata.generation = new_uid(context.rng), 1
-        guard.metadata.creation_timestamp.CopyFrom(context.now)
-        key.value = encode(guard)
+        drain_guard = drain_guards.new_drain_guard(node)
+        drain_guard.metadata.uid, drain_guard.metadata.generation = new_uid(context.rng), 1
+        drain_guard.metadata.creation_timestamp.CopyFrom(context.now)
+        key.value = encode(drain_guard)
     last = last_on(records, name, _nodes(keys))
     return [api_pb2.Warning(operation=index, message=_has_last(name, claims_of(last)))] if last else []
 
@@ -45,8 +46,8 @@ def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list
 def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -> None:
     """Raise TooManyDisruptionsError if the pod's node has a last copy, and is cordoned or the pod uses that
     copy. A drain guard also stays until the other pods have ended and the volumes have switched over."""
-    name, is_guard = pod.spec.node_name, drain_guards.is_drain_guard(pod)
-    if not (is_guard or pods.is_active(pod)) or not (records := _kept_on(name, keys)):
+    name, is_drain_guard = pod.spec.node_name, drain_guards.is_drain_guard(pod)
+    if not (is_drain_guard or pods.is_active(pod)) or not (records := _kept_on(name, keys)):
         return
     nodes = _nodes(keys)
     node = next((each for each in nodes if each.metadata.name == name), None)
@@ -61,9 +62,11 @@ def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -
             keys.read_object(_NODE, "", each.node_name, index)
     if last := last_on(records, name, nodes):
         # Whoever may evict a pod need not be allowed to know the claims of other namespaces.
-        known = [each for each in last if is_guard or each.spec.claim_namespace == pod.metadata.namespace]
+        known = [
+            each for each in last if is_drain_guard or each.spec.claim_namespace == pod.metadata.namespace
+        ]
         why = _has_last(name, claims_of(known) or "of another namespace")
-    elif is_guard and records:
+    elif is_drain_guard and records:
         why = _unfinished(pod, records, keys, context.now.seconds, is_ready=name in ready_names(nodes))
     else:
         return
@@ -74,16 +77,16 @@ def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -
 
 
 def _unfinished(
-    guard: Pod, records: Sequence[ReplicatedVolume], keys: ReadWriteSet, now: int, *, is_ready: bool
+    drain_guard: Pod, records: Sequence[ReplicatedVolume], keys: ReadWriteSet, now: int, *, is_ready: bool
 ) -> str:
     """Return what the drain has yet to wait for, during which the other copy may be lost; "" if nothing."""
-    name = guard.spec.node_name
+    name = drain_guard.spec.node_name
     members = [pod for pod in _pods_on(name, keys) if not pods.is_terminal(pod)]
     daemons = [pod for pod in members if (owner := controller_of(pod)) and owner.kind == "DaemonSet"]
     led = [each for each in records if each.status.primary == name]
     if leaving := [each for each in led if not any(_uses(pod, each) for pod in daemons)]:
         return f"the volumes of the claims {claims_of(leaving)} have yet to switch over from node {name}"
-    is_early = now < guard.metadata.creation_timestamp.seconds + _FIRST_SECONDS
+    is_early = now < drain_guard.metadata.creation_timestamp.seconds + _FIRST_SECONDS
     if is_ready and any(
         pod.metadata.deletion_grace_period_seconds or (is_early and pod not in daemons) for pod in members
     ):

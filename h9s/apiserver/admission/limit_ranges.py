@@ -52,10 +52,10 @@ def _resource_names(pod: core_pb2.Pod) -> list[str]:
     ]
 
 
-def _fill(target: MutableMapping[str, str], given: Mapping[str, str]) -> None:
+def _fill(amounts: MutableMapping[str, str], given: Mapping[str, str]) -> None:
     for name in given:
-        if name not in target:
-            target[name] = given[name]
+        if name not in amounts:
+            amounts[name] = given[name]
 
 
 def violations(message: ApiObject, ranges: LimitRanges) -> list[str]:

@@ -42,16 +42,18 @@ def check_status(new: ReplicatedVolume, old: ReplicatedVolume) -> None:
         raise _refused(new, f"cannot go back to an earlier status: status.epoch must be at least {least}")
 
 
-def check_deletion(target: ApiObject, keys: ReadWriteSet, index: int) -> None:
+def check_deletion(deleted: ApiObject, keys: ReadWriteSet, index: int) -> None:
     """Raise RefusedError for a record that is in use, and for a node that a volume cannot do without."""
-    if isinstance(target, ReplicatedVolume) and not target.spec.released:
-        volume = keys.read_object(_VOLUME, "", target.metadata.name, index).value
+    if isinstance(deleted, ReplicatedVolume) and not deleted.spec.released:
+        volume = keys.read_object(_VOLUME, "", deleted.metadata.name, index).value
         if volume and (
-            target.status.copies or replication.is_replicated(PersistentVolume.FromString(volume))
+            deleted.status.copies or replication.is_replicated(PersistentVolume.FromString(volume))
         ):
-            raise _refused(target, "says where the data of its PersistentVolume is: delete the claim instead")
-    elif isinstance(target, Node) and target.metadata.annotations.get(ALLOW_LAST_COPY) != "true":
-        _require_dispensable(target.metadata.name, keys, index)
+            raise _refused(
+                deleted, "says where the data of its PersistentVolume is: delete the claim instead"
+            )
+    elif isinstance(deleted, Node) and deleted.metadata.annotations.get(ALLOW_LAST_COPY) != "true":
+        _require_dispensable(deleted.metadata.name, keys, index)
 
 
 def _require_dispensable(name: str, keys: ReadWriteSet, index: int) -> None:

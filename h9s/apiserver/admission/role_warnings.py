@@ -29,13 +29,13 @@ _RESOURCES = {
 }
 _GROUPS = {group for group, _ in _RESOURCES}
 _URL_VERBS = (*VERBS, "head", "options", "post", "put")
-#: Their resources are not all stored kinds.
+#: The groups whose resources are not all stored kinds.
 _OPEN_GROUPS = (
     "*",
     "h9s.io",
     *(f"{name}.k8s.io" for name in ("authentication", "authorization", "events", "metrics")),
 )
-#: Of a role's rules and of their lists. The rest is not looked at, so the size of a role does not matter.
+#: How many of a role's rules, and of the items in their lists, are looked at. This bounds the work.
 _MAX_ITEMS = 50
 _MAX_WARNINGS = 4
 _MAX_NAME_LENGTH = 64
@@ -89,8 +89,10 @@ def _of_rule(rule: rbac_pb2.PolicyRule, path: str) -> Iterator[FieldError]:
             yield FieldError(f"{path}.nonResourceURLs[{index}]", "a path must begin with /")
     verbs = _URL_VERBS if rule.non_resource_urls else VERBS
     unknown = [(index, verb[:_MAX_NAME_LENGTH]) for index, verb in enumerate(rule.verbs) if verb not in verbs]
-    # Extensions may ask for verbs of their own, so there only a near miss counts.
-    for index, verb in unknown[:1] if is_open else unknown:
+    if is_open and unknown:
+        # Extensions may ask for verbs of their own. So only the first counts, and only as a near miss.
+        unknown = [unknown[0]]
+    for index, verb in unknown:
         hint = suggestion(verb, verbs) if verb else ""
         if hint or not is_open:
             yield FieldError(f"{path}.verbs[{index}]", f"there is no verb {verb!r}{hint}")

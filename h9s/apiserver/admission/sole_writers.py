@@ -49,13 +49,13 @@ def _of_deployment(new: Deployment, old: Deployment, keys: ReadWriteSet) -> Iter
 def _of_autoscaler(
     new: HorizontalPodAutoscaler, old: HorizontalPodAutoscaler, keys: ReadWriteSet
 ) -> Iterator[str]:
-    target = new.spec.scale_target_ref
-    is_unchanged = (new.spec.max_replicas, target) == (old.spec.max_replicas, old.spec.scale_target_ref)
-    if new.spec.max_replicas <= 1 or is_unchanged or target.kind != _DEPLOYMENT.kind:
+    scaled = new.spec.scale_target_ref
+    is_unchanged = (new.spec.max_replicas, scaled) == (old.spec.max_replicas, old.spec.scale_target_ref)
+    if new.spec.max_replicas <= 1 or is_unchanged or scaled.kind != _DEPLOYMENT.kind:
         return
-    stored = keys.peek(_DEPLOYMENT, new.metadata.namespace, target.name)
+    stored = keys.peek(_DEPLOYMENT, new.metadata.namespace, scaled.name)
     if stored is not None and _is_sole_writer(Deployment.FromString(stored), keys):
-        yield f"deployment/{target.name} {_MEANT_FOR_ONE}: delete this autoscaler"
+        yield f"deployment/{scaled.name} {_MEANT_FOR_ONE}: delete this autoscaler"
 
 
 def _is_sole_writer(deployment: Deployment, keys: ReadWriteSet) -> bool:

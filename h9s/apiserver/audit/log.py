@@ -33,7 +33,7 @@ from h9s.files.rotating_writer import RotatingWriter
 from h9s.monitoring.metrics import REGISTRY
 from h9s.pki import Identity
 
-#: Of each text in a line: callers choose them.
+#: Each text in a line is cut to this length, because callers choose the texts.
 _MAX_LENGTH = 512
 _MAX_ANNOTATIONS = 32
 _MAX_NOTE_LENGTH = 2048

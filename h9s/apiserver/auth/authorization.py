@@ -3,14 +3,13 @@ them: `authorizer` decides about those.
 
 - admin: everything, but only the apiserver writes Allocations.
 - component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
-  writing the ClusterNetwork, the ClusterSettings, Maintenances, Syncs, or the orders and Leases of upgrades;
-  a list or watch of all kinds leaves out Secrets.
-  Users, backups, and what intercepts requests (webhooks, ...), it may only delete or release. h9s's own
-  components have only the permissions that they need (`component_permissions`), and write no roles either.
-  The notifier has the fewest (`notifier_role`).
+  writing the ClusterNetwork, the ClusterSettings, Maintenances, Syncs, or the requests and Leases of
+  upgrades; a list or watch of all kinds leaves out Secrets. Users, backups, and what intercepts requests
+  (webhooks, ...), it may only delete or release. h9s's own components have only the permissions that they
+  need (`component_permissions`), and write no roles either. The notifier has the fewest (`notifier_role`).
 - node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
   tokens, and of ConfigMaps and Secrets only those, by name, that a pod bound to it refers to, Secrets that
-  an Ingress refers to, and orders to upgrade machines; writes its own Node, Events, and
+  an Ingress refers to, and requests to upgrade machines; writes its own Node, Events, and
   the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
   the status of Ingresses, and its own entry in that of LoadedImages. Of Leases, only those of virtual
   addresses, upgrades and ACME: who holds others runs the scheduler and the controllers. It reads no users or

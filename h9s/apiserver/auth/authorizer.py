@@ -66,7 +66,7 @@ _Op = api_pb2.Operation
 _JOIN_TOKEN = kind_of(cluster_pb2.JoinToken)
 _NAMESPACE_KIND = kind_of(core_pb2.Namespace)
 _ALLOCATION = kind_of(network_pb2.Allocation)
-#: Whoever writes the order to upgrade decides what all machines run.
+#: Whoever writes the request to upgrade decides what all machines run.
 _UPGRADES = Attributes("create", OWN_GROUP, "upgrades")
 _CONVERTING_VERBS = ("get", "list", "watch", "create", "update", "patch", "delete")
 _MAX_MISSING_ROLES = 3

@@ -40,29 +40,29 @@ def refuse_escalation(
     own permissions in the object's namespace."""
     if old is not None and has_same_effect(new, old):
         return
-    target = Attributes.of_kind("escalate", kind_of(new), new.metadata.namespace, new.metadata.name)
+    written = Attributes.of_kind("escalate", kind_of(new), new.metadata.namespace, new.metadata.name)
     if isinstance(new, _ROLES):
-        if not held.allows(target):
+        if not held.allows(written):
             # An aggregation rule can collect any rule.
             aggregates = any(
                 isinstance(each, rbac_pb2.ClusterRole) and each.HasField("aggregation_rule")
                 for each in (new, old)
             )
-            _require_held(user, held, EVERYTHING if aggregates else new.rules, target)
+            _require_held(user, held, EVERYTHING if aggregates else new.rules, written)
     elif isinstance(new, _BINDINGS):
         kind, name = ROLE if new.role_ref.kind == "Role" else CLUSTER_ROLE, new.role_ref.name
-        if not held.allows(Attributes("bind", kind.group, kind.plural, "", target.namespace, name)):
-            role = read(kind, target.namespace if kind.namespaced else "", name)
+        if not held.allows(Attributes("bind", kind.group, kind.plural, "", written.namespace, name)):
+            role = read(kind, written.namespace if kind.namespaced else "", name)
             if not isinstance(role, _ROLES):
                 reason = f"{missing_role(kind.kind, name)}: create it first, or get the permission to bind it"
-                raise ForbiddenError(forbidden(target, reason))
-            _require_held(user, held, role.rules, target)
+                raise ForbiddenError(forbidden(written, reason))
+            _require_held(user, held, role.rules, written)
     elif isinstance(new, access_pb2.User):
         # A group has permissions, and the user's certificates get them.
         for group in sorted({*new.spec.groups} - {*(old.spec.groups if isinstance(old, type(new)) else ())}):
             needed = Attributes("impersonate", resource="groups", name=group)
             if not held.allows(needed):
-                raise ForbiddenError(forbidden(target, refusal(user.name, needed)))
+                raise ForbiddenError(forbidden(written, refusal(user.name, needed)))
 
 
 def has_same_effect(new: ApiObject, old: ApiObject) -> bool:
@@ -76,15 +76,15 @@ def _effective_parts(obj: ApiObject) -> list[object]:
 
 
 def _require_held(
-    user: Identity, held: Grants, rules: Sequence[rbac_pb2.PolicyRule], target: Attributes
+    user: Identity, held: Grants, rules: Sequence[rbac_pb2.PolicyRule], written: Attributes
 ) -> None:
     if len(rules) > _MAX_COMBINATIONS:
-        raise _too_large(user, _MAX_COMBINATIONS, target)
+        raise _too_large(user, _MAX_COMBINATIONS, written)
     missing: list[str] = []
     limit = min(_MAX_COMBINATIONS, _MAX_COMPARISONS // max(len(held.rules), 1))
     for count, wanted in enumerate(_to_compare(held, rules)):
         if count == limit:
-            raise _too_large(user, limit, target)
+            raise _too_large(user, limit, written)
         if wanted is not None and not _is_held(held, wanted):
             missing.append(_describe(wanted))
             if len(missing) > _MAX_LISTED:
@@ -95,15 +95,15 @@ def _require_held(
             f"user {quoted(user.name)} (groups={_list(user_info(user).groups)}) is attempting to grant RBAC "
             "permissions not currently held:"
         )
-        raise ForbiddenError(forbidden(target, "\n".join((reason, *missing))))
+        raise ForbiddenError(forbidden(written, "\n".join((reason, *missing))))
 
 
-def _too_large(user: Identity, limit: int, target: Attributes) -> ForbiddenError:
+def _too_large(user: Identity, limit: int, written: Attributes) -> ForbiddenError:
     reason = (
         f"the role has more than {limit} combinations of verbs, resources and names to compare with the "
         f"permissions of user {quoted(user.name)}: split it, or get the permission to escalate or bind it"
     )
-    return ForbiddenError(forbidden(target, reason))
+    return ForbiddenError(forbidden(written, reason))
 
 
 def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:

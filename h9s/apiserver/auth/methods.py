@@ -24,7 +24,7 @@ def _own(verb: str, resource: str) -> Attributes:
 
 #: Whoever sets the OpenID Connect provider can be anybody whom it may name.
 SET_PROVIDER = _own("update", "identityproviders")
-#: By name. Left out: those of nodes and replicas (heartbeats, proxies).
+#: The methods by name. Those of nodes and replicas (heartbeats, proxies) are left out.
 METHODS = {
     **dict.fromkeys(("Get", "List", "Watch"), Method(for_gateways=True)),
     **dict.fromkeys(("Commit", "CommitStream", "Evict", "Convert"), Method()),

@@ -9,7 +9,7 @@ from h9s._pb.rbac_pb2 import PolicyRule
 from h9s.apiserver.auth.attributes import ANY, Attributes
 
 _MAX_DECISIONS = 256
-#: Of the texts of a decision that is kept: callers choose them.
+#: A decision is cached only if its texts are this short, because callers choose them.
 _MAX_KEY_LENGTH = 512
 
 

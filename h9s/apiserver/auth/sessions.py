@@ -33,7 +33,7 @@ from h9s.store.protocol import Store
 
 logger = logging.getLogger(__name__)
 
-#: Of links and sessions together. Every user may make links, so their number needs a limit.
+#: The most links and sessions together. Every user may make links, so their number needs a limit.
 MAX_PER_USER = 256
 _CODE_BYTES = 16
 _CLEANUP_SECONDS = 60.0

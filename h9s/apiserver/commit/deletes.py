@@ -21,44 +21,44 @@ _EVICT = api_pb2.Operation.EVICT
 
 def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     """Add a deletion or an eviction. Raises H9sError if it is not possible."""
-    kind, key, target = _read_target(draft, index, operation)
-    if target is None:
+    kind, key, obj = _read_operand(draft, index, operation)
+    if obj is None:
         raise errors.not_found(kind, operation.key.namespace, operation.key.name)
-    require_preconditions(kind, target, key, operation, index)
+    require_preconditions(kind, obj, key, operation, index)
     context = draft.context
     if draft.dynamic is not None:
-        change = Change(index, operation, kind, None, target, key.revision)
+        change = Change(index, operation, kind, None, obj, key.revision)
         if draft.dynamic.may_mutate(change):
             draft.dynamic.mutate(change)
         draft.dynamic.validate(change)
     if operation.verb == _EVICT:
-        if not isinstance(target, core_pb2.Pod):
+        if not isinstance(obj, core_pb2.Pod):
             raise InvalidError("only pods can be evicted")
         if not operation.allow_last_copy:
-            drains.check_eviction(target, draft.keys, context, index)
-        disruption_budgets.charge(target, draft.keys, index)
-        disruption_budgets.mark(target, context.now)
-    replicated_volumes.check_deletion(target, draft.keys, index)
+            drains.check_eviction(obj, draft.keys, context, index)
+        disruption_budgets.charge(obj, draft.keys, index)
+        disruption_budgets.mark(obj, context.now)
+    replicated_volumes.check_deletion(obj, draft.keys, index)
     object_metadata.request_deletion(
-        kind, target, operation, now=context.now, cluster_level=context.cluster_level
+        kind, obj, operation, now=context.now, cluster_level=context.cluster_level
     )
-    if isinstance(target, CustomResourceDefinition):
-        definitions.set_status(target, context.now)
-        draft.custom.add_definition(target)
-    gone = object_metadata.is_gone(target)
-    key.value = None if gone else encode(target)
+    if isinstance(obj, CustomResourceDefinition):
+        definitions.set_status(obj, context.now)
+        draft.custom.add_definition(obj)
+    gone = object_metadata.is_gone(obj)
+    key.value = None if gone else encode(obj)
     if gone:
-        draft.admission.addresses.release(target, index)
-        draft.admission.charge_quota(target, None, index)
+        draft.admission.addresses.release(obj, index)
+        draft.admission.charge_quota(obj, None, index)
     draft.results.append((kind, key))
 
 
 def add_check(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     """Add a CHECK. Raises H9sError if its preconditions do not hold."""
-    kind, key, target = _read_target(draft, index, operation)
+    kind, key, obj = _read_operand(draft, index, operation)
     preconditions = operation.preconditions
-    if target is not None:
-        require_preconditions(kind, target, key, operation, index)
+    if obj is not None:
+        require_preconditions(kind, obj, key, operation, index)
     elif preconditions.mod_revision:
         raise errors.revision_conflict(kind, operation.key.namespace, operation.key.name, 0)
     elif preconditions.HasField("mod_revision") and not preconditions.uid:
@@ -68,22 +68,20 @@ def add_check(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     draft.results.append((kind, key))
 
 
-def _read_target(
+def _read_operand(
     draft: Draft, index: int, operation: api_pb2.Operation
 ) -> tuple[Kind, TrackedKey, ApiObject | None]:
-    target = operation.key
-    is_custom = is_custom_group(target.group)
+    named = operation.key
+    is_custom = is_custom_group(named.group)
     kind = (
-        draft.custom.kind(target.group, target.kind, index)
-        if is_custom
-        else kind_by(target.group, target.kind)
+        draft.custom.kind(named.group, named.kind, index) if is_custom else kind_by(named.group, named.kind)
     )
     context = draft.context
-    context.authorizer.authorize_operation(context.caller, operation, kind, target.namespace, target.name)
-    errors.require_scope(kind, target.namespace)
-    if not target.name:
+    context.authorizer.authorize_operation(context.caller, operation, kind, named.namespace, named.name)
+    errors.require_scope(kind, named.namespace)
+    if not named.name:
         raise InvalidError(f"the key of the {kind.kind} has no name")
-    key = draft.keys.read_object(kind, target.namespace, target.name, index)
+    key = draft.keys.read_object(kind, named.namespace, named.name, index)
     current = key.decode(kind)
     draft.authorize_change(index, operation, kind, None, current)
     return kind, key, current

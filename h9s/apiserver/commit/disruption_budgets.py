@@ -53,7 +53,7 @@ def charge(pod: core_pb2.Pod, keys: ReadWriteSet, index: int) -> None:
         keys.read_object(_BUDGET, pod.metadata.namespace, budget.metadata.name, index).value = encode(budget)
     staying = list(itertools.islice(_other_healthy_pods(budget, pod, keys), max(0, status.desired_healthy)))
     if len(staying) < status.desired_healthy:
-        raise _too_few(budget, pod, len(staying) + is_ready)
+        raise _too_few(budget, pod, len(staying) + 1 if is_ready else len(staying))
     for key in staying[: pods.MAX_GUARDED_BY_DISRUPTION]:
         keys.read(key, index)
 

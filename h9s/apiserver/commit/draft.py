@@ -176,9 +176,10 @@ class Draft:
                 custom = _custom_kinds(extensions, self._view)
                 checked = type_checking(new, custom, workers=extensions.workers, calls=calls)
                 new.status.type_checking.CopyFrom(checked)
-                # An update's generation is counted later.
-                is_changed = isinstance(old, ValidatingAdmissionPolicy) and new.spec != old.spec
-                new.status.observed_generation = new.metadata.generation + is_changed
+                new.status.observed_generation = new.metadata.generation
+                if isinstance(old, ValidatingAdmissionPolicy) and new.spec != old.spec:
+                    # An update's generation is counted later.
+                    new.status.observed_generation += 1
 
     def stored_form(self, kind: Kind, new: ApiObject) -> bytes:
         """Return the bytes to store for a valid object."""
@@ -196,12 +197,13 @@ class Draft:
             self.ingresses[index] = new, cast("Ingress | None", known)
         elif isinstance(new, CertificateSigningRequest) and old is None:
             self._report(kind, new, certificate_requests.without_effect(new), index)
-        elif (
-            isinstance(new, PersistentVolumeClaim)
-            and old is None
-            and (why := claim_warning(new, self.keys, self.context.cluster_level()))
-        ) or (why := host_folders.warning(new, old, self.keys)):
-            self.warnings.append(api_pb2.Warning(operation=index, message=why))
+        else:
+            why = ""
+            if isinstance(new, PersistentVolumeClaim) and old is None:
+                why = claim_warning(new, self.keys, self.context.cluster_level())
+            why = why or host_folders.warning(new, old, self.keys)
+            if why:
+                self.warnings.append(api_pb2.Warning(operation=index, message=why))
         if isinstance(new, Service) and (why := service_warning(new, cast("Service | None", old), self.keys)):
             self.warnings.append(api_pb2.Warning(operation=index, message=why))
         unmet = self.admission.unmet_priority(new, known, index)

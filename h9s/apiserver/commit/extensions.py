@@ -55,7 +55,7 @@ class Change:
     kind: Kind
     new: ApiObject | None
     old: ApiObject | None
-    #: Of `old`.
+    #: The revision of `old`.
     revision: int = 0
 
 

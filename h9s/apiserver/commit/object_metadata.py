@@ -182,7 +182,9 @@ def count_secret_change(new: ApiObject, old: ApiObject | None) -> None:
     """Increase the generation of a Secret if its data changes, in place. Kubernetes does not, but here
     controllers may not read the data itself."""
     if isinstance(new, config_pb2.Secret) and isinstance(old, config_pb2.Secret):
-        new.metadata.generation = old.metadata.generation + (new.data != old.data)
+        new.metadata.generation = old.metadata.generation
+        if new.data != old.data:
+            new.metadata.generation += 1
 
 
 def keep_config_versions(new: ApiObject, old: ApiObject | None) -> None:
@@ -255,14 +257,14 @@ def warning_event(
     )
 
 
-def take_status_metadata(target: ApiObject, sent: meta_pb2.ObjectMeta, old: ApiObject) -> None:
+def take_status_metadata(obj: ApiObject, sent: meta_pb2.ObjectMeta, old: ApiObject) -> None:
     """Set the metadata that a write to Kubernetes' status subresource changes, in place."""
-    metadata = target.metadata
+    metadata = obj.metadata
     # Kubernetes makes these exceptions.
-    if not isinstance(target, apps_pb2.Deployment | CustomObject):
+    if not isinstance(obj, apps_pb2.Deployment | CustomObject):
         metadata.labels.clear()
         metadata.labels.update(sent.labels)
-    if not isinstance(target, CustomObject):
+    if not isinstance(obj, CustomObject):
         metadata.annotations.clear()
         metadata.annotations.update(sent.annotations)
     del metadata.managed_fields[:]
@@ -270,9 +272,9 @@ def take_status_metadata(target: ApiObject, sent: meta_pb2.ObjectMeta, old: ApiO
     _keep_managed_fields(metadata, old.metadata)
 
 
-def drop_empty_parts(kind: Kind, target: ApiObject) -> None:
+def drop_empty_parts(kind: Kind, obj: ApiObject) -> None:
     """Remove an empty spec or status, in place: it means the same as none."""
-    parts = cast(Any, target)
+    parts = cast(Any, obj)
     if kind.has_status and parts.HasField("status") and not parts.status.ByteSize():
         parts.ClearField("status")
     if kind.has_spec and parts.HasField("spec") and not parts.spec.ByteSize():
@@ -281,7 +283,7 @@ def drop_empty_parts(kind: Kind, target: ApiObject) -> None:
 
 def request_deletion(
     kind: Kind,
-    target: ApiObject,
+    obj: ApiObject,
     operation: api_pb2.Operation,
     *,
     now: Timestamp,
@@ -294,49 +296,49 @@ def request_deletion(
     policy = operation.propagation_policy
     if policy not in _FINALIZER_OF_POLICY:
         raise InvalidError(f"propagationPolicy {policy!r} is not one of Background, Foreground, Orphan")
-    if kind is NAMESPACE and target.metadata.name in SYSTEM_NAMESPACES:
-        raise ForbiddenError(f"namespace {target.metadata.name!r} cannot be deleted")
-    if isinstance(target, PriorityClass) and target.metadata.name in SYSTEM_CLASSES:
-        raise ForbiddenError(f"the system's PriorityClass {target.metadata.name!r} cannot be deleted")
+    if kind is NAMESPACE and obj.metadata.name in SYSTEM_NAMESPACES:
+        raise ForbiddenError(f"namespace {obj.metadata.name!r} cannot be deleted")
+    if isinstance(obj, PriorityClass) and obj.metadata.name in SYSTEM_CLASSES:
+        raise ForbiddenError(f"the system's PriorityClass {obj.metadata.name!r} cannot be deleted")
     if kind is CLUSTER_NETWORK:
         raise ForbiddenError("the ClusterNetwork cannot be deleted: nodes and services use its addresses")
-    metadata = target.metadata
+    metadata = obj.metadata
     # Older garbage collectors do not follow Secrets, and would never remove their finalizers.
     is_owner = kind.is_owner and not (
-        isinstance(target, config_pb2.Secret) and cluster_level() < EXTENSIONS_LEVEL
+        isinstance(obj, config_pb2.Secret) and cluster_level() < EXTENSIONS_LEVEL
     )
     if not metadata.HasField("deletion_timestamp"):
         for finalizer in (
             _FINALIZER_OF_POLICY[policy] if is_owner else "",
-            CLEANUP_FINALIZER if isinstance(target, CustomResourceDefinition) else "",
+            CLEANUP_FINALIZER if isinstance(obj, CustomResourceDefinition) else "",
         ):
             if finalizer and finalizer not in metadata.finalizers:
                 metadata.finalizers.append(finalizer)
-    grace = _grace_seconds(target, operation)
+    grace = _grace_seconds(obj, operation)
     if not metadata.HasField("deletion_timestamp") or grace < metadata.deletion_grace_period_seconds:
         metadata.deletion_timestamp.CopyFrom(Timestamp(seconds=now.seconds + grace))
         metadata.deletion_grace_period_seconds = grace
-    if isinstance(target, core_pb2.Namespace):
-        target.status.phase = "Terminating"
+    if isinstance(obj, core_pb2.Namespace):
+        obj.status.phase = "Terminating"
 
 
-def is_gone(target: ApiObject) -> bool:
+def is_gone(obj: ApiObject) -> bool:
     """Return whether the object is being deleted and nothing delays that: no finalizer and no grace
     period."""
-    metadata = target.metadata
+    metadata = obj.metadata
     if not metadata.HasField("deletion_timestamp") or metadata.finalizers:
         return False
-    if isinstance(target, core_pb2.Namespace) and target.spec.finalizers:
+    if isinstance(obj, core_pb2.Namespace) and obj.spec.finalizers:
         return False
     return metadata.deletion_grace_period_seconds == 0
 
 
-def lacks_pod_range(target: ApiObject) -> bool:
+def lacks_pod_range(obj: ApiObject) -> bool:
     """Return whether the object is a Node without a pod CIDR."""
-    return isinstance(target, core_pb2.Node) and not target.spec.pod_cidr
+    return isinstance(obj, core_pb2.Node) and not obj.spec.pod_cidr
 
 
-def _grace_seconds(target: ApiObject, operation: api_pb2.Operation) -> int:
+def _grace_seconds(obj: ApiObject, operation: api_pb2.Operation) -> int:
     """Return the grace period of a deletion. Only a pod that is on a node and has not ended yet gets one.
     After its end, no howbelet is needed to end it, and a lost node would delay the deletion for ever.
 
@@ -345,19 +347,19 @@ def _grace_seconds(target: ApiObject, operation: api_pb2.Operation) -> int:
     """
     if operation.HasField("grace_period_seconds") and operation.grace_period_seconds < 0:
         raise InvalidError(f"gracePeriodSeconds {operation.grace_period_seconds} is negative")
-    if not isinstance(target, core_pb2.Pod) or not target.spec.node_name or pods.is_terminal(target):
+    if not isinstance(obj, core_pb2.Pod) or not obj.spec.node_name or pods.is_terminal(obj):
         return 0
-    wanted = target.spec.termination_grace_period_seconds
+    wanted = obj.spec.termination_grace_period_seconds
     if operation.HasField("grace_period_seconds"):
         wanted = operation.grace_period_seconds
     is_forced = operation.verb == api_pb2.Operation.DELETE and operation.HasField("grace_period_seconds")
-    least = 1 if may_be_replaced(target) and not is_forced else 0
+    least = 1 if may_be_replaced(obj) and not is_forced else 0
     return min(max(wanted, least), _LONGEST_GRACE_SECONDS)
 
 
-def _copy_field(target: Any, source: Any, field: str) -> None:
-    """Copy a message field; remove it from `target` if `source` does not have it."""
+def _copy_field(destination: Any, source: Any, field: str) -> None:
+    """Copy a message field; remove it from `destination` if `source` does not have it."""
     if source.HasField(field):
-        getattr(target, field).CopyFrom(getattr(source, field))
+        getattr(destination, field).CopyFrom(getattr(source, field))
     else:
-        target.ClearField(field)
+        destination.ClearField(field)

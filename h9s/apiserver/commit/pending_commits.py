@@ -34,12 +34,12 @@ class Committed(NamedTuple):
         if self.replayed:
             response.replayed = True
         for type_url, value, create_revision, mod_revision in self.results:
-            target = response.objects.add()
+            added = response.objects.add()
             if value:
-                target.value.type_url = type_url
-                target.value.value = value
-                target.create_revision = create_revision or revision
-                target.mod_revision = mod_revision or revision
+                added.value.type_url = type_url
+                added.value.value = value
+                added.create_revision = create_revision or revision
+                added.mod_revision = mod_revision or revision
         response.warnings.extend(self.warnings)
 
 
@@ -57,7 +57,7 @@ class PendingCommit:
     seed: bytes
     #: Callbacks with their deadlines: of the first attempt and its retries.
     waiters: list[tuple[float, OnDone]]
-    #: Of the transaction that was proposed last.
+    #: The results of the transaction that was proposed last.
     results: Sequence[OperationResult] = ()
     warnings: Sequence[api_pb2.Warning] = ()
     annotations: AuditAnnotations | None = None

@@ -11,22 +11,22 @@ from h9s.errors import InvalidError
 
 
 def require_preconditions(
-    kind: Kind, target: ApiObject, key: TrackedKey, operation: api_pb2.Operation, index: int
+    kind: Kind, current: ApiObject, key: TrackedKey, operation: api_pb2.Operation, index: int
 ) -> None:
     """Raise ConflictError unless the operation's preconditions hold."""
     if not operation.HasField("preconditions"):
         return
     preconditions = operation.preconditions
-    if preconditions.uid and preconditions.uid != target.metadata.uid:
-        raise errors.uid_conflict(kind, target, preconditions.uid)
+    if preconditions.uid and preconditions.uid != current.metadata.uid:
+        raise errors.uid_conflict(kind, current, preconditions.uid)
     if preconditions.HasField("mod_revision"):
-        require_revision(kind, target, key, preconditions.mod_revision, index)
+        require_revision(kind, current, key, preconditions.mod_revision, index)
 
 
-def require_revision(kind: Kind, target: ApiObject, key: TrackedKey, revision: int, index: int) -> None:
+def require_revision(kind: Kind, current: ApiObject, key: TrackedKey, revision: int, index: int) -> None:
     """Raise ConflictError unless the object has this revision, now and when the transaction is applied."""
     if key.revision != revision:
-        metadata = target.metadata
+        metadata = current.metadata
         raise errors.revision_conflict(kind, metadata.namespace, metadata.name, key.revision)
     key.guard_for_client(index)
 

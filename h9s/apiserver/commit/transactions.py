@@ -86,7 +86,7 @@ def _is_slow(operation: api_pb2.Operation) -> bool:
     if type_url := operation.object.type_url:
         return type_url in _SLOW_TYPES
     if operation.verb == api_pb2.Operation.EVICT:
-        # It counts the pods of a disruption budget.
+        # An eviction counts the pods of a disruption budget.
         return True
     # A short key can name a large object.
     return is_custom_group(operation.key.group) or operation.key.kind == DEFINITION.kind

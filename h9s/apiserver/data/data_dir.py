@@ -145,11 +145,11 @@ def locked(data_dir: Path) -> Iterator[None]:
 def set_aside(data_dir: Path, *, name: str, but: str = "") -> Path:
     """Move all but the identity, the audit log and `but` to a subfolder, and return its path. Raises
     UsageError."""
-    target = data_dir / SET_ASIDE / name
+    subfolder = data_dir / SET_ASIDE / name
     with usage_error_from_os(f"cannot set the content of {data_dir} aside"):
-        target.mkdir(parents=True, exist_ok=True)
+        subfolder.mkdir(parents=True, exist_ok=True)
         for path in sorted(data_dir.iterdir()):
             if path.name not in (FILE_NAME, SET_ASIDE, AUDIT, but):
-                path.rename(target / path.name)
-        sync_paths(target, target.parent, data_dir)
-    return target
+                path.rename(subfolder / path.name)
+        sync_paths(subfolder, subfolder.parent, data_dir)
+    return subfolder

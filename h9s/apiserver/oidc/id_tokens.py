@@ -136,7 +136,10 @@ def user_of(claims: Mapping[str, Any], setting: Oidc, *, uid: str) -> Identity:
             + _other_claim(claims)
         )
     listed = claims.get(setting.groups_claim) if setting.groups_claim else None
-    listed = [] if listed is None else listed if isinstance(listed, list) else [listed]
+    if listed is None:
+        listed = []
+    elif not isinstance(listed, list):
+        listed = [listed]
     if not all(map(_is_name, listed)):
         raise UnauthenticatedError(
             f"the claim {setting.groups_claim!r} of the ID token is not a list of names"

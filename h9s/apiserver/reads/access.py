@@ -16,7 +16,7 @@ from h9s.pki import ROLE_USER, Identity
 from h9s.store.protocol import Store
 
 _SECRET = kind_of(config_pb2.Secret)
-#: Of a user's key and selectors together. The event loop parses them, and matches them with every object.
+#: The limit for a user's key and selectors together. The event loop matches them with every object.
 _MAX_QUERY_BYTES = 32 * 1024
 
 

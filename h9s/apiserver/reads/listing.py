@@ -137,13 +137,13 @@ async def fill_page(
         await asyncio.sleep(0)
 
 
-def write_object(target: api_pb2.Object, found: KeyValue) -> None:
+def write_object(message: api_pb2.Object, found: KeyValue) -> None:
     """Copy the stored bytes and their revisions into the message."""
-    value = target.value
+    value = message.value
     value.type_url = type_url_of_key(found.key)
     value.value = found.value
-    target.create_revision = found.create_revision
-    target.mod_revision = found.mod_revision
+    message.create_revision = found.create_revision
+    message.mod_revision = found.mod_revision
 
 
 async def revision_at(store: Store, at_ms: int) -> int:

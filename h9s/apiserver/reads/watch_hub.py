@@ -61,7 +61,7 @@ class Watcher:
         self.authorize = authorize
         self._check = check
         kind = selection.kind
-        #: Of the custom kind's definition; "": there is none.
+        #: The key of the custom kind's definition, or "" if there is none.
         self.definition_key = ""
         self._definition_revision = 0
         if kind is not None and kind.definition is not None:
@@ -307,7 +307,8 @@ class WatchHub:
         place = (selection.prefix, selection.node_name)
         watchers = self._watchers.setdefault(place, {})
         watchers[watcher] = None
-        self._node_watchers += bool(selection.node_name)
+        if selection.node_name:
+            self._node_watchers += 1
         self._count += 1
         metrics.WATCHERS.inc()
         try:
@@ -320,7 +321,8 @@ class WatchHub:
             watchers.pop(watcher, None)
             if not watchers:
                 self._watchers.pop(place, None)
-            self._node_watchers -= bool(selection.node_name)
+            if selection.node_name:
+                self._node_watchers -= 1
             self._count -= 1
             metrics.WATCHERS.dec()
 

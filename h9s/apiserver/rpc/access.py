@@ -30,7 +30,7 @@ from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, ROLE_USER, Identity
 _AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
 #: Each item of a review takes some microseconds, and is quoted in refusals.
 _MAX_REVIEW_BYTES = 16 * 1024
-#: Of definitions without their schemas: a few milliseconds.
+#: Describing so many definitions without their schemas takes a few milliseconds.
 _DESCRIPTIONS_PER_TURN = 100
 
 

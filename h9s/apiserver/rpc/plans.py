@@ -27,7 +27,7 @@ from h9s.programs.worker_processes import WorkerLimitError, Workers
 from h9s.store.protocol import View
 
 MAX_OPERATIONS, MAX_NODES = 10_000, 200
-#: Of processor time.
+#: The processor time that a worker may spend on a plan.
 _SECONDS = 40.0
 #: With more nodes, two processes share the losses.
 _NODES_OF_ONE_PROCESS = 12

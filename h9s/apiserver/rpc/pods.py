@@ -159,7 +159,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         first = await anext(aiter(requests), None)
         start = api_pb2.ExecRequest.Start() if first is None else first.start
         allowed = await self._authorize(caller, subresource, start.namespace, start.pod, context)
-        # Not the command: it may have a password.
+        # The command is not logged, because it may have a password.
         self.audit.record(caller, allowed, dryRun=start.dry_run)
         return first
 

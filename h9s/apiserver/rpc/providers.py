@@ -122,7 +122,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
         if step == "begin-device":
             return await flows.begin_device(provider, rng=self.rng)
         if step == "redeem-page" and not (leadership := self.store.leadership()).ready:
-            # Before the code is used up.
+            # Fail before the code is used up.
             raise not_leader(leadership)
         grant: flows.Grant | str
         if step in ("redeem-page", "redeem"):

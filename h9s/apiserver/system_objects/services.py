@@ -57,13 +57,12 @@ def desired(
     """Return all objects that should exist, with their defaults. This does no I/O."""
     by_name = {HTTPS_PORT_NAME: gateways, GRPC_PORT_NAME: replicas}
     objects = [_api_service(network, by_name), _dns_service(network)]
-    by_port = {
-        (name, port): sorted(each for each in endpoints if each.port == port)
-        for name, endpoints in by_name.items()
-        for port in sorted({each.port for each in endpoints})
-    }
+    by_port = {}
+    for name, endpoints in by_name.items():
+        for port in sorted({each.port for each in endpoints}):
+            by_port[name, port] = sorted(each for each in endpoints if each.port == port)
     if by_port:
-        objects += [_endpoints(by_port), *(_slice(*port, found) for port, found in by_port.items())]
+        objects += [_endpoints(by_port), *(_slice(*key, found) for key, found in by_port.items())]
     for each in objects:
         set_defaults(each)
     return objects
@@ -77,8 +76,8 @@ def _api_service(
     service.metadata.labels.update({"component": "apiserver", "provider": "kubernetes"})
     service.spec.cluster_ip = ranges_of(network).kubernetes_address
     for name, port in _API_PORTS.items():
-        target = min((each.port for each in by_name[name]), default=port)
-        service.spec.ports.add(name=name, port=port, protocol="TCP").target_port.int_value = target
+        target_port = min((each.port for each in by_name[name]), default=port)
+        service.spec.ports.add(name=name, port=port, protocol="TCP").target_port.int_value = target_port
     return service
 
 

@@ -24,7 +24,7 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, TooLargeError, UnavailableError
 from h9s.store.protocol import Store
 
-#: To one webhook at the same time. Others wait, within their timeouts.
+#: The most calls to one webhook at the same time. Others wait, within their timeouts.
 MAX_CALLS = 64
 MAX_ANSWER_BYTES = 8 * 1024 * 1024
 #: Clients give up after 30 s. Before that they must learn which webhook hangs, or the write must go on

@@ -113,7 +113,7 @@ class DynamicAdmission:
             subresource, options = "proxy", {}
             # The path has `[scheme:]name[:port]`.
             parts = rest.name.split(":")
-            name = parts[len(parts) > 2]
+            name = parts[1] if len(parts) > 2 else parts[0]
         if not any(self.matches(kind, CONNECT, subresource, caller)):
             return
         request = AdmissionRequest(

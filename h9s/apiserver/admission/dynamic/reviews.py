@@ -145,7 +145,7 @@ def _attributes(request: AdmissionRequest, api_version: str) -> dict[str, Any]:
         "requestResource": _qualified(requested, resource=request.kind.plural),
         "requestSubResource": request.subresource,
         "name": request.name,
-        # So Kubernetes has it.
+        # In Kubernetes, a Namespace counts as being in itself.
         "namespace": request.name if request.kind.resource == "namespaces" else request.namespace,
         "operation": request.operation,
         "userInfo": user_document(user_info(request.caller)),

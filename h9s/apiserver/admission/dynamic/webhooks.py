@@ -32,7 +32,7 @@ from h9s.store.protocol import Store, View
 
 logger = logging.getLogger(__name__)
 
-#: Of reviews, in one turn of the event loop.
+#: How many bytes of reviews are copied in one turn of the event loop.
 _COPIED_BYTES = 1024 * 1024
 
 _Settings: TypeAlias = webhooks_pb2.MutatingWebhook | webhooks_pb2.ValidatingWebhook

@@ -16,7 +16,7 @@ from h9s.programs.worker_processes import WorkerLimitError, Workers
 
 Arguments = TypeVarTuple("Arguments")
 
-#: Of processor time, for one job.
+#: The processor time that one job may take.
 SECONDS = 5.0
 
 

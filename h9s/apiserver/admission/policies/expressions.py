@@ -61,7 +61,7 @@ class Environment:
                     return Outcome(matches=False)
             except ExpressionError as error:
                 failures.append(Failure(str(error)))
-        return Outcome(failures=tuple(failures[:1]))
+        return Outcome(failures=(failures[0],)) if failures else Outcome()
 
     def finish(self, outcome: Outcome) -> Outcome:
         """Return the outcome, unless it rests on access checks that have no answer yet."""

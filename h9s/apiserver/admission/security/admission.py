@@ -37,7 +37,7 @@ from h9s.syntax.caches import bounded_cache
 
 _EXPOSING = (networking_pb2.Ingress, services_pb2.Service)
 _CLAIM = kind_of(volumes_pb2.PersistentVolumeClaim)
-#: Of each kind, when a namespace gets stricter: the leader does nothing else meanwhile.
+#: How many objects of each kind are checked when a namespace gets stricter. The leader is busy meanwhile.
 _MAX_EXISTING = 200
 _MAX_WARNINGS = 20
 _MAX_PROBLEMS = 5
@@ -224,7 +224,8 @@ class Security:
                 f'"{standard}"'
             )
         for reasons, (first, *others) in names.items():
-            more = f" (and {len(others)} other pod{'s' * (len(others) > 1)})" if others else ""
+            noun = "pod" if len(others) == 1 else "pods"
+            more = f" (and {len(others)} other {noun})" if others else ""
             yield f"{first}{more}: {reasons}"
 
     def _existing_unconfined(self, namespace: str, policy: Policy) -> Iterator[str]:

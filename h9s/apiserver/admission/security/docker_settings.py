@@ -50,7 +50,7 @@ def _ulimits(value: str) -> str:
 def _tmpfs(value: str) -> str:
     options = (each.strip() for line in value.splitlines() for each in line.partition(":")[2].split(","))
     wrong = next((each for each in options if not _TMPFS_OPTION.fullmatch(each)), "")
-    return wrong and f"must not include the option {wrong[:_MAX_SHOWN]!r}"
+    return f"must not include the option {wrong[:_MAX_SHOWN]!r}" if wrong else ""
 
 
 def _user(value: str) -> str:

@@ -91,19 +91,21 @@ class _Pod:
     def who(self, test: Callable[[Any], bool], says: str, *, with_pod: bool = False) -> str:
         """Return a sentence about the containers whose security context meets the test; "" if there are
         none."""
-        who, _ = self.values(lambda each: [""] * test(each.security_context), with_pod=with_pod)
-        return who and f"{who} {says}"
+        is_pod = with_pod and test(self.spec.security_context)
+        names = dict.fromkeys(each.name for each in self.containers if test(each.security_context))
+        who = _joined(" and ", "pod" if is_pod else "", _named("container", names))
+        return f"{who} {says}" if who else ""
 
     def lacking(self, field: str, says: str) -> str:
         """Return a sentence about the containers for which neither they nor the pod set the field."""
         is_shared = self.spec.security_context.HasField(field)  # type: ignore[arg-type]
         who = self.who(lambda context: not is_shared and not context.HasField(field), says)
-        return who and f"pod or {who}"
+        return f"pod or {who}" if who else ""
 
 
 def _baseline(pod: _Pod) -> Iterator[Violation]:
-    """Yield a violation for each rule of the level baseline. Like `_restricted`, this also yields the rules
-    that hold, without a detail."""
+    """Yield the violations of the level baseline. Like `_restricted`, this also yields some rules that hold,
+    without a detail."""
     spec = pod.spec
     yield _apparmor(pod)
     if pod.is_baseline or pod.version < 22:
@@ -114,11 +116,13 @@ def _baseline(pod: _Pod) -> Iterator[Violation]:
         volumes = [each.name for each in spec.volumes if each.HasField("host_path")]
         yield Violation("hostPath volumes", _named("volume", volumes))
     who, ports = pod.values(lambda each: (str(port.host_port) for port in each.ports if port.host_port))
-    yield Violation("hostPort", who and f"{_use(who)} {_plural('hostPort', ports)} {', '.join(ports)}")
+    if who:
+        yield Violation("hostPort", f"{_use(who)} {_plural('hostPort', ports)} {', '.join(ports)}")
     if pod.version >= 34:
         who, hosts = pod.values(_probed_hosts)
         reason = "probe or lifecycle host"
-        yield Violation(reason, who and f"{_use(who)} {_named(reason, hosts)}")
+        if who:
+            yield Violation(reason, f"{_use(who)} {_named(reason, hosts)}")
     says = "must not set securityContext.privileged=true"
     yield Violation("privileged", pod.who(lambda context: context.privileged, says))
     says = 'must not set securityContext.procMount to "Unmasked"'
@@ -127,9 +131,8 @@ def _baseline(pod: _Pod) -> Iterator[Violation]:
     if pod.version < 19:
         keys = (_SECCOMP_OF_POD, *(_SECCOMP + each.name for each in pod.containers))
         found = _forbidden_profiles(pod, keys, "runtime/default", "docker/default")
-        yield Violation(
-            "seccompProfile", f"forbidden {_plural('annotation', found)} {', '.join(found)}" * bool(found)
-        )
+        if found:
+            yield Violation("seccompProfile", f"forbidden {_plural('annotation', found)} {', '.join(found)}")
     elif pod.is_baseline:
         yield Violation("seccompProfile", _without_seccomp(pod))
     names = (each.name for each in spec.security_context.sysctls)
@@ -152,7 +155,8 @@ def _restricted(pod: _Pod) -> Iterator[Violation]:
         if each.HasField("nfs") or each.HasField("host_path")
     }
     who, used = _named("volume", types), _named("restricted volume type", sorted(set(types.values())))
-    yield Violation("restricted volume types", who and f"{_use(who)} {used}")
+    if who:
+        yield Violation("restricted volume types", f"{_use(who)} {used}")
     says = "must not set securityContext.runAsNonRoot=false"
     who = pod.who(lambda context: _is(context, "run_as_non_root", False), says, with_pod=True)
     who = who or pod.lacking("run_as_non_root", "must set securityContext.runAsNonRoot=true")
@@ -168,14 +172,17 @@ def _restricted(pod: _Pod) -> Iterator[Violation]:
 
 
 def _apparmor(pod: _Pod) -> Violation:
-    who, types = pod.values(
-        lambda each: ["Unconfined"] * _is_unconfined(each.security_context.app_armor_profile), with_pod=True
-    )
+    def forbidden(owner: Any) -> Iterator[str]:
+        if _is_unconfined(owner.security_context.app_armor_profile):
+            yield "Unconfined"
+
+    who, types = pod.values(forbidden, with_pod=True)
     keys = (key for key in pod.annotations if key.startswith(_APPARMOR))
     annotated = _forbidden_profiles(pod, keys, "runtime/default", "")
-    who = _joined(" and ", who, _plural("annotation", annotated) * bool(annotated))
-    types += annotated
-    detail = who and f"{who} must not set AppArmor profile type to {_quoted(types)}"
+    if annotated:
+        who = _joined(" and ", who, _plural("annotation", annotated))
+        types += annotated
+    detail = f"{who} must not set AppArmor profile type to {_quoted(types)}" if who else ""
     return Violation(_plural("forbidden AppArmor profile", types), detail)
 
 
@@ -202,7 +209,7 @@ def _added_capabilities(pod: _Pod, allowed: Collection[str]) -> str:
     who, added = pod.values(
         lambda each: (name for name in each.security_context.capabilities.add if name not in allowed)
     )
-    return who and f"{who} must not include {_quoted(added)} in securityContext.capabilities.add"
+    return f"{who} must not include {_quoted(added)} in securityContext.capabilities.add" if who else ""
 
 
 def _probed_hosts(container: Any) -> Iterator[str]:
@@ -219,9 +226,11 @@ def _selinux(pod: _Pod) -> str:
         yield from (name for name in ("user", "role") if getattr(options, name))
 
     who, found = pod.values(forbidden, with_pod=True)
+    if not who:
+        return ""
     types = _named("type", [each.removeprefix("type ") for each in found if each.startswith("type ")])
     others = (f"{name} may not be set" for name in ("user", "role") if name in found)
-    return who and f"{who} set forbidden securityContext.seLinuxOptions: {_joined('; ', types, *others)}"
+    return f"{who} set forbidden securityContext.seLinuxOptions: {_joined('; ', types, *others)}"
 
 
 def _has(allowed_since: Mapping[str, int], name: str, pod: _Pod) -> bool:
