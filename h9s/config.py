@@ -74,11 +74,11 @@ class ClientConfig:
         if self.contexts:
             contexts = {name: _without_empty(context) for name, context in self.contexts.items()}
             document |= {"currentContext": self.current_context, "contexts": contexts}
-        target = Path(path)
-        target.parent.mkdir(parents=True, exist_ok=True)
+        destination = Path(path)
+        destination.parent.mkdir(parents=True, exist_ok=True)
         text = io.StringIO()
         write_yaml(document, text)
-        with replacing(target, sync="content", is_shared=True) as file:
+        with replacing(destination, sync="content", is_shared=True) as file:
             file.write(text.getvalue().encode())
 
 

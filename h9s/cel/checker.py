@@ -108,15 +108,15 @@ class Checker:
                     raise self._undeclared(node, node.name, scope)
                 return scope[node.name]
             case Has():
-                self._field(node, _unwrapped(self.check(node.target, scope)))
+                self._field(node, _unwrapped(self.check(node.operand, scope)))
                 return BOOL
             case Select() | Index():
-                target = self.check(node.target, scope)
+                operand = self.check(node.operand, scope)
                 if isinstance(node, Select):
-                    found = self._field(node, _unwrapped(target))
+                    found = self._field(node, _unwrapped(operand))
                 else:
-                    found = self._element(node, _unwrapped(target), scope)
-                if node.optional or target.kind is Optional:
+                    found = self._element(node, _unwrapped(operand), scope)
+                if node.optional or operand.kind is Optional:
                     return StaticType(Optional, found)
                 return found
             case Call():
@@ -126,21 +126,21 @@ class Checker:
         assert isinstance(node, ListOf | MapOf)
         return self._aggregate(node, scope)
 
-    def _field(self, node: Select | Has, target: StaticType) -> StaticType:
-        if target.kind not in (dict, object):
-            raise self._error(node, f"type '{target}' does not support field selection")
-        if target.properties is None:
-            return target.element or DYN
+    def _field(self, node: Select | Has, operand: StaticType) -> StaticType:
+        if operand.kind not in (dict, object):
+            raise self._error(node, f"type '{operand}' does not support field selection")
+        if operand.properties is None:
+            return operand.element or DYN
         for name in (node.field, property_name(node.field)):
-            if name in target.properties:
-                return type_of_schema(target.properties[name])
-        raise self._error(node, f"undefined field '{node.field}'{suggestion(node.field, target.properties)}")
+            if name in operand.properties:
+                return type_of_schema(operand.properties[name])
+        raise self._error(node, f"undefined field '{node.field}'{suggestion(node.field, operand.properties)}")
 
-    def _element(self, node: Index, target: StaticType, scope: Mapping[str, StaticType]) -> StaticType:
+    def _element(self, node: Index, operand: StaticType, scope: Mapping[str, StaticType]) -> StaticType:
         key = self.check(node.key, scope)
-        if target.kind not in (list, dict, object) or (target.kind is list and key.kind is str):
-            raise self._no_overload(node, "[]", [target, key])
-        return target.element or DYN
+        if operand.kind not in (list, dict, object) or (operand.kind is list and key.kind is str):
+            raise self._no_overload(node, "[]", [operand, key])
+        return operand.element or DYN
 
     def _call(self, node: Call, scope: Mapping[str, StaticType]) -> StaticType:
         name = node.function
@@ -183,15 +183,15 @@ class Checker:
             raise self._error(node, f"invalid argument of {node.function.lstrip('.')}: {error}") from None
 
     def _macro(self, node: Macro, scope: Mapping[str, StaticType]) -> StaticType:
-        target = self.check(node.target, scope)
+        operand = self.check(node.operand, scope)
         on_optional = node.name in ("optMap", "optFlatMap")
-        if target.kind not in ((Optional, object) if on_optional else (list, dict, object)):
-            raise self._error(node, f"{node.name}() cannot be applied to {target}")
-        element = target.element or DYN
+        if operand.kind not in ((Optional, object) if on_optional else (list, dict, object)):
+            raise self._error(node, f"{node.name}() cannot be applied to {operand}")
+        element = operand.element or DYN
         if len(node.variables) == 2:
-            values = [StaticType(int) if target.kind is list else DYN, element]
+            values = [StaticType(int) if operand.kind is list else DYN, element]
         else:
-            values = [DYN if target.kind is dict else element]
+            values = [DYN if operand.kind is dict else element]
         inner = {**scope, **dict(zip(node.variables, values, strict=True))}
         is_test = node.name in ("all", "exists", "exists_one", "existsOne")
         *conditions, body = node.bodies

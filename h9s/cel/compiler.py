@@ -61,11 +61,11 @@ class Compiler:
                     self.variables[name] = self._new_slot()
                 return operator.itemgetter(scope.get(name) or self.variables[name])
             case Select():
-                return _select(self.compile(node.target, scope), node.field, node.optional)
+                return _select(self.compile(node.operand, scope), node.field, node.optional)
             case Has():
-                return _has(self.compile(node.target, scope), node.field)
+                return _has(self.compile(node.operand, scope), node.field)
             case Index():
-                return _index(self.compile(node.target, scope), self.compile(node.key, scope), node.optional)
+                return _index(self.compile(node.operand, scope), self.compile(node.key, scope), node.optional)
             case Call():
                 return _call(node.function, [self.compile(argument, scope) for argument in node.arguments])
             case Macro():
@@ -77,12 +77,12 @@ class Compiler:
         return _map([self.compile(entry.key, scope) for entry in node.entries if entry.key], values)
 
     def _macro(self, node: Macro, scope: Mapping[str, int]) -> Code:
-        target = self.compile(node.target, scope)
+        operand = self.compile(node.operand, scope)
         slots = {name: self._new_slot() for name in node.variables}
         outside, self._nodes = self._nodes, 0
         bodies = [self.compile(body, {**scope, **slots}) for body in node.bodies]
         cost, self._nodes = self.cost(), outside
-        return macros.expand(node.name, target, list(slots.values()), bodies, cost)
+        return macros.expand(node.name, operand, list(slots.values()), bodies, cost)
 
     def _new_slot(self) -> int:
         self.frame_size += 1
@@ -98,11 +98,11 @@ def _field(value: Any, field: str, unescaped: str) -> Any:
     return _ABSENT
 
 
-def _select(target: Code, field: str, optional: bool) -> Code:
+def _select(operand: Code, field: str, optional: bool) -> Code:
     unescaped = property_name(field)
 
     def select(frame: Frame) -> Any:
-        value = target(frame)
+        value = operand(frame)
         if type(value) is dict and not optional and field in value:
             return value[field]
         wrapped = type(value) is Optional
@@ -116,19 +116,19 @@ def _select(target: Code, field: str, optional: bool) -> Code:
     return select
 
 
-def _has(target: Code, field: str) -> Code:
+def _has(operand: Code, field: str) -> Code:
     unescaped = property_name(field)
 
     def has(frame: Frame) -> bool:
-        value = target(frame)
+        value = operand(frame)
         return _field(value.value if type(value) is Optional else value, field, unescaped) is not _ABSENT
 
     return has
 
 
-def _index(target: Code, key_code: Code, optional: bool) -> Code:
+def _index(operand: Code, key_code: Code, optional: bool) -> Code:
     def index(frame: Frame) -> Any:
-        value, key = target(frame), key_code(frame)
+        value, key = operand(frame), key_code(frame)
         if value is NONE:
             return NONE
         wrapped = type(value) is Optional

@@ -20,12 +20,12 @@ def as_bool(value: Any) -> bool:
     return value
 
 
-def expand(name: str, target: Code, slots: list[int], bodies: list[Code], cost: int) -> Code:
-    """Return the code of `target.name(variables..., bodies...)`. `cost` is charged for each turn."""
+def expand(name: str, operand: Code, slots: list[int], bodies: list[Code], cost: int) -> Code:
+    """Return the code of `operand.name(variables..., bodies...)`. `cost` is charged for each turn."""
     body = bodies[-1]
     if name in ("optMap", "optFlatMap"):
-        return _optional_map(name, target, slots[0], body)
-    turns = _turns(name, target, slots, cost)
+        return _optional_map(name, operand, slots[0], body)
+    turns = _turns(name, operand, slots, cost)
     if len(bodies) == 2:
         turns = _filtered(turns, bodies[0])
     match name:
@@ -45,11 +45,11 @@ def expand(name: str, target: Code, slots: list[int], bodies: list[Code], cost: 
     return lambda frame: _sorted([(body(frame), item) for item in turns(frame)], frame)
 
 
-def _turns(name: str, target: Code, slots: list[int], cost: int) -> _Turns:
+def _turns(name: str, operand: Code, slots: list[int], cost: int) -> _Turns:
     first, last = slots[0], slots[-1]
 
     def turns(frame: Frame) -> Iterator[Any]:
-        over = target(frame)
+        over = operand(frame)
         if not isinstance(over, (list, dict)):
             raise no_overload(name, over)
         charge = frame[0].charge
@@ -92,9 +92,9 @@ def _quantifier(turns: _Turns, body: Code, *, decisive: bool) -> Code:
     return quantifier
 
 
-def _optional_map(name: str, target: Code, slot: int, body: Code) -> Code:
+def _optional_map(name: str, operand: Code, slot: int, body: Code) -> Code:
     def optional_map(frame: Frame) -> Any:
-        value = target(frame)
+        value = operand(frame)
         if type(value) is not Optional:
             raise no_overload(name, value)
         if value is NONE:

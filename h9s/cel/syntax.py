@@ -40,7 +40,7 @@ class Name(Node):
 class Select(Node):
     """The selection of a field: `operand.field`, or `operand.?field`."""
 
-    target: Node
+    operand: Node
     field: str
     optional: bool
 
@@ -49,7 +49,7 @@ class Select(Node):
 class Has(Node):
     """The test `has(operand.field)`."""
 
-    target: Node
+    operand: Node
     field: str
 
 
@@ -57,7 +57,7 @@ class Has(Node):
 class Index(Node):
     """The lookup `operand[key]`, or `operand[?key]`."""
 
-    target: Node
+    operand: Node
     key: Node
     optional: bool
 
@@ -76,7 +76,7 @@ class Macro(Node):
     """A macro that binds variables: `operand.name(variables..., bodies...)`."""
 
     name: str
-    target: Node
+    operand: Node
     variables: list[str]
     bodies: list[Node]
 
@@ -142,7 +142,7 @@ def parse(text: str, functions: Container[str]) -> Node:
 
 def dotted_name(node: Node) -> str:
     """Return `a.b.c` if that is all that the node is, and otherwise ""."""
-    if isinstance(node, Select) and not node.optional and (prefix := dotted_name(node.target)):
+    if isinstance(node, Select) and not node.optional and (prefix := dotted_name(node.operand)):
         return f"{prefix}.{node.field}"
     return node.name if isinstance(node, Name) else ""
 
@@ -231,7 +231,7 @@ class _Parser:
             return Call(token.offset, token.value, arguments)
         if len(arguments) != 1 or not isinstance(field := arguments[0], Select) or field.optional:
             raise CompileError("invalid argument to has() macro: expected a.b", self._text, token.offset)
-        return Has(field.offset, field.target, field.field)
+        return Has(field.offset, field.operand, field.field)
 
     def _member(self, node: Node) -> Node:
         while True:
@@ -254,17 +254,17 @@ class _Parser:
             else:
                 return node
 
-    def _method(self, target: Node, name: Token, arguments: list[Node]) -> Node:
-        if isinstance(target, Name) and (function := f"{target.name}.{name.value}") in self._functions:
-            return Call(target.offset, function, arguments)
+    def _method(self, operand: Node, name: Token, arguments: list[Node]) -> Node:
+        if isinstance(operand, Name) and (function := f"{operand.name}.{name.value}") in self._functions:
+            return Call(operand.offset, function, arguments)
         count = _MACROS.get((name.value, len(arguments)))
         if count is None:
-            return Call(name.offset, f".{name.value}", [target, *arguments])
+            return Call(name.offset, f".{name.value}", [operand, *arguments])
         variables = [argument.name for argument in arguments[:count] if isinstance(argument, Name)]
         if len(set(variables)) != count:
             wanted = "a simple name" if count == 1 else "two different simple names"
             raise CompileError(f"{name.value}() must begin with {wanted}", self._text, arguments[0].offset)
-        return Macro(name.offset, name.value, target, variables, arguments[count:])
+        return Macro(name.offset, name.value, operand, variables, arguments[count:])
 
     def _field(self) -> Node:
         name = self.expect(NAME, QUOTED_NAME)

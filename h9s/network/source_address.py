@@ -10,7 +10,7 @@ def source_towards(host: str, port: int) -> str:
 
     Raises OSError if there is no route.
     """
-    family, kind, _, _, target = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
+    family, kind, _, _, destination = socket.getaddrinfo(host, port, type=socket.SOCK_DGRAM)[0]
     with socket.socket(family, kind) as probe:
-        probe.connect(target)
+        probe.connect(destination)
         return str(probe.getsockname()[0])

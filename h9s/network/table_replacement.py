@@ -53,15 +53,15 @@ def _contents(nftables: Nftables, table: str) -> dict[str, list[Mapping[str, Any
 
 def _emptying(table: str, contents: Mapping[str, list[Mapping[str, Any]]], kept: Iterable[str]) -> str:
     """Return commands that delete all of `contents` but the base chains in `kept`."""
-    target, staying = f"{FAMILY} {table}", set(kept)
-    lines = [f"add table {target}", f"flush table {target}"]
+    full_name, staying = f"{FAMILY} {table}", set(kept)
+    lines = [f"add table {full_name}", f"flush table {full_name}"]
     for kind in ("map", "set"):
         for each in contents[kind]:
             # On older kernels, the elements of a deleted map still keep its chains from being deleted. So a
             # definition must not jump from an anonymous map: those cannot be flushed.
-            lines += [f"flush {kind} {target} {each['name']}", f"delete {kind} {target} {each['name']}"]
+            lines += [f"flush {kind} {full_name} {each['name']}", f"delete {kind} {full_name} {each['name']}"]
     lines += [
-        f"delete chain {target} {each['name']}"
+        f"delete chain {full_name} {each['name']}"
         for each in contents["chain"]
         if "hook" not in each or each["name"] not in staying
     ]

@@ -53,16 +53,16 @@ def _turns(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
         case Macro():
             inner = {name: schema for name, schema in scope.items() if name not in node.variables}
             each = 1 + sum(_turns(body, inner, max_items) for body in node.bodies)
-            return _turns(node.target, scope, max_items) + _length(node.target, scope, max_items) * each
+            return _turns(node.operand, scope, max_items) + _length(node.operand, scope, max_items) * each
         case Call(function="?:", arguments=[condition, then, otherwise]):
             longer = max(_turns(branch, scope, max_items) for branch in (then, otherwise))
             return _turns(condition, scope, max_items) + longer
         case Call():
             parts = node.arguments
         case Select() | Has():
-            parts = [node.target]
+            parts = [node.operand]
         case Index():
-            parts = [node.target, node.key]
+            parts = [node.operand, node.key]
         case ListOf() | MapOf():
             parts = [entry.value for entry in node.entries]
     return sum(_turns(part, scope, max_items) for part in parts)
@@ -85,7 +85,7 @@ def _length(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
 
 def _schema_of(node: Node, scope: Mapping[str, Schema]) -> Schema | None:
     """Return the schema of a variable or of a field such as `self.a.b`, or None if it is not known."""
-    if isinstance(node, Select) and not node.optional and (parent := _schema_of(node.target, scope)):
+    if isinstance(node, Select) and not node.optional and (parent := _schema_of(node.operand, scope)):
         return parent.properties.get(property_name(node.field))
     return scope.get(node.name) if isinstance(node, Name) else None
 

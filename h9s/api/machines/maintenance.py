@@ -21,24 +21,24 @@ TIMEOUT_SECONDS = 900
 CORDONED = "h9s.io/cordoned-for-reboot"
 
 
-def is_active(order: Maintenance) -> bool:
+def is_active(maintenance: Maintenance) -> bool:
     """Return whether the Maintenance has not ended yet."""
-    return order.status.phase in ("", RUNNING)
+    return maintenance.status.phase in ("", RUNNING)
 
 
-def by_age(orders: Iterable[Maintenance], action: str = "") -> list[Maintenance]:
+def by_age(maintenances: Iterable[Maintenance], action: str = "") -> list[Maintenance]:
     """Return all Maintenances, or those of one action, the newest first."""
     return sorted(
-        (each for each in orders if action in ("", each.spec.action)),
+        (each for each in maintenances if action in ("", each.spec.action)),
         key=lambda each: (each.metadata.creation_timestamp.seconds, int(each.metadata.resource_version or 0)),
         reverse=True,
     )
 
 
-def latest(orders: Iterable[Maintenance], action: str) -> Maintenance | None:
+def latest(maintenances: Iterable[Maintenance], action: str) -> Maintenance | None:
     """Return the last Maintenance with an outcome. A refusal counts only if nobody was there to read it."""
-    for order in by_age(orders, action):
-        phase = order.status.phase
-        if phase in (SUCCEEDED, FAILED) or (phase == REFUSED and order.spec.HasField("not_after")):
-            return order
+    for maintenance in by_age(maintenances, action):
+        phase = maintenance.status.phase
+        if phase in (SUCCEEDED, FAILED) or (phase == REFUSED and maintenance.spec.HasField("not_after")):
+            return maintenance
     return None

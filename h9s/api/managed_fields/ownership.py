@@ -63,7 +63,7 @@ _ROLLBACKS = ("howbectl-rollout-undo", "kubectl", "kubectl.exe")
 _ROLLED_BACK = (("f:spec", "f:template"), ("f:metadata", "f:annotations"))
 _KINDS_WITH_ROLLOUTS = ("DaemonSet", "Deployment", "StatefulSet")
 #: Manifests leave these out on purpose.
-_NEVER_ADOPTED = (
+_NEVER_TAKEN_OVER = (
     *LIFECYCLE,
     LAST_APPLIED_PATH,
     ("f:spec", "f:replicas"),
@@ -116,7 +116,7 @@ def apply_document(
         result = applier.merge(keep=applier.others.values())
     else:
         if is_main:
-            _adopt_restored_fields(applier, kind)
+            _take_over_restored_fields(applier, kind)
         appliers = [entry for manager, entry in applier.others.items() if manager.operation == APPLY]
         result = applier.merge(keep=appliers, clear_unions=True)
         _keep_added_selector_entries(result, applier, kind)
@@ -157,7 +157,7 @@ def _keep_added_selector_entries(result: ApiObject, applier: Applier, kind: Kind
             selector[key] = applier.before[parent][key]
 
 
-def _adopt_restored_fields(applier: Applier, kind: Kind) -> None:
+def _take_over_restored_fields(applier: Applier, kind: Kind) -> None:
     restored = {manager: _restored_paths(manager, entry, kind) for manager, entry in applier.others.items()}
     ours = with_parent_fields(applier.entry.paths) | applier.wanted.keys()
     # Somebody else's sidecar must not lose its image because a rollback has changed it.
@@ -169,16 +169,16 @@ def _adopt_restored_fields(applier: Applier, kind: Kind) -> None:
     }
     entries = _selector_entries(applier.before, kind)
     for manager, paths in restored.items():
-        adopted = {path for path in paths if not is_within(path, foreign)}
-        applier.others[manager].paths -= adopted
-        applier.entry.paths |= adopted
-        applier.entry.paths |= {path for path in entries if path[:-1] in adopted}
+        taken_over = {path for path in paths if not is_within(path, foreign)}
+        applier.others[manager].paths -= taken_over
+        applier.entry.paths |= taken_over
+        applier.entry.paths |= {path for path in entries if path[:-1] in taken_over}
 
 
 def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:
     if manager.operation != UPDATE or manager.subresource:
         return set()
-    paths = {path for path in entry.paths if not is_within(path, _NEVER_ADOPTED)}
+    paths = {path for path in entry.paths if not is_within(path, _NEVER_TAKEN_OVER)}
     name = kind.built_in_name
     if manager.name in _REPLACERS:
         return {path for path in paths if path[0] != "f:spec" or name not in _KINDS_WITH_FIXED_SPECS}

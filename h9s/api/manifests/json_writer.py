@@ -77,7 +77,7 @@ class Writer:
 
     def _object_converter(self, descriptor: Descriptor) -> Convert:
         fields = manifest_fields(descriptor)
-        plan = {field: (field.json_name, self._field_converter(field)) for field in fields}
+        writers = {field: (field.json_name, self._field_converter(field)) for field in fields}
         empty_values = tuple(self.empty_values(descriptor).items())
         names = [field.json_name for field in fields]
         numbers = [field.number for field in fields]
@@ -86,8 +86,8 @@ class Writer:
         def write(message: Message) -> dict[str, Any]:
             written = {}
             for field, value in message.ListFields():
-                if field in plan:
-                    name, convert = plan[field]
+                if field in writers:
+                    name, convert = writers[field]
                     written[name] = value if convert is None else convert(value)
             for name, empty in empty_values:
                 if name not in written:

@@ -191,8 +191,8 @@ def _env_from_errors(source: core_pb2.EnvFromSource, path: str) -> FieldErrors:
         errors += check.error(f"{path}.prefix", names.env_name_problem(source.prefix))
     for name, place in (("config_map_ref", "configMapRef"), ("secret_ref", "secretRef")):
         if check.has(source, name):
-            below, target = f"{path}.{place}.name", getattr(source, name).name
-            errors += check.required(below, target) + check.recent(check.subdomain(below, target))
+            below, referred = f"{path}.{place}.name", getattr(source, name).name
+            errors += check.required(below, referred) + check.recent(check.subdomain(below, referred))
     return errors
 
 

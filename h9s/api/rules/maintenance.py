@@ -14,17 +14,17 @@ _FIELDS_OF = {
 
 
 @rules.defaults
-def maintenance_defaults(order: Maintenance) -> None:
+def maintenance_defaults(maintenance: Maintenance) -> None:
     """Set the time limit, and the length of a drill."""
-    order.spec.timeout_seconds = order.spec.timeout_seconds or TIMEOUT_SECONDS
-    if order.spec.action == DRILL:
-        order.spec.cut_seconds = order.spec.cut_seconds or 60
+    maintenance.spec.timeout_seconds = maintenance.spec.timeout_seconds or TIMEOUT_SECONDS
+    if maintenance.spec.action == DRILL:
+        maintenance.spec.cut_seconds = maintenance.spec.cut_seconds or 60
 
 
 @rules.spec
-def maintenance_errors(order: Maintenance) -> check.FieldErrors:
+def maintenance_errors(maintenance: Maintenance) -> check.FieldErrors:
     """Return the errors in the spec, including fields that its action would ignore."""
-    spec = order.spec
+    spec = maintenance.spec
     errors = [
         *check.enum("spec.action", spec.action, (REBOOT, DRILL)),
         *check.between("spec.timeoutSeconds", spec.timeout_seconds, 30, 86400),

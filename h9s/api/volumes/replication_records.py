@@ -189,7 +189,7 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
 
     Raises RefusedError if the node has no copy that ever had the data.
     """
-    changed = _adopt(record, newest_memory(record)) if record.status.restored else next_epoch(record)
+    changed = _as_remembered(record, newest_memory(record)) if record.status.restored else next_epoch(record)
     status = changed.status
     everything = [copy.deepcopy(each) for each in (*status.copies, *status.retired)]
     chosen = next((each for each in everything if each.node_name == node and each.state != NEW), None)
@@ -294,10 +294,10 @@ def awaited_nodes(record: ReplicatedVolume) -> list[str]:
 def recovered(record: ReplicatedVolume) -> ReplicatedVolume | None:
     """Return the record as the copies remember it, or None while any node is awaited."""
     newest = newest_memory(record)
-    return None if awaited_nodes(record) or not newest.copies else _adopt(record, newest)
+    return None if awaited_nodes(record) or not newest.copies else _as_remembered(record, newest)
 
 
-def _adopt(record: ReplicatedVolume, memory: RememberedStatus) -> ReplicatedVolume:
+def _as_remembered(record: ReplicatedVolume, memory: RememberedStatus) -> ReplicatedVolume:
     changed = copy.deepcopy(record)
     sizes = (each.size_bytes for each in record.status.remembered.values())
     changed.spec.size_bytes, changed.spec.port = max((record.spec.size_bytes, *sizes)), memory.port

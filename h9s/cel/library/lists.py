@@ -76,8 +76,8 @@ def _last_index_of(budget: Budget, items: list[Any], value: Any) -> int:
     return _first_equal(budget, items, value, reversed(range(len(items))))
 
 
-def _includes(budget: Budget, target: Any, value: Any) -> bool:
-    return _index_of(budget, target if isinstance(target, list) else [target], value) >= 0
+def _includes(budget: Budget, haystack: Any, value: Any) -> bool:
+    return _index_of(budget, haystack if isinstance(haystack, list) else [haystack], value) >= 0
 
 
 def _slice(items: list[Any], start: int, end: int) -> list[Any]:

@@ -230,20 +230,20 @@ class _MonitoredDuplex(Generic[Q, R]):
         self._hang: ServerHangsError | None = None
 
     async def write(self, request: Q) -> None:
-        await self._guarded(partial(self._call.write, request))
+        await self._monitored(partial(self._call.write, request))
 
     async def done_writing(self) -> None:
-        await self._guarded(self._call.done_writing)
+        await self._monitored(self._call.done_writing)
 
     async def read(self) -> R | None:
-        response = await self._guarded(self._call.read)
+        response = await self._monitored(self._call.read)
         self._detector.heard(self._server)
         return response
 
     def cancel(self) -> None:
         self._call.cancel()
 
-    async def _guarded(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def _monitored(self, step: Callable[[], Awaitable[T]]) -> T:
         if self._hang is not None:
             raise self._hang
         try:

@@ -37,10 +37,10 @@ def ready_endpoints(
     for subset in subsets:
         for number in (each.port for each in subset.ports if each.name == names[0]):
             for address in subset.addresses:
-                target = address.target_ref
+                reference = address.target_ref
                 # PortForward passes NetworkPolicies, so Endpoints cannot lead it into another namespace.
-                if target.kind == "Pod" and target.namespace in ("", namespace):
-                    found.append(Endpoint(address.ip, number, namespace, target.name))
+                if reference.kind == "Pod" and reference.namespace in ("", namespace):
+                    found.append(Endpoint(address.ip, number, namespace, reference.name))
                 else:
                     found.append(Endpoint(address.ip, number))
     if not found:

@@ -58,7 +58,7 @@ class Restoration(NamedTuple):
 
 
 async def undo(
-    client: Client, targets: Sequence[ObjectToUndo], revision: int, commit: Commit
+    client: Client, objects: Sequence[ObjectToUndo], revision: int, commit: Commit
 ) -> list[Restoration]:
     """Make all objects as they were at the revision, or none.
 
@@ -68,16 +68,16 @@ async def undo(
     Raises NotFoundError if an object did not exist then, RefusedError if one is being deleted or cannot come
     back, and InvalidError if a past state cannot replace the present one.
     """
-    past = [await _read_past(client, target, revision) for target in targets]
+    past = [await _read_past(client, obj, revision) for obj in objects]
 
     async def read() -> list[Restoration]:
-        return [await _plan(client, target, old) for target, old in zip(targets, past, strict=True)]
+        return [await _restoration_of(client, obj, old) for obj, old in zip(objects, past, strict=True)]
 
-    return await read_merge_write(client, read, lambda planned: _write(planned, revision, commit))
+    return await read_merge_write(client, read, lambda restorations: _write(restorations, revision, commit))
 
 
-async def _read_past(client: Client, target: ObjectToUndo, revision: int) -> ApiObject:
-    kind, namespace, name = target
+async def _read_past(client: Client, obj: ObjectToUndo, revision: int) -> ApiObject:
+    kind, namespace, name = obj
     if kind.message is ReplicatedVolume:
         raise RefusedError(
             f"{kind.singular}.{kind.group}/{name} is never undone: it says which copies have the data now. "
@@ -92,8 +92,8 @@ async def _read_past(client: Client, target: ObjectToUndo, revision: int) -> Api
         ) from error
 
 
-async def _plan(client: Client, target: ObjectToUndo, old: ApiObject) -> Restoration:
-    kind, namespace, name = target
+async def _restoration_of(client: Client, obj: ObjectToUndo, old: ApiObject) -> Restoration:
+    kind, namespace, name = obj
     current = await find_object(client, kind, name, namespace)
     if current is None:
         if reason := _NOT_CREATED_AGAIN.get(type(old)):
@@ -129,10 +129,10 @@ async def _check_named_node(client: Client, pod: Pod) -> tuple[str, ...]:
     return ()
 
 
-async def _write(planned: list[Restoration], revision: int, commit: Commit) -> list[Restoration]:
-    changed = [each for each in planned if not each.is_unchanged]
+async def _write(restorations: list[Restoration], revision: int, commit: Commit) -> list[Restoration]:
+    changed = [each for each in restorations if not each.is_unchanged]
     if not changed:
-        return planned
+        return restorations
     changed.sort(key=lambda each: operations.creation_order(each.wanted))
     try:
         await commit([write_operation(each.wanted, exists=each.current is not None) for each in changed])
@@ -143,7 +143,7 @@ async def _write(planned: list[Restoration], revision: int, commit: Commit) -> l
             f"the state at revision {revision} cannot replace the present one: {error.message}",
             field_errors=error.field_errors,
         ) from error
-    return planned
+    return restorations
 
 
 async def _find_existing_owners(client: Client, old: ApiObject, namespace: str) -> set[str]:

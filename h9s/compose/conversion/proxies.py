@@ -12,7 +12,7 @@ from h9s.compose.conversion.networks import docker_name
 from h9s.compose.conversion.routing import RUN_TRAEFIK
 from h9s.compose.conversion.shared_network import host_of
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of, named
-from h9s.compose.conversion.traefik.routers import guards_of
+from h9s.compose.conversion.traefik.routers import entry_point_protections
 from h9s.compose.project import Project
 
 
@@ -58,8 +58,8 @@ def add_record(project: Project, stack: Stack, earlier: StackProxy) -> StackReco
     if routing.proxy_services:
         record.proxy.CopyFrom(routing.own.running())
         record.proxy.networks.extend(proxy_networks(stack))
-    if guards := guards_of(project, routing):
-        record.proxy.guards.extend(guards)
+    if protections := entry_point_protections(project, routing):
+        record.proxy.guards.extend(protections)
     if record.HasField("proxy"):
         record.proxy.services.extend(routing.own.names)
     elif set(earlier.services) & set(project.inactive):

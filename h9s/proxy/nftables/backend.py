@@ -33,7 +33,7 @@ from h9s.proxy.nftables.conntrack_cleanup import (
     unanswered_connections,
 )
 from h9s.proxy.nftables.desired_table import AffinityMap, DesiredTable
-from h9s.proxy.nftables.table import GUARD, SERVICE_RANGES, base, needs_guard
+from h9s.proxy.nftables.table import LOOPBACK_FILTER, SERVICE_RANGES, base, needs_loopback_filter
 from h9s.proxy.service_rules import Changes, Machine
 
 logger = logging.getLogger(__name__)
@@ -58,8 +58,10 @@ def clean_up(table: str) -> None:
         for service_range in _service_ranges(nftables, table):
             remove_route(service_range)
         others = [name for name in _tables(nftables) if name != table]
-        if _is_guarded(nftables, table) and not any(_is_guarded(nftables, name) for name in others):
-            # Without the guard chain, other hosts on the link could reach programs that listen only on
+        if _filters_loopback(nftables, table) and not any(
+            _filters_loopback(nftables, name) for name in others
+        ):
+            # Without the loopback filter, other hosts on the link could reach programs that listen only on
             # loopback.
             _ROUTE_LOOPBACK.write_text("0\n")
         nftables.run(removal(table))
@@ -72,9 +74,9 @@ def _tables(nftables: Nftables) -> list[str]:
     return [name for name in names if name.startswith(_TABLE_PREFIX)]
 
 
-def _is_guarded(nftables: Nftables, table: str) -> bool:
+def _filters_loopback(nftables: Nftables, table: str) -> bool:
     try:
-        listed = nftables.list_json(f"list chain {FAMILY} {table} {GUARD}")
+        listed = nftables.list_json(f"list chain {FAMILY} {table} {LOOPBACK_FILTER}")
     except NftablesError:
         # The table does not exist.
         return False
@@ -96,8 +98,8 @@ def _prepare(machine: Machine) -> None:
     try:
         if machine.service_range:
             source = min(machine.node_addresses - machine.external_addresses, default="")
-            ensure_route(machine.service_range, "" if needs_guard(machine) else source)
-        if needs_guard(machine):
+            ensure_route(machine.service_range, "" if needs_loopback_filter(machine) else source)
+        if needs_loopback_filter(machine):
             _ROUTE_LOOPBACK.write_text("1\n")
     except OSError as error:
         logger.warning("programs of this machine may not reach services: %s", error)
@@ -150,7 +152,7 @@ class NftablesBackend:
             machine = changes.machine
             await self._kept.ask(lambda _: _prepare(machine))
             if machine.client_paths is None:
-                # The tunnel exists only while the table guards it.
+                # The tunnel exists only while the table protects it.
                 await self._update_tunnel(machine)
         try:
             await self._kept.change(partial(self._take, changes))

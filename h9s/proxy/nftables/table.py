@@ -28,7 +28,7 @@ from h9s.proxy.service_rules import Machine
 SERVICE_RANGES = "service-ranges"
 #: The chain that blocks packets from other hosts with loopback addresses, which the kernel accepts for node
 #: ports.
-GUARD = "guard-loopback"
+LOOPBACK_FILTER = "guard-loopback"
 
 _BASE = f"""
 table {FAMILY} TABLE {{
@@ -98,7 +98,7 @@ table {FAMILY} TABLE {{
     ct original ip daddr @{SERVICE_RANGES} ip saddr != @{POD_RANGES} goto {MASQUERADE_OUTSIDE}
   }}
 
-  chain {GUARD} {{
+  chain {LOOPBACK_FILTER} {{
     type filter hook prerouting priority -300; policy accept;
   }}
   chain reject-prerouting {{
@@ -198,11 +198,11 @@ class Transaction:
         self._ranges("own-pod-ranges", old.own_pod_ranges, new.own_pod_ranges)
         self._ranges(POD_RANGES, _some(old.pod_range), _some(new.pod_range))
         self._ranges(SERVICE_RANGES, _some(old.service_range), _some(new.service_range))
-        if needs_guard(old) != needs_guard(new):
-            self._changed_chains.append(GUARD)
-            sides = ("saddr", "daddr") if needs_guard(new) else ()
+        if needs_loopback_filter(old) != needs_loopback_filter(new):
+            self._changed_chains.append(LOOPBACK_FILTER)
+            sides = ("saddr", "daddr") if needs_loopback_filter(new) else ()
             rules = tuple(f'iifname != "lo" ip {side} 127.0.0.0/8 drop' for side in sides)
-            self._rules.append((GUARD, rules))
+            self._rules.append((LOOPBACK_FILTER, rules))
 
     def members(self, name: str, old: Iterable[str], new: Iterable[str]) -> None:
         """Add the changes between the old and the new members of a set."""
@@ -280,7 +280,7 @@ def _element(element: tuple[str, str]) -> str:
     return f"{key} : {verdict}" if verdict else key
 
 
-def needs_guard(machine: Machine) -> bool:
+def needs_loopback_filter(machine: Machine) -> bool:
     """Return whether node ports are open at loopback addresses: then the kernel must route these."""
     return any(ipaddress.IPv4Address(address).is_loopback for address in machine.node_addresses)
 

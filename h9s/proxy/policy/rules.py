@@ -100,7 +100,7 @@ class Policy:
     ingress: RuleList | None
     egress: RuleList | None
     #: Whether its pods need a rule to reach their own machine.
-    guards_machine: bool = False
+    protects_machine: bool = False
 
     def rules(self, direction: Direction) -> RuleList | None:
         """Return the rules for a direction."""
@@ -127,7 +127,7 @@ def compile_policy(policy: networking_pb2.NetworkPolicy) -> Policy | None:
         pods=pods,
         ingress=_rule_list("saddr", namespace, ingress) if "Ingress" in types else None,
         egress=_rule_list("daddr", namespace, egress) if "Egress" in types else None,
-        guards_machine=policy.metadata.annotations.get(GUARD_MACHINE) == "true",
+        protects_machine=policy.metadata.annotations.get(GUARD_MACHINE) == "true",
     )
 
 

@@ -178,10 +178,10 @@ class PolicyState:
                 self.table.element(direction, address, verdict)
                 self._release(direction, before)
         self.table.element("same-pod", f"{address} . {address}", "" if is_selected else None)
-        self.table.element("guarded-pods", address, "" if self._guards_machine(pods) else None)
+        self.table.element("guarded-pods", address, "" if self._protects_machine(pods) else None)
 
-    def _guards_machine(self, pods: Iterable[PodInfo]) -> bool:
-        return any(self._policies[key[0]][key].guards_machine for key in self._selecting("egress", pods))
+    def _protects_machine(self, pods: Iterable[PodInfo]) -> bool:
+        return any(self._policies[key[0]][key].protects_machine for key in self._selecting("egress", pods))
 
     def _selecting(self, direction: Direction, pods: Iterable[PodInfo]) -> PolicySet:
         found = {
@@ -278,7 +278,7 @@ class PolicyState:
         for direction in DIRECTIONS:
             must_block = bool(self._selecting(direction, waiting))
             self.table.chain(f"unknown-{direction}", ("drop",) if must_block else ())
-        self.table.chain("unknown-to-machine", ("drop",) if self._guards_machine(waiting) else ())
+        self.table.chain("unknown-to-machine", ("drop",) if self._protects_machine(waiting) else ())
 
 
 def _chain(direction: Direction, policies: PolicySet) -> str:

@@ -108,16 +108,16 @@ class PolicyTable:
 
     def take_changes(self, table: str) -> str:
         """Return the commands for the changes since the last call, or "" if there are none."""
-        target = f"{FAMILY} {table}"
+        full_name = f"{FAMILY} {table}"
         start: list[str] = []
         end: list[str] = []
         flushes: list[str] = []
         for name, old_kind in self._old_sets.items():
             kind = self.sets.get(name)
             if kind is not None and old_kind is None:
-                start.append(f"add set {target} {name} {{ type {kind}; }}")
+                start.append(f"add set {full_name} {name} {{ type {kind}; }}")
             elif kind is None and old_kind is not None:
-                end.append(f"delete set {target} {name}")
+                end.append(f"delete set {full_name} {name}")
         rules: list[str] = []
         deletions: list[str] = []
         for name, old_rules in self._old_chains.items():
@@ -125,30 +125,32 @@ class PolicyTable:
             if now == old_rules:
                 continue
             if now is None:
-                flushes.append(f"flush chain {target} {name}")
-                deletions.append(f"delete chain {target} {name}")
+                flushes.append(f"flush chain {full_name} {name}")
+                deletions.append(f"delete chain {full_name} {name}")
                 continue
             if old_rules is None:
-                start.append(f"add chain {target} {name}")
+                start.append(f"add chain {full_name} {name}")
             else:
-                rules.append(f"flush chain {target} {name}")
-            rules += [f"add rule {target} {name} {rule}" for rule in now]
-        lines = [*start, *rules, *self._changed_elements(target), *flushes, *deletions, *end]
+                rules.append(f"flush chain {full_name} {name}")
+            rules += [f"add rule {full_name} {name} {rule}" for rule in now]
+        lines = [*start, *rules, *self._changed_elements(full_name), *flushes, *deletions, *end]
         self._old_chains, self._old_sets, self._old_elements = {}, {}, {}
         return _text(lines)
 
     def full_ruleset(self, table: str) -> str:
         """Return the commands that create the whole table."""
-        target = f"{FAMILY} {table}"
+        full_name = f"{FAMILY} {table}"
         base = _BASE.replace("TABLE", table).replace("FAMILY", FAMILY)
-        lines = [f"add set {target} {name} {{ type {kind}; }}" for name, kind in self.sets.items()]
-        lines += [f"add chain {target} {name}" for name in self.chains]
-        lines += [f"add rule {target} {name} {rule}" for name, rules in self.chains.items() for rule in rules]
+        lines = [f"add set {full_name} {name} {{ type {kind}; }}" for name, kind in self.sets.items()]
+        lines += [f"add chain {full_name} {name}" for name in self.chains]
+        lines += [
+            f"add rule {full_name} {name} {rule}" for name, rules in self.chains.items() for rule in rules
+        ]
         added = {name: [_entry(*each) for each in held.items()] for name, held in self.elements.items()}
-        lines += _commands("add", target, added)
+        lines += _commands("add", full_name, added)
         return base + _text(lines)
 
-    def _changed_elements(self, target: str) -> list[str]:
+    def _changed_elements(self, full_name: str) -> list[str]:
         removed: defaultdict[str, list[str]] = defaultdict(list)
         added: defaultdict[str, list[str]] = defaultdict(list)
         for (name, key), old in self._old_elements.items():
@@ -157,12 +159,14 @@ class PolicyTable:
                 removed[name].append(key)
             if now is not None and now != old:
                 added[name].append(_entry(key, now))
-        return _commands("delete", target, removed) + _commands("add", target, added)
+        return _commands("delete", full_name, removed) + _commands("add", full_name, added)
 
 
-def _commands(verb: str, target: str, elements: dict[str, list[str]]) -> list[str]:
+def _commands(verb: str, full_name: str, elements: dict[str, list[str]]) -> list[str]:
     return [
-        f"{verb} element {target} {name} {{ {', '.join(keys)} }}" for name, keys in elements.items() if keys
+        f"{verb} element {full_name} {name} {{ {', '.join(keys)} }}"
+        for name, keys in elements.items()
+        if keys
     ]
 
 

@@ -1,7 +1,7 @@
 """Finds the annotations with which other ingress controllers keep clients out. Pure.
 
-h9s applies none of these guards, so each closes its Ingress until the owner says that it guards nothing.
-Limits on the rate of requests are no guards, because they let everybody in.
+h9s applies none of these protections, so each closes its Ingress until the owner says that it protects
+nothing. Limits on the rate of requests are no protections, because they let everybody in.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import NamedTuple
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
 
-#: On an Ingress: the names of guards that it can do without, separated by commas.
+#: On an Ingress: the names of protections that it can do without, separated by commas.
 GUARDS_NOTHING = "h9s.io/guards-nothing"
-#: The reason of the event about an Ingress that a guard closes.
+#: The reason of the event about an Ingress that a protection closes.
 UNAPPLIED = "ProtectionNotApplied"
 _MAX_NAMED = 20
 
@@ -131,17 +131,17 @@ def _hashed(name: str, text: str) -> str:
     return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:8]}"
 
 
-def in_force(ingress: Ingress, guards: Sequence[Protection]) -> list[Protection]:
+def in_force(ingress: Ingress, protections: Sequence[Protection]) -> list[Protection]:
     """Return the protections that the owner of the Ingress has not called harmless."""
     harmless = set(ingress.metadata.annotations.get(GUARDS_NOTHING, "").replace(",", " ").split())
-    return [each for each in dict.fromkeys(guards) if each.name not in harmless]
+    return [each for each in dict.fromkeys(protections) if each.name not in harmless]
 
 
-def explain(ingress: Ingress, guards: Sequence[Protection]) -> tuple[str, str]:
+def explain(ingress: Ingress, protections: Sequence[Protection]) -> tuple[str, str]:
     """Return why these protections close the Ingress, and the way out. At least one must be in force."""
-    left = in_force(ingress, guards)
+    left = in_force(ingress, protections)
     unnamed = set(left[_MAX_NAMED:])
-    names = ",".join(dict.fromkeys(each.name for each in guards if each not in unnamed))
+    names = ",".join(dict.fromkeys(each.name for each in protections if each not in unnamed))
     listed = ", ".join(f"{each.name} ({each.place})" for each in left[:_MAX_NAMED])
     return (
         f"all requests get 503, because h9s does not apply what may protect them: {listed}",

@@ -72,7 +72,9 @@ class Definitions:
         self._owner_doubts: dict[str, str] = {}
         self._router_doubts: dict[str, str] = {}
         self._service_doubts: dict[str, str] = {}
-        self._tcp_guards = [guard for own in labels.values() for guard in _tcp_guards(own, harmless)]
+        self._tcp_protections = [
+            protection for own in labels.values() for protection in _tcp_protections(own, harmless)
+        ]
         for owner, own in labels.items():
             self._read(owner, own)
 
@@ -102,10 +104,10 @@ class Definitions:
                     f"its service {service} is not defined by this stack's labels, and may have middlewares"
                 )
         hosts = {"*", *_quoted_in(options.get("rule", ""))}
-        for guard in self._tcp_guards:
-            has_entry_points = not guard.entry_points or guard.entry_points.issuperset(entry_points)
-            if has_entry_points and not hosts.isdisjoint(guard.hosts):
-                return f"the TCP router {guard.router} may protect its host"
+        for protection in self._tcp_protections:
+            has_entry_points = not protection.entry_points or protection.entry_points.issuperset(entry_points)
+            if has_entry_points and not hosts.isdisjoint(protection.hosts):
+                return f"the TCP router {protection.router} may protect its host"
         return ""
 
     def _services_of(self, owner: str, options: Mapping[str, str]) -> list[str]:
@@ -151,7 +153,7 @@ class _TcpProtection(NamedTuple):
     hosts: list[str]
 
 
-def _tcp_guards(labels: Mapping[str, str], harmless: Collection[str]) -> Iterator[_TcpProtection]:
+def _tcp_protections(labels: Mapping[str, str], harmless: Collection[str]) -> Iterator[_TcpProtection]:
     for name, options in named(labels, "routers", protocol="tcp").items():
         used = [*items(options.get("middlewares", "")), *items(options.get("tls.options", ""))]
         if set(map(local_name, used)) - {"default", *harmless}:

@@ -77,10 +77,10 @@ def read_routers(project: Project, stack: Stack) -> list[Router]:
         for router_name, options in named(own, "routers").items():
             router = _router(router_name, name, keys, options, definitions, stack.routing, middlewares)
             wanted = local_name(options.get("service", next(iter(services), "")))
-            target = name if wanted in services or not wanted else backends.get(wanted)
-            if target and target not in proxy.names and ("service" in options or len(services) < 2):
-                balancer = below(labels[target], f"http.services.{wanted}.loadbalancer.")
-                _connect(router, target, project.services[target], balancer)
+            receiver = name if wanted in services or not wanted else backends.get(wanted)
+            if receiver and receiver not in proxy.names and ("service" in options or len(services) < 2):
+                balancer = below(labels[receiver], f"http.services.{wanted}.loadbalancer.")
+                _connect(router, receiver, project.services[receiver], balancer)
             routers.append(router)
             if _is_noop(options):
                 noops.append(router)
@@ -103,7 +103,7 @@ def _is_noop(options: Mapping[str, str]) -> bool:
 
 
 def _close_twins(routers: Sequence[Router]) -> None:
-    """Close the routers that two Compose services define differently.
+    """Close the routers that two Compose services define with different protections.
 
     Traefik drops such a router, so it never serves the one without the other's protection.
     """
@@ -140,7 +140,7 @@ def _protect_https(routers: Sequence[Router], labels: Named) -> None:
             router.has_tls |= any(router.priority > lowest[host] for host in hosts)
 
 
-def guards_of(project: Project, routing: Routing) -> list[EntryPointGuard]:
+def entry_point_protections(project: Project, routing: Routing) -> list[EntryPointGuard]:
     """Return what the entry points of the stack's Traefik ask of the routers of other stacks. Passwords are
     not handed on, so those routers close."""
     proxy, found = routing.own, []
@@ -209,25 +209,25 @@ def _effects(
     return effects
 
 
-def _add_guards(keys: Keys, effects: Effects, entry_points: Sequence[str], routing: Routing) -> None:
+def _add_protections(keys: Keys, effects: Effects, entry_points: Sequence[str], routing: Routing) -> None:
     """Let a router have the protection of another stack's entry points, or close it."""
     waived = items(routing.options.harmless_middlewares)
     for proxy in () if routing.own.names else routing.others:
-        for guard in proxy.guards:
-            name, ranges = f"{guard.entry_point}@{proxy.stack}", guard.source_ranges
+        for protection in proxy.guards:
+            entry_point = protection.entry_point
+            name, ranges = f"{entry_point}@{proxy.stack}", protection.source_ranges
             applies = name not in waived and (
-                guard.entry_point in entry_points if entry_points else guard.is_default
+                entry_point in entry_points if entry_points else protection.is_default
             )
             if applies and not (ranges and effects.annotations.setdefault(_ALLOW_LIST, ranges) == ranges):
                 effects.closed = (
-                    f"an Ingress cannot apply the protection of the entry point {guard.entry_point} of stack "
+                    f"an Ingress cannot apply the protection of the entry point {entry_point} of stack "
                     f"{proxy.stack} (if that is not meant for it, deploy with --harmless-middlewares {name})"
                 )
             elif applies:
                 keys.note(
                     "labels",
-                    f"the allow-list of the entry point {guard.entry_point} of stack {proxy.stack} applies"
-                    " to it",
+                    f"the allow-list of the entry point {entry_point} of stack {proxy.stack} applies to it",
                 )
 
 
@@ -251,7 +251,7 @@ def _router(
     # A router's own TLS settings replace those of its entry points.
     tls = [options.get("tls.options", "default"), *(it.tls_options for it in public if not has_tls(options))]
     effects = _effects(public, used, tls, middlewares, routing, is_secure=is_secure)
-    _add_guards(keys, effects, wanted, routing)
+    _add_protections(keys, effects, wanted, routing)
     effects.wants_https |= bool(public) and all(each.redirects for each in public)
     effects.closed = definitions.doubt(owner, name, options, public_names) or effects.closed
     redirects_to_https = effects.wants_https and not is_secure
