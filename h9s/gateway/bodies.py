@@ -61,7 +61,7 @@ async def read_body(http: web.BaseRequest, *, limit: int = MAX_BODY_BYTES) -> by
 
 
 def parse_json(body: bytes) -> Parsed:
-    """Raises StatusError."""
+    """Return the value of a JSON body. Raises StatusError."""
     return _parse_json(_text(body))
 
 
@@ -116,7 +116,8 @@ def _is_shallow_and_unique(text: str, value: Any) -> bool:
 
 
 def _find_duplicates(value: Any, path: str, depth: int, found: list[str]) -> None:
-    """`value` has objects as tuples of pairs."""
+    """Add the paths of keys that an object has twice to `found`. `value` has its objects as tuples of
+    pairs."""
     if depth > _MAX_DEPTH:
         raise RecursionError
     # A long key must not be copied once for each value below it.

@@ -88,10 +88,10 @@ def _explain(error: BaseException) -> tuple[int, str]:
 
 
 class Connection(web.RequestHandler):
-    """No input makes it raise: the process would end (see `h9s.programs.daemon`)."""
+    """One HTTP connection. No input makes it raise: the process would end (see `h9s.programs.daemon`)."""
 
     def __init__(self, server: web.Server, *, head_seconds: float) -> None:
-        """`head_seconds`: how long the URL and the headers of a request may take."""
+        """Set the limits. `head_seconds` is how long the URL and the headers of a request may take."""
         super().__init__(
             server,
             loop=asyncio.get_running_loop(),
@@ -113,7 +113,7 @@ class Connection(web.RequestHandler):
         self._is_refused = False
 
     def begin_request(self, request: web.BaseRequest) -> None:
-        """The head of a request is complete."""
+        """Record that the head of a request is complete, and stop its timer."""
         self.is_busy = True
         self._last_body = request.content
         self._cancel_timer()
@@ -187,12 +187,14 @@ class Connection(web.RequestHandler):
         return _last_response(status, message)
 
     def log_exception(self, *args: Any, **kw: Any) -> None:
-        """A damaged body that no handler has read is the client's mistake."""
+        """Log an error. A damaged body that no handler has read is the client's mistake, and is logged only
+        for debugging."""
         is_input = isinstance(kw.get("exc_info"), HttpProcessingError | web.RequestPayloadError | OSError)
         logger.log(logging.DEBUG if is_input else logging.ERROR, *args, **kw)
 
     def _fail_broken_body(self) -> None:
-        """aiohttp queues a problem in a chunked body as the next request. Its handler would keep waiting."""
+        """Pass a problem in a chunked body on to the handler that reads it. aiohttp queues the problem as the
+        next request, so the handler would keep waiting."""
         body = self._last_body
         if self._messages and body is not None and not body.is_eof():
             error = getattr(self._messages[0][0], "exc", None)

@@ -18,7 +18,8 @@ _MEDIA_TYPES = {JSON: JSON, YAML: YAML, PROTOBUF: PROTOBUF, "*/*": JSON, "applic
 
 
 class Accepted(NamedTuple):
-    """`form` is TABLE or METADATA, in the API version `form_version`; "": the objects themselves."""
+    """The media type and the form of an answer. `form` is TABLE or METADATA, in the API version
+    `form_version`, or "" for the objects themselves."""
 
     media_type: str = JSON
     form: str = ""

@@ -65,7 +65,8 @@ def _loads_file_of_pod(http: web.BaseRequest) -> bool:
 
 
 def _is_own_origin(http: web.BaseRequest, origin: str) -> bool:
-    """A page from another origin cannot set the headers of proxies, because no preflight request succeeds."""
+    """Return whether the origin is the host that the request was sent to, directly or through a proxy. A page
+    from another origin cannot set the headers of proxies, because no preflight request succeeds."""
     host = _plain_host(origin.partition("://")[2])
     if not host:
         return False

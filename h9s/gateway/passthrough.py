@@ -35,7 +35,8 @@ class Passthrough:
         self._turn = 0
 
     async def forward(self, connection: socket.socket) -> None:
-        """Returns when either side ends, or if no apiserver accepts. Raises OSError."""
+        """Forward the connection to an apiserver. Return when either side ends, or if no apiserver accepts.
+        Raises OSError."""
         servers = self._servers()
         self._turn = first = (self._turn + 1) % len(servers)
         for server in (*servers[first:], *servers[:first]):

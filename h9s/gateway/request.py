@@ -32,7 +32,7 @@ _NAMESPACES = RESOURCES["v1", "namespaces"]
 
 
 class ResourcePath(NamedTuple):
-    """The parts of a path. `watch`: it has the old prefix `/watch/`. See `ApiRequest` for the others."""
+    """The parts of a path. With `watch`, it has the old prefix `/watch/`. See `ApiRequest` for the others."""
 
     resource: Resource
     namespace: str
@@ -64,7 +64,7 @@ def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
 # Each request needs it three times in a row.
 @lru_cache(maxsize=1)
 def split_path(raw_path: str) -> Segments | None:
-    """None if the path does not lead below an API version. Raises StatusError."""
+    """Return the segments of a path, or None if it does not lead below an API version. Raises StatusError."""
     parts = raw_path.split("/")[1:]
     start = {"api": 2, "apis": 3}.get(parts[0]) if parts else None
     if start is None or not any(parts[start:]):
@@ -80,8 +80,8 @@ def split_path(raw_path: str) -> Segments | None:
 
 
 def parse_path(raw_path: str, custom: Resource | None = None) -> ResourcePath | None:
-    """Return what a percent-encoded path names; None if it does not lead below an API version. `custom`: the
-    resource that `custom_resource_in` names.
+    """Return what a percent-encoded path names; None if it does not lead below an API version. `custom` is
+    the resource that `custom_resource_in` names.
 
     Raises StatusError if there is no such resource.
     """
@@ -183,7 +183,7 @@ class ApiRequest:
         return document
 
     async def compute(self, work: Callable[[], T], *, size: int = 0) -> T:
-        """Run pure work on the body and `size` more bytes; in a thread if that is much."""
+        """Run pure work on the body and `size` more bytes. It runs in a thread if that is much."""
         is_much = self.body_may_expand or len(self._body or b"") + size > INLINE_BYTES
         return await asyncio.to_thread(work) if is_much else work()
 

@@ -18,7 +18,8 @@ _READ_WRITE = ("get", "patch", "update")
 
 @dataclass(frozen=True)
 class Subresource:
-    """What stands below an object's path. `kind` and `api_version` of its bodies; "": the object's own."""
+    """What stands below an object's path. `kind` and `api_version` are those of its bodies, or "" if they are
+    the object's own."""
 
     name: str
     verbs: tuple[str, ...]
@@ -45,32 +46,32 @@ class Resource:
 
     @cached_property
     def group(self) -> str:
-        """`apps`; "" for the core group."""
+        """The API group, such as `apps`. It is "" for the core group."""
         return self.api_version.rpartition("/")[0]
 
     @cached_property
     def version(self) -> str:
-        """`v1`."""
+        """The version without the group, such as `v1`."""
         return self.api_version.rpartition("/")[2]
 
     @cached_property
     def qualified_name(self) -> str:
-        """`pods`, `deployments.apps`: as messages name it."""
+        """The resource as messages name it, such as `pods` or `deployments.apps`."""
         return f"{self.plural}.{self.group}" if self.group else self.plural
 
     @property
     def built_in_kind(self) -> str:
-        """`kind`; "" for a custom kind, which may be called Service or Job too."""
+        """The same as `kind`, but "" for a custom kind, which may be called Service or Job too."""
         return self.kind
 
     @property
     def singular(self) -> str:
-        """`pod`."""
+        """The name of one object, such as `pod`."""
         return self.kind.lower()
 
     @property
     def list_kind(self) -> str:
-        """`PodList`."""
+        """The kind of a list, such as `PodList`."""
         return f"{self.kind}List"
 
     @cached_property

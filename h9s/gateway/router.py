@@ -53,7 +53,7 @@ _WORKER_IDLE_SECONDS = 60.0
 
 
 class Router:
-    """The REST API. `client` has the gateway's own identity. `kill_command`: see `own_api.raft.Raft`."""
+    """The REST API. `client` has the gateway's own identity. `own_api.raft.Raft` explains `kill_command`."""
 
     def __init__(self, client: Client, *, clock: Clock, kill_command: Sequence[str] = ()) -> None:
         self._client, self._clock = client, clock
@@ -96,7 +96,7 @@ class Router:
         }
 
     async def handle(self, http: web.BaseRequest, user: Identity | None) -> web.StreamResponse:
-        """Answer a request. `user`: the owner of its verified client certificate, if it has one."""
+        """Answer a request. `user` is the owner of its verified client certificate, if it has one."""
         request = None
         try:
             # The page's files are public. Its sandboxed terminal loads them without having an origin.
@@ -199,7 +199,7 @@ def _request(http: web.BaseRequest, client: Client, path: ResourcePath) -> ApiRe
 
 
 def _verb(request: ApiRequest, *, watch: bool) -> str:
-    """Kubernetes' verb for the request; "" if there is none."""
+    """Return Kubernetes' verb for the request; "" if there is none."""
     method = request.http.method
     is_list = method == "GET" and not request.name
     if watch or (is_list and (request.flag("watch") or request.resource.verbs == ("watch",))):

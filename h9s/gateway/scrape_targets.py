@@ -18,6 +18,6 @@ def is_asked_for(request: ApiRequest, verb: str) -> bool:
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """One target for each selected node: its name."""
+    """Answer with one Prometheus target for each selected node, which is the node's name."""
     nodes = await resource_metrics.selected(request, core_pb2.Node)
     return web.json_response([{"targets": [node.metadata.name]} for node in nodes])

@@ -65,7 +65,7 @@ class Limits:
 
 
 class Server:
-    """Belongs to one event loop."""
+    """The HTTPS server of a gateway. It belongs to one event loop."""
 
     def __init__(
         self,
@@ -76,8 +76,11 @@ class Server:
         limits: Limits = Limits(),
         apiservers: Callable[[], Sequence[str]] | None = None,
     ) -> None:
-        """`config`: the certificate to show, and the CAs of clients. `apiservers`: their current addresses;
-        default: those of `config`. Raises UsageError."""
+        """Prepare to serve. Raises UsageError.
+
+        `config` has the certificate to show, and the CAs of clients. `apiservers` returns their current
+        addresses; by default, they are those of `config`.
+        """
         self._handler = handler
         self._clock = clock
         self._limits = limits
@@ -172,7 +175,8 @@ class Server:
             _seconds_of(verb, code).observe(self._clock.monotonic() - started)
 
     def _user(self, connection: Connection) -> Identity | None:
-        """A connection may last longer than its certificate, or than the trust in its CA."""
+        """Return the owner of the connection's client certificate, or None if it has no valid one. A
+        connection may last longer than its certificate, or than the trust in its CA."""
         if connection not in self._certificates:
             if connection.transport is None or connection.transport.is_closing():
                 raise ConnectionResetError("the client has left")

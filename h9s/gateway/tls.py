@@ -53,7 +53,7 @@ class ClientCertificate:
 
     @staticmethod
     def of(transport: asyncio.BaseTransport) -> ClientCertificate | None:
-        """None if the client has shown none, or one without a name and a role."""
+        """Return the client's certificate, or None if it has shown none, or one without a name and a role."""
         der = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
         return None if der is None else _parse(der)
 
@@ -73,7 +73,8 @@ def _parse(der: bytes) -> ClientCertificate | None:
 
 
 def _server_context(config: ClientConfig, verify_mode: ssl.VerifyMode) -> ssl.SSLContext:
-    """Shows the configuration's certificate, and accepts those of its CAs. Raises UsageError."""
+    """Return a TLS context that shows the configuration's certificate, and accepts those of its CAs. Raises
+    UsageError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = verify_mode
@@ -152,7 +153,7 @@ class TlsAcceptor:
         self._config, self._page, self._own_contexts, self._named_contexts = config, page, own, named
 
     def _contexts_for(self, config: ClientConfig) -> tuple[ssl.SSLContext, ssl.SSLContext]:
-        """For programs, and for browsers."""
+        """Return the TLS context for programs, and the one for browsers."""
         # Python cannot tell a client which CAs count. So a browser that is asked for a certificate would
         # make its user choose among all that it has.
         contexts = [_server_context(config, mode) for mode in (ssl.CERT_OPTIONAL, ssl.CERT_NONE)]
@@ -218,7 +219,8 @@ class TlsAcceptor:
             logger.debug("the connection from %s ended before its handshake: %r", host, error)
 
     async def _pass_through(self, connection: socket.socket) -> None:
-        """The connection no longer counts as a handshake, so new ones do not end it."""
+        """Forward the connection to an apiserver. It no longer counts as a handshake, so new ones do not end
+        it."""
         task = asyncio.current_task()
         assert task is not None
         self._handshakes.pop(task, None)
@@ -243,11 +245,15 @@ class TlsAcceptor:
 
 
 def _sending_alerts(report: Callable[[ssl.SSLError], None]) -> type[ssl.SSLObject]:
-    """Return when a handshake fails, event loops drop the alert that tells the client why ("expired
-    certificate"). They send it if the handshake seems to go on, so this class raises the failure one step
-    later."""
+    """Return a class of TLS session that sends the alert of a failed handshake.
+
+    When a handshake fails, event loops drop the alert that tells the client why ("expired certificate"). They
+    send it if the handshake seems to go on, so this class raises the failure one step later.
+    """
 
     class Session(ssl.SSLObject):
+        """A TLS session that reports a failed handshake one step later."""
+
         _has_failed = False
 
         def do_handshake(self) -> None:
@@ -274,7 +280,8 @@ def _disconnect(connection: socket.socket) -> None:
 
 
 async def _peek(connection: socket.socket) -> bytes:
-    """Return the first bytes, which stay unread; of TLS, the first record. A browser's takes two packets."""
+    """Return the first bytes, which stay unread. For TLS, that is the whole first record. A browser's takes
+    two packets."""
     await until_readable(connection.fileno())
     first = connection.recv(_PEEK_BYTES, socket.MSG_PEEK)
     size = min(_RECORD_HEADER_BYTES + int.from_bytes(first[3:_RECORD_HEADER_BYTES]), _PEEK_BYTES)

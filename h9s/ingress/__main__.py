@@ -238,7 +238,8 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
 
 
 def _why_not_listen(ports: list[int], tracker: ChangeTracker, data_dir: Path) -> str:
-    """Ports stay with their first owner, so a Service cannot stop a howbe-ingress that has served before."""
+    """Return why HAProxy must leave the ports to a Service, or "". Ports stay with their first owner, so a
+    Service cannot stop a howbe-ingress that has served before."""
     if has_configuration(data_dir):
         return ""
     taken = taken_by_proxy(ports, tracker.services.items(), tracker.network)

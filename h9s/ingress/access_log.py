@@ -49,7 +49,8 @@ CONFIGURATION = (
 
 
 class AccessLog:
-    """`descriptor` is for HAProxy to inherit."""
+    """Writes the lines that HAProxy sends through a pipe to the log's files. `descriptor` is for HAProxy to
+    inherit."""
 
     def __init__(self, directory: Path) -> None:
         self._pipe, self.descriptor = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
@@ -69,7 +70,7 @@ class AccessLog:
         self._incomplete = b""
 
     def note_pods(self, endpoint_slice: services_pb2.EndpointSlice) -> None:
-        """Learn the names of these endpoints."""
+        """Remember the names of the pods at the addresses of this slice."""
         for endpoint in endpoint_slice.endpoints:
             for address in endpoint.addresses[:1]:
                 self._pods[address.encode()] = orjson.dumps(endpoint.target_ref.name or address)

@@ -26,7 +26,7 @@ _CONNECT_RETRIES = 2
 
 
 def route_id(match: Match) -> str:
-    """Tells the paths of one backend apart."""
+    """Return an id that tells the paths of one backend apart."""
     return hashlib.sha256(repr(match[1:]).encode()).hexdigest()[:12]
 
 
@@ -36,7 +36,7 @@ def answer(status: int, text: str) -> str:
 
 
 def with_lua(*lines: str) -> list[str]:
-    """Lines that an HAProxy without Lua skips."""
+    """Return the lines in a block that an HAProxy without Lua skips."""
     return [".if feature(LUA)", *lines, ".endif"]
 
 
@@ -87,8 +87,8 @@ def _source_ranges(options: BackendOptions) -> list[str]:
 
 
 def _groups(options: BackendOptions, by_path: Mapping[str, Match]) -> list[str]:
-    """Sets txn.groups to the groups of the path's regular expression, each after a `|`. A canonical path has
-    this character only in encoded form."""
+    """Return the lines that set txn.groups to the groups of the path's regular expression, each after a `|`.
+    A canonical path has this character only in encoded form."""
     location = options.redirect.location if options.redirect else ""
     if not re.search(r"\$\d", options.rewrite_target + options.forwarded_prefix + location):
         return []
@@ -196,7 +196,8 @@ def _timeouts(options: BackendOptions) -> list[str]:
 
 
 def _cookie(cookie: Cookie, by_path: Mapping[str, Match]) -> list[str]:
-    """The value is a hash of the pod's address, so it is the same on all machines."""
+    """Return the lines that keep a client on one pod by a cookie. Its value is a hash of the pod's address,
+    so it is the same on all machines."""
     attributes = [
         *([f"Domain={cookie.domain}"] if cookie.domain else []),
         *([] if cookie.max_age is None else [f"Max-Age={cookie.max_age}"]),

@@ -81,8 +81,8 @@ def _protocol(app_protocol: str) -> str:
 
 @dataclass(frozen=True)
 class ServerSlots:
-    """The server slots of one backend, numbered from 0; None: free. An endpoint keeps its slot while it
-    exists."""
+    """The server slots of one backend, numbered from 0. A free slot is None. An endpoint keeps its slot while
+    it exists."""
 
     addresses: tuple[Address | None, ...] = (None,) * _MIN_SLOTS
 

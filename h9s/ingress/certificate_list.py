@@ -12,12 +12,12 @@ _HOSTS_PER_LINE = 50
 
 
 def certificate_file(secret: Key | None) -> str:
-    """Return the file with a Secret's certificate; None: the default certificate."""
+    """Return the file with a Secret's certificate, or with the default certificate if `secret` is None."""
     return "fallback.pem" if secret is None else f"{secret[0]}:{secret[1]}.pem"
 
 
 def certificate_names(rules: Rules, bundles: Mapping[Key, bytes]) -> list[tuple[Key, list[str]]]:
-    """Secrets, and the names for which their certificates are shown."""
+    """Return the Secrets, each with the names for which its certificate is shown."""
     redirected = {origin.www_of: match.host for match, origin in rules.origins.items() if origin.www_of}
     found = []
     taken: set[str] = set()
@@ -36,8 +36,8 @@ def certificate_names(rules: Rules, bundles: Mapping[Key, bytes]) -> list[tuple[
 
 
 def secure_names(names: Iterable[tuple[Key, Sequence[str]]], bundles: Mapping[Key, bytes]) -> set[str]:
-    """Return those of `certificate_names` that their certificate is for. A host that is new in `tls:`, or has
-    failed its validation, is not among them."""
+    """Return the names from `certificate_names` that their certificate is really for. A host that is new in
+    `tls:`, or has failed its validation, is not among them."""
     return {host for secret, hosts in names for host in hosts if is_among(host, names_of(bundles[secret]))}
 
 

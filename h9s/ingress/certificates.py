@@ -68,7 +68,8 @@ class CertificateReader:
     """Reads and checks the Secrets that Ingresses refer to."""
 
     def __init__(self, secrets: ObjectReader, check: Callable[[bytes], Awaitable[str]]) -> None:
-        """`check`: returns why HAProxy rejects a bundle, or ""; see `Haproxy.check_certificate`."""
+        """Begin without certificates. `check` returns why HAProxy rejects a bundle, or ""; see
+        `Haproxy.check_certificate`."""
         self._secrets = secrets
         self._check = check
         self._named: set[Key] = set()
@@ -81,7 +82,7 @@ class CertificateReader:
         self.is_incomplete = False
 
     async def read(self, named: Collection[Key]) -> dict[Key, str]:
-        """Update `bundles` to these Secrets. Returns the errors, by Secret."""
+        """Update `bundles` to these Secrets. Return the errors, by Secret."""
         for secret in self._named - set(named):
             self._secrets.release("/".join(secret))
             self._remove(secret)
@@ -108,7 +109,7 @@ class CertificateReader:
             return error.message
 
     async def _update(self, secret: Key, obj: config_pb2.Secret) -> str:
-        """Check a Secret and store its bundle. Returns its error, or "". Raises H9sError if it cannot be
+        """Check a Secret and store its bundle. Return its error, or "". Raises H9sError if it cannot be
         checked."""
         try:
             bundle = await asyncio.to_thread(bundle_of, obj)

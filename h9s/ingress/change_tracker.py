@@ -29,8 +29,8 @@ _CLASSES = (
 
 
 class Changes(NamedTuple):
-    """`rules`: whether the routing rules must be recomputed. `services`: Services that have changed, or their
-    endpoints."""
+    """What has changed since the last look. `rules` says whether the routing rules must be recomputed.
+    `services` are the Services that have changed, or whose endpoints have."""
 
     rules: bool
     services: frozenset[Key]
@@ -75,7 +75,7 @@ class ChangeTracker:
 
     @property
     def network(self) -> network_pb2.ClusterNetwork | None:
-        """The cluster's; None in its first moments."""
+        """The cluster's ClusterNetwork, which is None in the cluster's first moments."""
         return self._networks.get("", cluster_network.NAME)
 
     @property
@@ -98,7 +98,7 @@ class ChangeTracker:
         self._slices.add_handler(lambda _old, new: None if new is None else handler(new))
 
     def mark_rules_changed(self) -> None:
-        """The rules must be recomputed for another reason, such as a changed Secret."""
+        """Record that the rules must be recomputed for another reason, such as a changed Secret."""
         self._rules_changed = True
         self.changed.set()
 

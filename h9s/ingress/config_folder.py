@@ -31,7 +31,7 @@ class ConfigFolder:
 
     @staticmethod
     def current_of(root: Path) -> Path:
-        """Return the same for a folder that may not exist."""
+        """Return the link to the current configuration in `root`, which need not exist."""
         return root / _CURRENT
 
     def has_current(self) -> bool:

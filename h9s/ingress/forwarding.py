@@ -20,8 +20,11 @@ _SEPARATOR = "[^a-z0-9]"
 
 
 def client_lines(trusted: Sequence[str]) -> list[str]:
-    """After these, `src` is the client for this request: the last address of X-Forwarded-For that is no
-    trusted proxy. Whatever is before that, or before an entry that is no address, may be forged."""
+    """Return the lines that find the client behind trusted proxies.
+
+    After these, `src` is the client for this request: the last address of X-Forwarded-For that is no trusted
+    proxy. Whatever is before that, or before an entry that is no address, may be forged.
+    """
     if not trusted:
         return []
     lines, terms = range_acls("trusted", trusted)
@@ -38,7 +41,8 @@ def client_lines(trusted: Sequence[str]) -> list[str]:
 
 
 def header_lines() -> list[str]:
-    """Needs the ACL is_https, and must come after its last other use."""
+    """Return the lines that tell the pod about the client in headers. They need the ACL is_https, and must
+    come after its last other use."""
     originals = [(f"X-Original-Forwarded-{name}", f"X-Forwarded-{name}") for name in ("For", "Host")]
     scheme = "%[req.hdr(X-Forwarded-Proto,1)]"
     return [

@@ -70,7 +70,7 @@ class HaproxyError(H9sError):
 
 
 class Workers(NamedTuple):
-    """Process ids: of the newest worker, and of the old ones that finish their connections."""
+    """The process ids of the newest worker, and of the old ones that finish their connections."""
 
     current: int
     old: tuple[int, ...]
@@ -89,9 +89,12 @@ class Haproxy:
         descriptors: Mapping[str, int] | None = None,
         check_ports: Callable[[], PortCheck] = PortCheck,
     ) -> None:
-        """`drain_seconds`: how long connections may take to finish when HAProxy is stopped. `descriptors`:
+        """Prepare to run HAProxy.
+
+        `drain_seconds` is how long connections may take to finish when HAProxy is stopped. `descriptors` are
         file descriptors for HAProxy to inherit, by the environment variable that tells it their number.
-        `check_ports` is called before each start, and may block."""
+        `check_ports` is called before each start, and may block.
+        """
         #: Called when HAProxy was restarted after a crash.
         self.on_restart: Callable[[], None] = lambda: None
         #: Called with why HAProxy does not serve the newest configuration, and with "" once it does.
@@ -155,7 +158,7 @@ class Haproxy:
         return "\nPid: " in answer
 
     def set_hang(self, hang: str) -> None:
-        """Report why HAProxy does not answer, before any other problem; "" once it answers again."""
+        """Report why HAProxy does not answer, before any other problem. Pass "" once it answers again."""
         if hang != self._hang:
             self._hang = hang
             self.on_problem(self._hang or self._problem)
@@ -296,7 +299,8 @@ class Haproxy:
         self._write_pids(self._process.pid)
 
     def _end_surplus_workers(self, old: Sequence[int]) -> None:
-        """One WebSocket keeps an old worker, and its memory, for a day."""
+        """End old workers if there are too many. One WebSocket keeps an old worker, and its memory, for a
+        day."""
         now = asyncio.get_running_loop().time()
         self._old_since = {worker: self._old_since.get(worker, now) for worker in old}
         for worker in surplus_workers(self._old_since, now):
@@ -452,7 +456,7 @@ def surplus_workers(old_since: Mapping[int, float], now: float) -> list[int]:
 
 
 def parse_workers(text: str) -> Workers:
-    """Parse the answer to `show proc`; 0: there is no current worker."""
+    """Parse the answer to `show proc`. The id of the current worker is 0 if there is none."""
     current, old, is_old = 0, [], False
     for line in text.splitlines():
         words = line.split()

@@ -59,8 +59,8 @@ _FIXED_BACKENDS = {
 
 @dataclass(frozen=True)
 class ListenOptions:
-    """Where HAProxy listens, the user that it runs as, and what it accepts. An empty host: all addresses;
-    port 0: do not listen; `header_bytes` 0: as the Ingresses ask."""
+    """Where HAProxy listens, the user that it runs as, and what it accepts. An empty host means all
+    addresses. HAProxy does not listen for a port that is 0. If `header_bytes` is 0, the Ingresses decide."""
 
     http_port: int
     https_port: int
@@ -77,8 +77,8 @@ class ListenOptions:
 
 @dataclass(frozen=True)
 class Contents:
-    """Everything in a configuration but the endpoints. `bundles`: certificates with their keys, by Secret;
-    `default_certificate`: for names without a certificate."""
+    """Everything in a configuration but the endpoints. `bundles` are the certificates with their keys, by
+    Secret. `default_certificate` is for names without a certificate."""
 
     rules: Rules
     backends: Mapping[ServiceBackend, Backend]
@@ -208,7 +208,8 @@ def _frontend(listen: ListenOptions, *, has_challenges: bool) -> list[str]:
 
 
 def _sign_in_frontend(listen: ListenOptions, rules: Rules) -> list[str]:
-    """Through it, scripts.lua asks sign-in services, with the balancing and the retries of all backends."""
+    """Return the frontend through which scripts.lua asks sign-in services, with the balancing and the retries
+    of all backends."""
     if not any(origin.asks for origin in rules.origins.values()):
         return []
     owner = f" user {listen.user}" if listen.user else ""
@@ -278,7 +279,7 @@ def _https_redirect(listen: ListenOptions) -> list[str]:
 
 
 def _route_value(rules: Rules, match: Match, secure: Collection[str]) -> str:
-    """`secure`: the names with a certificate."""
+    """Return the value of a route in HAProxy's maps. `secure` are the names with a certificate."""
     origin, host = rules.origins.get(match), match.host
     if origin is None:
         return _backend_of_route(rules, match)

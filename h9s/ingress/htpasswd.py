@@ -38,7 +38,8 @@ _CRYPT_DATA_BYTES = 256 * 1024
 
 
 class PasswordSource(NamedTuple):
-    """A Secret. `is_map`: each key is a user; else the key `auth` is an htpasswd file."""
+    """A Secret with passwords. With `is_map`, each key is a user. Otherwise the key `auth` is an htpasswd
+    file."""
 
     namespace: str
     name: str
@@ -79,7 +80,8 @@ def _as_utf8(content: bytes) -> bytes:
 
 
 def is_password(password: bytes, hashed: bytes) -> bool:
-    """Return whether a password has this hash. May take a second. Raises OSError if there is no crypt(3)."""
+    """Return whether a password has this hash. This may take a second. Raises OSError if there is no
+    crypt(3)."""
     if b"\0" in password or not _HASH.fullmatch(hashed):
         return False
     if hashed.startswith(b"{PLAIN}"):
@@ -128,7 +130,7 @@ class PasswordReader:
         self.users: dict[PasswordSource, Users] = {}
 
     async def read(self, named: Collection[PasswordSource]) -> dict[PasswordSource, str]:
-        """Update `users` to these Secrets. Returns their errors."""
+        """Update `users` to these Secrets, and return their errors."""
         for source in self._named - set(named):
             self._secrets.release(repr(source))
             self._remove(source)

@@ -22,7 +22,7 @@ _REFRESH_SECONDS, _RETRY_SECONDS = 30.0, 5.0
 
 
 async def look_up(name: str) -> set[str]:
-    """As the machine's other programs do."""
+    """Return the addresses of a name, as the machine's other programs find them."""
     found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
     # HAProxy cannot parse an address with the name of an interface.
     return {str(entry[4][0]) for entry in found if "%" not in str(entry[4][0])}
@@ -30,7 +30,7 @@ async def look_up(name: str) -> set[str]:
 
 @cache
 def trusted_authorities() -> bytes:
-    """Return the machine's, in PEM."""
+    """Return the certificate authorities that the machine trusts, in PEM."""
     certificates = ssl.create_default_context().get_ca_certs(binary_form=True)
     return "".join(map(ssl.DER_cert_to_PEM_cert, certificates)).encode()
 
@@ -55,7 +55,7 @@ class OutsideHosts:
             self._has_new_names.set()
 
     async def run(self) -> NoReturn:
-        """Run until cancelled."""
+        """Keep the addresses current, until cancelled."""
         while True:
             self._has_new_names.clear()
             self.addresses = {name: found for name, found in self.addresses.items() if name in self._names}

@@ -44,10 +44,11 @@ class _Queue:
 
 
 class PasswordServer:
-    """`descriptor` is for HAProxy to inherit."""
+    """Checks passwords for HAProxy, on a Unix socket. `descriptor` is that of the socket's directory, for
+    HAProxy to inherit."""
 
     def __init__(self, directory: Path) -> None:
-        """Raises OSError."""
+        """Listen on a socket in the directory. Raises OSError."""
         directory.mkdir(exist_ok=True)
         directory.chmod(0o711)
         self.descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
@@ -64,7 +65,7 @@ class PasswordServer:
         self._free = asyncio.Semaphore(_MAX_WAITING)
 
     async def run(self) -> NoReturn:
-        """Answer until cancelled."""
+        """Answer HAProxy's requests, until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
                 while True:

@@ -11,8 +11,11 @@ from h9s.ingress.haproxy_config import ListenOptions
 
 
 class PortCheck(NamedTuple):
-    """`problem`: why HAProxy cannot listen, and the cure; "" if it can. `has_ipv6`: whether "all addresses"
-    can include IPv6. `warning`: why not, unless the machine has no IPv6."""
+    """The result of trying the ports.
+
+    `problem` says why HAProxy cannot listen, and the cure; it is "" if HAProxy can. `has_ipv6` says whether
+    "all addresses" can include IPv6. `warning` says why not, unless the machine has no IPv6.
+    """
 
     problem: str = ""
     has_ipv6: bool = False
@@ -20,7 +23,7 @@ class PortCheck(NamedTuple):
 
 
 def check_ports(listen: ListenOptions) -> PortCheck:
-    """Blocks if a host is a name."""
+    """Try to bind the ports, and return the result. The call blocks if a host is a name."""
     ports = [port for port in (listen.http_port, listen.https_port) if port]
     for host in listen.hosts:
         for port in ports:
@@ -53,7 +56,8 @@ def _cure(port: int) -> str:
 
 
 def _bind_error(host: str, port: int, *, only_ipv6: bool = False) -> int | None:
-    """Return the errno of binding as HAProxy does, which shares its ports with its successor; 0: none."""
+    """Bind the port as HAProxy does, which shares its ports with its successor. Return the errno, or 0 if
+    there is no error."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as trial:
             trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

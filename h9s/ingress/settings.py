@@ -66,7 +66,7 @@ class IngressSettings:
             raise UsageError(f"--trusted-proxy: {error}") from None
 
     def header_bytes(self) -> int:
-        """0: not set."""
+        """Return the limit of --max-header-size in bytes, or 0 if it is not set."""
         try:
             return parse_header_size(self.max_header_size) if self.max_header_size else 0
         except ValueError as error:

@@ -43,8 +43,8 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
 def with_annotation(
     node: core_pb2.Node, addresses: Collection[str], others: Mapping[str, Collection[str]] | None = None
 ) -> core_pb2.Node | None:
-    """Return the Node with these addresses in its annotation, and these other lists in theirs (an empty one:
-    without it); None if nothing changes."""
+    """Return the Node with these addresses in its annotation, and with the other lists in theirs. An empty
+    list removes its annotation. Return None if nothing changes."""
     updated = core_pb2.Node()
     updated.CopyFrom(node)
     for name, values in {ADDRESSES_ANNOTATION: addresses, **(others or {})}.items():
@@ -68,8 +68,9 @@ def with_addresses(
     allowed: tuple[Collection[str], Collection[str]],
     is_ours: bool,
 ) -> networking_pb2.Ingress | None:
-    """Return the Ingress with the correct status; None if nothing changes. `own`: this machine's addresses.
-    `allowed`: the result of `allowed_addresses`; without a ready node, those of all nodes are used."""
+    """Return the Ingress with the correct status; None if nothing changes. `own` are this machine's
+    addresses. `allowed` is the result of `allowed_addresses`; without a ready node, those of all nodes are
+    used."""
     current = [each.ip for each in ingress.status.load_balancer.ingress if each.ip]
     if is_ours:
         known = {*current, *own}
@@ -108,8 +109,8 @@ class StatusSyncer:
         addresses: Sequence[str],
         announced: Callable[[], Mapping[str, Collection[str]]] = dict,
     ) -> None:
-        """`addresses`: where this machine is reached; none: at its node's addresses. `announced`: other lists
-        for annotations of the Node."""
+        """Follow the nodes and the Ingresses. `addresses` are where this machine is reached; without any, it
+        is reached at its node's addresses. `announced` returns other lists for annotations of the Node."""
         self._announced = announced
         self._client = client
         self._tracker = tracker
@@ -123,7 +124,7 @@ class StatusSyncer:
         tracker.on_nodes_or_ingresses(self._changed.set)
 
     async def run(self) -> NoReturn:
-        """Run until cancelled."""
+        """Keep the statuses correct, until cancelled."""
         await self._tracker.wait_for_sync()
         while self._controller.rules is None:
             await self._controller.rules_changed.wait()
@@ -142,7 +143,7 @@ class StatusSyncer:
                     task.cancel()
 
     async def _sync(self) -> bool:
-        """Write all changes. Returns False if a retry is needed."""
+        """Write all changes. Return False if a retry is needed."""
         rules = self._controller.rules
         assert rules is not None
         node = self._tracker.nodes.get("", self._node_name)
@@ -171,8 +172,9 @@ class StatusSyncer:
         return True
 
     async def _annotate(self, node: core_pb2.Node) -> bool:
-        """Write this machine's addresses into the Node's annotation, for all howbe-ingresses. Only once: a
-        newer process on this machine may have other addresses. Returns False if a retry is needed."""
+        """Write this machine's addresses into the Node's annotation, for all howbe-ingresses. This is done
+        only once, because a newer process on this machine may have other addresses. Return False if a retry
+        is needed."""
         announced = self._announced()
         updated = with_annotation(node, self._addresses, announced)
         try:

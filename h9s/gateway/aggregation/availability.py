@@ -46,7 +46,7 @@ _MAX_BYTES = 8 * 1024 * 1024
 
 
 class Availability:
-    """Of one APIService, for as long as it leads to the same server."""
+    """The result of the checks of one APIService, for as long as it leads to the same server."""
 
     def __init__(self, service: APIService, connections: Connections) -> None:
         #: As it was seen last.
@@ -65,12 +65,12 @@ class Availability:
 
     @property
     def is_remote(self) -> bool:
-        """Whether it names a Service. Otherwise h9s serves the version itself."""
+        """Whether the APIService names a Service. Otherwise h9s serves the version itself."""
         return self.service.spec.HasField("service")
 
     @property
     def version(self) -> RemoteVersion:
-        """For discovery."""
+        """The version that the APIService serves, as discovery shows it."""
         spec = self.service.spec
         return RemoteVersion(
             spec.group,
@@ -99,7 +99,7 @@ class Availability:
         ) and (self.service.metadata.uid == service.metadata.uid)
 
     def follow(self, service: APIService) -> None:
-        """Take a later state that it `is_about`."""
+        """Take a later state of the APIService, for which `is_about` must hold."""
         if _is_available(service) and not _is_available(self.service):
             # Another gateway has reached the Service, and clients that waited for that come at once.
             self._failure = ""
@@ -107,7 +107,8 @@ class Availability:
         self.service = service
 
     async def run(self) -> None:
-        """Check periodically, until cancelled. Every gateway does, and writes only what differs."""
+        """Check the Service periodically, until cancelled. Every gateway does so, and writes only what
+        differs."""
         while True:
             is_available, was_available = False, _is_available(self.service)
             try:
@@ -174,7 +175,8 @@ class Availability:
             return tasks[0].result()
 
     async def _read_openapi(self, endpoint: Endpoint) -> None:
-        """If it is time. After a failure, the Service stays available with the hash that it had."""
+        """Read the hash of the Service's OpenAPI document, if that is due. After a failure, the Service stays
+        available with the hash that it had."""
         spec, now = self.service.spec, self._connections.client.clock.monotonic()
         if now < self._read_openapi_at:
             return
@@ -193,7 +195,7 @@ class Availability:
             self._read_openapi_at = now + _OPENAPI_SECONDS
 
     async def _get(self, endpoint: Endpoint, path: str) -> tuple[int, bytes]:
-        """Return the status and the body."""
+        """Send a GET to the endpoint, and return the status and the body of the answer."""
         headers = CIMultiDict(Accept=JSON, Connection="close")
         name_user(headers, self.service, _USER)
         try:

@@ -31,10 +31,11 @@ _RENEW_SECONDS = 600.0
 
 
 class Connections:
-    """Belongs to one event loop. Methods raise H9sError."""
+    """Opens connections to the Services of APIServices. It belongs to one event loop, and its methods raise
+    H9sError."""
 
     def __init__(self, client: Client) -> None:
-        """`client` has the gateway's own identity."""
+        """Begin without a certificate. `client` has the gateway's own identity."""
         self._own = client
         self._credential = (b"", b"")
         self._renew_at = -math.inf
@@ -42,13 +43,14 @@ class Connections:
 
     @property
     def client(self) -> Client:
-        """Calls as `AGGREGATOR`."""
+        """A client that calls as `AGGREGATOR`."""
         return self._own.on_behalf_of(AGGREGATOR)
 
     async def look_up(
         self, reference: APIServiceReference
     ) -> tuple[services_pb2.Service, services_pb2.Endpoints | None]:
-        """Raises NotFoundError without the Service."""
+        """Return the Service and its Endpoints, if it has any. Raises NotFoundError if there is no such
+        Service."""
         client = self.client
         service = await client.get(services_pb2.Service, reference.name, reference.namespace)
         endpoints, _ = await client.look_up(services_pb2.Endpoints, reference.name, reference.namespace)
@@ -56,7 +58,8 @@ class Connections:
 
     @asynccontextmanager
     async def open(self, service: APIService, endpoint: Endpoint) -> AsyncIterator[Exchange]:
-        """A connection for one request, to a server whose certificate is checked as the APIService says."""
+        """Yield a connection for one request, to a server whose certificate is checked as the APIService
+        says."""
         spec = service.spec
         name = server_name(spec.service.namespace, spec.service.name)
         async with AsyncExitStack() as stack:

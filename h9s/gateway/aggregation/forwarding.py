@@ -45,8 +45,11 @@ async def forward(
     is_revocable: bool,
     failure: str,
 ) -> web.StreamResponse:
-    """`client` is delegated for the request. A revocable request ends when it is not allowed any more.
-    `failure`: why the Service is known not to be available, if it is."""
+    """Pass the request on to the Service, and answer with its response.
+
+    `client` is delegated for the request. A revocable request ends when it is not allowed any more. `failure`
+    says why the Service is not available, if that is known.
+    """
     user = await check(client)
     _require_unambiguous(http.rel_url.raw_path)
     if failure:
@@ -108,8 +111,8 @@ async def _while_allowed(client: Client) -> NoReturn:
 
 
 def _require_unambiguous(raw_path: str) -> None:
-    """Servers decode and shorten a path before they split it. That must not give another request than the
-    one that was authorized."""
+    """Raise StatusError if the Service could read the path differently. Servers decode and shorten a path
+    before they split it. That must not give another request than the one that was authorized."""
     segments = raw_path.removesuffix("/").split("/")[1:]
     for index, raw in enumerate(segments):
         segment = unquote(raw)

@@ -21,12 +21,12 @@ class CustomResource(Resource):
 
     @cached_property
     def serialized_version(self) -> bytes:
-        """`served`, as the functions that apply its schema take it."""
+        """The serialized `served`, as the functions that apply its schema take it."""
         return self.served.SerializeToString()
 
     @cached_property
     def has_conversion_webhook(self) -> bool:
-        """Whether its versions may differ in more than their names."""
+        """Whether the kind's versions may differ in more than their names."""
         return self.definition.spec.conversion.strategy == "Webhook"
 
     @property
@@ -47,7 +47,7 @@ class CustomResource(Resource):
 
 
 def resources_of(definition: CustomResourceDefinition) -> dict[str, CustomResource]:
-    """By API version."""
+    """Return a resource for each version that the definition serves, by API version."""
     resources = (_resource(definition, version) for version in definition.spec.versions if version.served)
     return {resource.api_version: resource for resource in resources}
 

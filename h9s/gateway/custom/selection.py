@@ -39,8 +39,8 @@ class ServedSelector:
 
 
 def split_selector(resource: CustomResource, text: str) -> tuple[str, ServedSelector | None]:
-    """Return the part for the apiservers, and the rest if there is one. Raises InvalidError and
-    StatusError."""
+    """Return the part of a field selector for the apiservers, and the rest if there is one. Raises
+    InvalidError and StatusError."""
     assert resource.stored is not None
     selector = FieldSelector.parse(text)
     try:

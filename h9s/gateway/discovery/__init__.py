@@ -41,7 +41,7 @@ class Discovery:
         *,
         remote_versions: Callable[[], Awaitable[Sequence[RemoteVersion]]] = _no_remote_versions,
     ) -> None:
-        """`remote_versions` returns those that APIServices send elsewhere."""
+        """Begin without documents. `remote_versions` returns the versions that APIServices send elsewhere."""
         self._definitions, self._remote_versions = definitions, remote_versions
         self._groups = Groups()
         #: Of `_groups`, by path and media type.
@@ -49,8 +49,8 @@ class Discovery:
         self._openapi = openapi.OpenApi()
 
     async def serve(self, http: web.BaseRequest) -> web.StreamResponse | None:
-        """Answer a request for discovery or OpenAPI; None if its path is another one. Raises StatusError,
-        and H9sError if a custom group cannot be looked up."""
+        """Answer a request for discovery or OpenAPI, or return None if its path is another one. Raises
+        StatusError, and H9sError if a custom group cannot be looked up."""
         path = http.path.removesuffix("/")
         if path in _SUMMARIES or (path not in _FIXED_PATHS and _group_in(path)):
             await self._refresh(path)

@@ -47,18 +47,20 @@ class RemoteVersion:
 
     @property
     def path(self) -> str:
-        """`/apis/GROUP/VERSION`."""
+        """The path of the version, `/apis/GROUP/VERSION`."""
         return f"/apis/{self.group}/{self.version}"
 
 
 class _Version(NamedTuple):
+    """One version of a group, with its priority and its resources."""
+
     priority: int
     #: As in an APIResourceList; None if they are not known.
     entries: Sequence[Document] | None
 
 
 def version_path(resource: Resource) -> str:
-    """`/api/v1`, `/apis/apps/v1`: what the paths of a resource begin with."""
+    """Return what the paths of a resource begin with, such as `/api/v1` or `/apis/apps/v1`."""
     return f"/apis/{resource.api_version}" if resource.group else f"/api/{resource.version}"
 
 
@@ -74,7 +76,7 @@ VERSIONS = _by_version(RESOURCES.values())
 
 
 class Groups:
-    """All groups of a cluster at one time. Immutable."""
+    """An immutable snapshot of all groups of a cluster."""
 
     def __init__(self, custom: tuple[Resource, ...] = (), remote: tuple[RemoteVersion, ...] = ()) -> None:
         self.custom, self.remote = custom, remote
@@ -83,12 +85,12 @@ class Groups:
 
     @cached_property
     def paths(self) -> frozenset[str]:
-        """Those that have a document."""
+        """The paths that have a document."""
         groups = (f"/apis/{name}" for name in self._groups if name)
         return frozenset({"", "/version", "/api", "/apis", *groups, *self.resources})
 
     def plain(self, path: str) -> Document:
-        """Return the document at one of `paths`, but for `/api`."""
+        """Return the document at one of `paths`, except `/api`."""
         if not path:
             remote = (each.path for each in self.remote)
             return {"paths": sorted({*self.paths, *remote, *_OTHER_PATHS} - {""})}
@@ -126,7 +128,8 @@ class Groups:
 
     @cached_property
     def _groups(self) -> dict[str, dict[str, _Version]]:
-        """Preferred groups and versions first: clients take the first match."""
+        """The versions of each group. Preferred groups and versions come first, because clients take the
+        first match."""
         groups: dict[str, dict[str, _Version]] = {}
         priorities: dict[str, int] = {}
         for path, resources in self.resources.items():
@@ -154,12 +157,13 @@ class Groups:
 
 
 def git_version() -> str:
-    """`v1.37.0+h9s.0.2.0`: a semantic version that ranks as Kubernetes' own."""
+    """Return a semantic version that ranks as Kubernetes' own, such as `v1.37.0+h9s.0.2.0`."""
     return f"v{_MAJOR}.{_MINOR}.0+h9s.{h9s.__version__.replace('+', '.')}"
 
 
 def version_info() -> Document:
-    """`/version`. Clients require the fields about Go and the build, also where they are empty."""
+    """Return the document at `/version`. Clients require the fields about Go and the build, also where they
+    are empty."""
     machine = platform.machine()
     return {
         "major": _MAJOR,
@@ -175,7 +179,7 @@ def version_info() -> Document:
 
 
 def core_versions(address: str) -> Document:
-    """`/api`, for a client that reaches the server at `address`."""
+    """Return the document at `/api`, for a client that reaches the server at `address`."""
     return {
         "kind": "APIVersions",
         "versions": ["v1"],

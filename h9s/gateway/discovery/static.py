@@ -23,8 +23,8 @@ class StaticBody:
         self._content_type = content_type
 
     def response(self, http: web.BaseRequest, *, immutable: bool = False) -> web.Response:
-        """Return the body, or 304 if the client has it. `immutable`: the client need not ask for this URL
-        again."""
+        """Return the body, or 304 if the client has it. With `immutable`, the client need not ask for this
+        URL again."""
         headers = {
             "ETag": f'"{self.hash}"',
             "Vary": "Accept, Accept-Encoding",

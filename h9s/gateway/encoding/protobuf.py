@@ -62,13 +62,14 @@ def encode(document: Document) -> bytes:
 
 
 def encode_watch_event(event_type: str, document: Document) -> bytes:
-    """One frame of a watch: its length, then the event."""
+    """Return one frame of a watch: its length, then the event."""
     event = _serialized("meta.WatchEvent", type=event_type, object={"raw": encode(document)})
     return len(event).to_bytes(4, "big") + event
 
 
 def _refuse_many_messages(raw: bytes, name: str) -> None:
-    """Counts them without parsing them. What is malformed is left to the parser."""
+    """Raise TooLargeError if the body has too many messages, which are counted without being parsed. What is
+    malformed is left to the parser."""
     waiting: list[tuple[Any, int, int]] = [(message_class(name).DESCRIPTOR, 0, len(raw))]
     count = 0
     while waiting:

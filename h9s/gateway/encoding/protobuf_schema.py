@@ -30,7 +30,8 @@ def identifier(name: str) -> str:
 
 
 def _file_name(message_name: str) -> str:
-    """Messages that contain each other must be in one file. Every other one has its own."""
+    """Return the name of the protobuf file that defines the message. Messages that contain each other must be
+    in one file. Every other one has its own."""
     return JSON_SCHEMA if message_name.startswith(JSON_SCHEMA) else message_name
 
 

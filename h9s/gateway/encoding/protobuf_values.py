@@ -33,8 +33,8 @@ _SCHEMA_FLAGS = frozenset(
 
 
 class Codec(NamedTuple):
-    """`decode` makes a parsed value into JSON, or raises ValueError. `encode` makes JSON into what the
-    constructor of a message takes."""
+    """The two conversions of one type. `decode` makes a parsed value into JSON, or raises ValueError.
+    `encode` makes JSON into what the constructor of a message takes."""
 
     decode: Callable[[Any], Any]
     encode: Callable[[Any], Any]
@@ -91,7 +91,8 @@ def _field_codec(field: Field) -> Codec:
 
 
 def _text(value: str | bytes) -> str:
-    """Return the library returns bytes for a string that is not UTF-8; decoding them says what is wrong."""
+    """Return the value as a string. The library returns bytes for a string that is not UTF-8, and decoding
+    them says what is wrong."""
     return value if isinstance(value, str) else value.decode()
 
 
@@ -105,7 +106,8 @@ def _encode_duration(text: str) -> dict[str, int]:
 
 
 def _encode_json(value: Any) -> dict[str, bytes]:
-    """Escaped as Go does it, because clients compare these bytes with their own."""
+    """Return the fields of a message that carries raw JSON. It is escaped as Go does it, because clients
+    compare these bytes with their own."""
     raw = orjson.dumps(value)
     return {"raw": raw.replace(b"&", rb"\u0026").replace(b"<", rb"\u003c").replace(b">", rb"\u003e")}
 
@@ -117,7 +119,8 @@ def _decode_double(value: float) -> float:
 
 
 def _decode_schema(message: Any) -> dict[str, Any]:
-    """Go sends each flag that is not set as false."""
+    """Return the JSON of a schema without the flags that are false, because Go sends each flag that is not
+    set as false."""
     schema = _message_codec(JSON_SCHEMA).decode(message)
     return {key: value for key, value in schema.items() if value is not False or key not in _SCHEMA_FLAGS}
 
@@ -127,7 +130,7 @@ def _encode_schema(schema: dict[str, Any]) -> Any:
 
 
 def _schema_or(name: str, other: Codec) -> Codec:
-    """Of a message that has either a schema or the field of this name."""
+    """Return the codec of a message that has either a schema or the field of this name."""
     return Codec(
         lambda value: (
             _decode_schema(value.schema) if value.HasField("schema") else other.decode(getattr(value, name))

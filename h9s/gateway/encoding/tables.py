@@ -11,8 +11,8 @@ from h9s.presentation.columns.registry import columns_of
 
 
 def column_definitions(kind: Kind | None) -> list[dict[str, Any]]:
-    """Return the `columnDefinitions` of a kind; None: of one without objects. Those of priority 1 are for
-    `-o wide`."""
+    """Return the `columnDefinitions` of a kind, or of one without objects if `kind` is None. Columns of
+    priority 1 are for `-o wide`."""
     if kind is None:
         return [{"name": "Name", "type": "string", "format": "name", "description": "", "priority": 0}]
     return [
@@ -34,7 +34,7 @@ class RowCells:
     __slots__ = ("_template", "_timed")
 
     def __init__(self, message: ApiObject, kind: Kind | None = None) -> None:
-        """A custom object needs its `kind`, which has the definition."""
+        """Compute the cells of the object. A custom object needs its `kind`, which has the definition."""
         cells = [column.cell(message) for column in columns_of(kind or kind_of(message), "kubectl")]
         self._timed = tuple(filter(callable, cells))
         escaped = [

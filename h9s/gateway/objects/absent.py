@@ -48,7 +48,7 @@ async def serve(request: ApiRequest, verb: str, *, clock: Clock) -> web.StreamRe
 async def _bookmarks(
     request: ApiRequest, renderer: Renderer, metadata: dict[str, str], clock: Clock
 ) -> AsyncGenerator[list[Event], None]:
-    """Until the watch's time is over, or its user may not watch any more."""
+    """Yield bookmarks until the watch's time is over, or its user may not watch any more."""
     deadline = clock.monotonic() + watch_seconds(request)
 
     def bookmark(**more: object) -> list[Event]:

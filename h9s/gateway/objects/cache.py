@@ -36,7 +36,7 @@ class SerializedObject:
     """One version of an object. Each of its JSON texts is made when it is first needed."""
 
     def __init__(self, resource: Resource, revision: int, value: bytes) -> None:
-        """`revision` 0: it is not stored."""
+        """Decode the stored bytes. `revision` is 0 for an object that is not stored."""
         self.resource, self.revision, self.value = resource, revision, value
         # Not cached_property: before Python 3.12 all objects share its lock, and a thread would hold it.
         self._item = self._metadata = self._brief = b""
@@ -88,7 +88,7 @@ class SerializedObject:
 
     @property
     def cells(self) -> RowCells:
-        """The cells of its row in a Table."""
+        """The cells of the object's row in a Table."""
         if self._cells is None:
             self._cells = RowCells(self.message(), self.resource.stored)
         return self._cells
@@ -124,7 +124,8 @@ class SerializationCache:
         return len(self._entries)
 
     def get(self, resource: Resource, stored: api_pb2.Object, *, deleted: bool = False) -> SerializedObject:
-        """Return the entry for an object of an apiserver's answer. `deleted`: this was its last version."""
+        """Return the entry for an object of an apiserver's answer. With `deleted`, this was its last
+        version."""
         key = (resource, stored.mod_revision, stored.value.value)
         entry = self._entries.get(key)
         if entry is None:

@@ -37,7 +37,7 @@ class Change:
         self._is_scale = request.subresource == "scale"
 
     def replace(self, live: SerializedObject | None) -> ApiObject:
-        """The body is the whole object."""
+        """Return the object to store if the body is the whole object."""
         request, resource = self._request, self._request.resource
         new, document = self._decode(self._body, live)
         needs_version = live is not None and not resource.built_in_kind and not self._is_scale
@@ -49,7 +49,8 @@ class Change:
         return self._updated(new, live)
 
     def patch(self, live: SerializedObject | None) -> ApiObject:
-        """The body is a JSON patch, a merge patch or a strategic merge patch."""
+        """Return the object to store if the body is a JSON patch, a merge patch or a strategic merge
+        patch."""
         assert live is not None
         request = self._request
         document = scale_of(live) if self._is_scale else live.document()
@@ -79,7 +80,7 @@ class Change:
         return self._updated(self._decode(patched, live)[0], live)
 
     def apply(self, live: SerializedObject | None) -> ApiObject:
-        """The body has the fields that a field manager wants to own."""
+        """Return the object to store if the body has the fields that a field manager wants to own."""
         request, options = self._request, self._options
         if not self._body.get("kind") or not self._body.get("apiVersion"):
             raise bad_request("an apply patch must have kind and apiVersion")
@@ -154,8 +155,8 @@ class Change:
         return decoded.message, document
 
     def _prune(self, message: ApiObject) -> list[str]:
-        """Give a custom object its defaults, and take the fields that its schema lacks, so that no manager
-        owns them. Returns their paths. What is applied is not a whole object, and stays as it is."""
+        """Give a custom object its defaults, and remove the fields that its schema lacks, so that no manager
+        owns them. Return their paths. What is applied is not a whole object, and stays as it is."""
         resource = self._request.resource
         if (
             not isinstance(resource, CustomResource)

@@ -48,7 +48,7 @@ class Deletions:
         self._cache, self._clock = cache, clock
 
     async def delete(self, request: ApiRequest) -> web.StreamResponse:
-        """DELETE of an object."""
+        """Handle the DELETE of an object."""
         renderer = Renderer(request, self._clock)
         resource, options = request.resource, await _options(request)
         stored = await self._delete(request, request.name, options)
@@ -62,7 +62,7 @@ class Deletions:
         return await renderer.send(SerializedObject(resource, revision, stored.value.value))
 
     async def delete_collection(self, request: ApiRequest) -> web.StreamResponse:
-        """DELETE of all selected objects, each by itself. Answers with them as they were listed."""
+        """Delete all selected objects, each by itself, and answer with them as they were listed."""
         renderer, selection = Renderer(request, self._clock), ListOptions.of(request)
         options = await _options(request)
 
@@ -86,7 +86,7 @@ class Deletions:
         return await renderer.send_list([each for each in items if each], list_metadata(page, selection))
 
     async def evict(self, request: ApiRequest) -> web.StreamResponse:
-        """POST of an Eviction, which deletes a pod unless a PodDisruptionBudget forbids it."""
+        """Handle the POST of an Eviction, which deletes a pod unless a PodDisruptionBudget forbids it."""
         eviction = await request.document()
         require_type(eviction, "Eviction")
         require_name(request, eviction)

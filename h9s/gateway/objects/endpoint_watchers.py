@@ -24,12 +24,13 @@ class EndpointWatchers:
 
     @property
     def namespaces(self) -> list[str]:
-        """Those in which a proxy may be watching; "" stands for all."""
+        """The namespaces in which a proxy may be watching; "" stands for all."""
         return sorted(self._counts)
 
     @contextmanager
     def counting(self, request: ApiRequest) -> Iterator[None]:
-        """For the time of any watch that the apiservers have accepted."""
+        """Count the watch during the `with` block, if it may be a proxy's watch of endpoints. Use this for
+        any watch that the apiservers have accepted."""
         agent = request.http.headers.get("User-Agent", "").lower()
         is_proxy = request.resource.built_in_kind in _KINDS and not agent.startswith(_OBSERVERS)
         own = Counter([request.namespace] if is_proxy else [])

@@ -22,7 +22,7 @@ from h9s.gateway.status import not_found
 
 
 def has_node_leases(request: ApiRequest) -> bool:
-    """Return whether it reads the Leases of the nodes' namespace."""
+    """Return whether the request reads the Leases of the nodes' namespace."""
     is_theirs = request.namespace == heartbeats.LEASE_NAMESPACE and request.resource.built_in_kind == "Lease"
     return is_theirs and request.http.method in ("GET", "HEAD")
 
@@ -34,7 +34,7 @@ def node_leases_in(page: api_pb2.ListResponse) -> dict[str, bytes]:
 
 
 async def add_times(request: ApiRequest, objects: Iterable[api_pb2.Object]) -> None:
-    """If the objects are Nodes, give them the times of their heartbeats, in place."""
+    """Give the objects the times of their heartbeats, in place, if they are Nodes."""
     if request.resource.built_in_kind == "Node":
         clock = request.client.clock
         async for found in time_sliced(objects, clock):

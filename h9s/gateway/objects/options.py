@@ -53,7 +53,7 @@ def field_of(document: dict[str, Any], path: str, expected: type[T]) -> T | None
 
 @dataclass(frozen=True)
 class ListOptions:
-    """Of a list or a watch."""
+    """The options of a list or a watch."""
 
     label_selector: str
     field_selector: str
@@ -117,7 +117,7 @@ def _match_problem(request: ApiRequest, match: str, *, watch: bool) -> str:
 
 @dataclass(frozen=True)
 class WriteOptions:
-    """Of a create, an update or a patch."""
+    """The options of a create, an update or a patch."""
 
     dry_run: bool
     field_manager: str
@@ -151,7 +151,7 @@ class WriteOptions:
 
 @dataclass(frozen=True)
 class DeleteOptions:
-    """Of a deletion or an eviction."""
+    """The options of a deletion or an eviction."""
 
     dry_run: bool
     grace_period_seconds: int | None
@@ -162,7 +162,7 @@ class DeleteOptions:
 
     @classmethod
     def of(cls, request: ApiRequest, document: dict[str, Any]) -> DeleteOptions:
-        """From a DeleteOptions object, and from the query for what that leaves out."""
+        """Read the options from a DeleteOptions object, and from the query for what that leaves out."""
         query = request.query
         grace = field_of(document, "gracePeriodSeconds", int)
         if grace is None:

@@ -33,7 +33,7 @@ class Reads:
         self._cache, self._clock = cache, clock
 
     async def get(self, request: ApiRequest) -> web.StreamResponse:
-        """One object, or its Scale."""
+        """Answer with one object, or with its Scale."""
         renderer, version = Renderer(request, self._clock), requested_version(request)
         try:
             answer = await request.client.stored.get(api_pb2.GetRequest(key=key_of(request, request.name)))
@@ -50,7 +50,7 @@ class Reads:
         return await renderer.send(entry)
 
     async def list(self, request: ApiRequest) -> web.StreamResponse:
-        """Return a collection, or one page of it."""
+        """Answer with a collection, or with one page of it."""
         renderer, options = Renderer(request, self._clock), ListOptions.of(request)
         try:
             return await self._list(request, renderer, options)
@@ -136,8 +136,12 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
 
 
 async def version_if_plain(request: ApiRequest, options: ListOptions) -> int:
-    """For a request whose resourceVersion seems compacted: the REST resourceVersion that it stands for if it
-    is a large plain revision, else 0. Only such a request pays for asking where the cluster is."""
+    """Return the REST resourceVersion that the request's one stands for if that is a large plain revision,
+    and otherwise 0.
+
+    Call this only if the resourceVersion seems compacted, so that only such a request pays for asking where
+    the cluster is.
+    """
     number = parse_version(request.query.get("resourceVersion", ""))
     if not number or number != options.version:
         return 0

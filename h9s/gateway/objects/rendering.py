@@ -37,7 +37,7 @@ async def time_sliced(items: Iterable[T], clock: Clock) -> AsyncIterator[T]:
 
 
 async def rendered(render: Callable[[SerializedObject], bytes], entry: SerializedObject) -> bytes:
-    """Return the result of a method of `Renderer`; from a thread if the object is large."""
+    """Return the result of a method of `Renderer`, which runs in a thread if the object is large."""
     return await asyncio.to_thread(render, entry) if len(entry.value) > _LARGE_BYTES else render(entry)
 
 
@@ -45,7 +45,8 @@ class Renderer:
     """Makes JSON in the form that one request accepts."""
 
     def __init__(self, request: ApiRequest, clock: Clock) -> None:
-        """Raises StatusError if there is no such form: make it before anything is written."""
+        """Choose the form that the request accepts. Raises StatusError if there is none, so make the renderer
+        before anything is written."""
         self._request, self._clock = request, clock
         accept = request.http.headers.get("Accept", "")
         self.media_type, self._form, form_version = negotiate(accept)
@@ -139,7 +140,7 @@ class Renderer:
 
 
 def _with_commas(items: Sequence[bytes]) -> list[bytes]:
-    """Return a comma before each item."""
+    """Return the items, with a comma before each."""
     parts = [b","] * (2 * len(items))
     parts[1::2] = items
     return parts

@@ -36,7 +36,7 @@ _RESERVED_POD_FIELDS = (
 
 
 def restrict(new: ApiObject, live: ApiObject | None, resource: Resource, subresource: str) -> ApiObject:
-    """`new` without the changes that a write to this subresource ignores; `new` itself may be changed.
+    """Return `new` without the changes that a write to this subresource ignores; `new` itself may be changed.
 
     Raises StatusError for a change that is refused.
     """
@@ -86,7 +86,7 @@ def workload_of(
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the fields of a workload that a Scale sets, and the paths of the Scale's unknown fields.
 
-    `partial`: a Scale without replicas says nothing about them; otherwise it means 0.
+    With `partial`, a Scale without replicas says nothing about them; otherwise it means 0.
     """
     replicas = field_of(scale, "spec.replicas", int)
     metadata = field_of(scale, "metadata", dict) or {}

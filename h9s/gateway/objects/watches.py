@@ -92,7 +92,7 @@ async def watch(
 
 
 def watch_seconds(request: ApiRequest) -> float:
-    """After how long the watch ends."""
+    """Return after how many seconds the watch ends."""
     wanted = max(0, request.integer("timeoutSeconds") or 0)
     return min(wanted or request.client.rng.uniform(*_DEFAULT_SECONDS), _MAX_SECONDS)
 
@@ -218,14 +218,15 @@ class _Watch:
         self._node_leases: dict[str, bytes] = {}
 
     def end(self) -> None:
-        """End regularly, without waiting for more changes."""
+        """End the watch regularly, without waiting for more changes."""
         self._deadline = self._clock.monotonic()
         if self._waiting is not None and not self._waiting.expired():
             self._waiting.reschedule(0)
 
     async def batches(self) -> AsyncGenerator[list[Event], None]:
-        """The first batch comes as soon as the apiservers have accepted the watch, and may be empty. Most
-        later errors, and always an expired resourceVersion, are a last event of type ERROR."""
+        """Yield the events in batches. The first batch comes as soon as the apiservers have accepted the
+        watch, and may be empty. Most later errors, and always an expired resourceVersion, are a last event of
+        type ERROR."""
         has_started = False
         try:
             for source in (self._initial_events, self._changes):
@@ -262,7 +263,8 @@ class _Watch:
             yield self._bookmark(annotations=INITIAL_EVENTS_END)
 
     async def _changes(self) -> AsyncGenerator[list[Event], None]:
-        """Until the watch's time is over."""
+        """Yield the changes until the watch's time is over. A resourceVersion that seems compacted is tried
+        again as a plain revision."""
         async with aclosing(self._follow()) as batches:
             try:
                 first = await anext(batches, None)
@@ -284,8 +286,8 @@ class _Watch:
                 yield batch
 
     async def _follow(self) -> AsyncGenerator[list[Event], None]:
-        """Until the watch's time is over. The Leases of nodes change without the store, so their watch begins
-        anew in each period."""
+        """Yield the events of the apiservers' watch until the time is over. The Leases of nodes change
+        without the store, so their watch begins anew in each period."""
         has_periods = has_node_leases(self._request)
         while True:
             async with aclosing(
@@ -324,8 +326,8 @@ class _Watch:
                     yield await self._advance(response) or self._bookmark()
 
     async def _is_too_new(self, response: api_pb2.WatchResponse) -> bool:
-        """Return the old schema would remove new fields from its objects. The client's next watch gets
-        them."""
+        """Return whether the response has events although the kind's definition has changed. The old schema
+        would remove new fields from their objects. The client's next watch gets them."""
         return bool(response.events) and await self._definitions.has_changed(self._request.resource)
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[Event]:

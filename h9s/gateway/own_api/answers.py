@@ -31,7 +31,8 @@ class Row(NamedTuple):
 def metadata_filter(
     request: ApiRequest, own_fields: Sequence[str] = (), *, own_labels: bool = False
 ) -> Callable[[Document], bool]:
-    """Whether the request's selectors match an item without labels. Tools send them to every resource.
+    """Return a function that tells whether the request's selectors match an item without labels. Tools send
+    them to every resource.
 
     `own_fields` are left to the caller, and with `own_labels` so is the label selector. Raises StatusError
     for other fields, and InvalidError.

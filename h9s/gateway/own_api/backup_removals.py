@@ -11,7 +11,7 @@ from h9s.gateway.request import ApiRequest
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """Get the decision for the backup of this name."""
+    """Answer with the decision for the backup that the request names."""
     client, name = request.client, request.name
     backup = await client.get(ClusterBackup, name)
     target, _ = await client.look_up(BackupTarget, backup.spec.target_name)

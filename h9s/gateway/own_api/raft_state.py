@@ -26,7 +26,8 @@ _CAUSES = {
 
 @dataclass(frozen=True)
 class RaftState:
-    """`answers`: by the address that was asked; at least one. A replica may have several addresses."""
+    """What the replicas have answered. `answers` has at least one answer, by the address that was asked. A
+    replica may have several addresses."""
 
     answers: dict[str, ClusterStatusResponse]
 
@@ -65,7 +66,7 @@ class RaftState:
         return list(found.values())
 
     def failovers(self) -> list[Document]:
-        """Return the last ones that any replica remembers, the oldest first."""
+        """Return the last failovers that any replica remembers, the oldest first."""
         # A replica that was cut off takes several failovers for one. The new leader knows best when writes
         # could go on, and the previous one least when it was lost.
         accounts = sorted(
@@ -106,7 +107,8 @@ class RaftState:
 
 
 def _lag(member: Replica, leader: ClusterStatusResponse) -> int | None:
-    """None if it is not known: a new leader takes the log of a replica for empty until it hears from it."""
+    """Return how many entries the member lacks, or None if that is not known. A new leader takes the log of a
+    replica for empty until it hears from it."""
     is_known = member.HasField("lag_entries") and member.lag_entries < leader.last_log_index
     return member.lag_entries if is_known else None
 

@@ -118,7 +118,8 @@ async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamRespo
 
 
 def _spec(request: ApiRequest, document: Document) -> tuple[Stack, str, list[str], list[str]]:
-    """Unknown fields are always refused: a misspelled `services` must not stop the whole stack."""
+    """Return the stack, the action, the services and the volumes to delete that a StackAction names. Unknown
+    fields are always refused, because a misspelled `services` must not stop the whole stack."""
     if unknown := sorted((field_of(document, "spec", dict) or {}).keys() - _SPEC_FIELDS):
         raise request.invalid(
             f"spec.{unknown[0][:100]}", f"unknown field; there are {', '.join(_SPEC_FIELDS)}"

@@ -31,7 +31,7 @@ async def discard(source: ByteStream) -> None:
 
 @asynccontextmanager
 async def running(*work: Coroutine[Any, Any, T]) -> AsyncIterator[list[asyncio.Task[T]]]:
-    """Tasks that end with the block. The block has to ask them for their errors."""
+    """Run tasks that end with the `with` block. The block has to ask them for their errors."""
     tasks = [asyncio.create_task(each) for each in work]
     try:
         yield tasks
@@ -40,14 +40,14 @@ async def running(*work: Coroutine[Any, Any, T]) -> AsyncIterator[list[asyncio.T
 
 
 async def until_first_ends(*work: Coroutine[Any, Any, object]) -> None:
-    """Run all until one ends, and raise its error."""
+    """Run all coroutines until one ends, and raise its error."""
     async with running(*work) as tasks:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         next(task for task in tasks if task.done()).result()
 
 
 async def run_with(main: Coroutine[Any, Any, T], *helpers: Coroutine[Any, Any, object]) -> T:
-    """Run all until `main` ends, and return its result. Raises the first error of any of them."""
+    """Run all coroutines until `main` ends, and return its result. Raises the first error of any of them."""
     async with running(main, *helpers) as tasks:
         for finished in asyncio.as_completed(tasks):
             await finished

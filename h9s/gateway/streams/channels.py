@@ -92,7 +92,7 @@ class Multiplexer(ABC):
     async def serve(self, work: Coroutine[Any, Any, None], *, flush: bool = False) -> None:
         """Feed the channels until `work` ends, or the client leaves or breaks the protocol; then close.
 
-        `flush`: when the client closes, `work` has a moment to deliver the last input.
+        With `flush`, when the client closes, `work` has a moment to deliver the last input.
         """
         try:
             await self._close(await self._run(work, flush=flush))
@@ -100,7 +100,8 @@ class Multiplexer(ABC):
             logger.debug("the client of a stream has left: %s", error)
 
     async def _run(self, work: Coroutine[Any, Any, None], *, flush: bool) -> str:
-        """Returns how the client broke the protocol, if it did."""
+        """Feed the channels while `work` runs. Return how the client broke the protocol, or "" if it did
+        not."""
         try:
             async with running(work, self._receive()) as (working, receiving):
                 await asyncio.wait([working, receiving], return_when=asyncio.FIRST_COMPLETED)
@@ -131,11 +132,12 @@ class Multiplexer(ABC):
 
     @abstractmethod
     async def _close(self, cause: str) -> None:
-        """End the connection; `cause`: how the client broke the protocol, or ""."""
+        """End the connection. `cause` says how the client broke the protocol, or is ""."""
 
 
 class WebSocketChannels(Multiplexer):
-    """Each message starts with the number of its channel: a byte, or with base64 a digit."""
+    """The channels of a WebSocket. Each message starts with the number of its channel: a byte, or with base64
+    a digit."""
 
     def __init__(self, socket: WebSocket, count: int) -> None:
         super().__init__()

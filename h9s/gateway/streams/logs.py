@@ -23,7 +23,8 @@ _WEBSOCKET_PROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """Return the headers go out as soon as the node has found the log, also if it has no line yet."""
+    """Answer with the log of a container. The headers go out as soon as the node has found the log, even if
+    it has no line yet."""
     limit = _at_least(request, "limitBytes", 1)
     async with aclosing(request.client.logs(_logs_request(request))) as responses:
         try:

@@ -15,7 +15,7 @@ _MAX_PORT = 65535
 
 
 def parse_port(text: str) -> int | None:
-    """None unless `text` is the number of a port."""
+    """Return the number of the port in `text`, or None if it is no such number."""
     is_number = text.isascii() and text.isdecimal() and len(text) <= len(str(_MAX_PORT))
     return int(text) if is_number and 1 <= int(text) <= _MAX_PORT else None
 
@@ -31,7 +31,7 @@ async def check(dry_run: Awaitable[Duplex[Any, Any]]) -> None:
 
 @contextlib.asynccontextmanager
 async def connect(client: Client, namespace: str, pod: str, port: int) -> AsyncIterator[PodConnection]:
-    """A connection that the pod has accepted. It is reset unless it has closed when the block ends."""
+    """Yield a connection that the pod has accepted. It is reset unless it has closed when the block ends."""
     call = await client.port_forward(
         api_pb2.PortForwardRequest.Start(namespace=namespace, pod=pod, port=port)
     )

@@ -98,6 +98,8 @@ async def _serve_spdy(request: ApiRequest, transport: ByteStream) -> None:
 
 
 class _SpdyForwarder:
+    """Forwards the TCP connections of one SPDY connection, each of which is a pair of streams."""
+
     def __init__(self, request: ApiRequest, connection: SpdyConnection) -> None:
         self._request = request
         self._connection = connection
@@ -105,7 +107,7 @@ class _SpdyForwarder:
         self._unpaired: dict[str, dict[str, Channel]] = {}
 
     async def run(self) -> None:
-        """Raises ProtocolError, ConnectionError."""
+        """Forward each pair of streams that the client opens. Raises ProtocolError and ConnectionError."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 while True:

@@ -178,7 +178,7 @@ class _TerminalSizes:
         self._buffer = b""
 
     async def read(self) -> api_pb2.TerminalSize | None:
-        """None at the end. Raises ProtocolError."""
+        """Return the next size, or None at the end. Raises ProtocolError."""
         while b"}" not in self._buffer and len(self._buffer) <= _MAX_SIZE_BYTES:
             if self._channel is None or not (data := await self._channel.read()):
                 return None

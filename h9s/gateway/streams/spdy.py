@@ -35,10 +35,11 @@ _OWN_PING = 2
 
 
 class SpdyConnection(Multiplexer):
-    """Each stream is a channel."""
+    """The server's side of one SPDY connection. Each stream is a channel."""
 
     def __init__(self, transport: ByteStream, *, format_error: Callable[[str], bytes] = str.encode) -> None:
-        """`format_error`: how to write on the client's error streams that it broke the protocol."""
+        """Begin without streams. `format_error` makes what is written on the client's error streams if it
+        breaks the protocol."""
         super().__init__()
         self._transport = transport
         self._format_error = format_error

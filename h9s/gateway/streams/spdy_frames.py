@@ -58,7 +58,8 @@ _HEADERS_AT: dict[int, int] = {FrameType.SYN_STREAM: 10, FrameType.SYN_REPLY: 4,
 
 @dataclass(frozen=True)
 class Frame:
-    """`number`: of the stream, or of a ping. `is_last`: the sender writes no more to the stream."""
+    """One parsed frame. `number` is that of the stream, or of a ping. With `is_last`, the sender writes no
+    more to the stream."""
 
     type: int
     number: int
@@ -68,7 +69,7 @@ class Frame:
 
 
 def data_frame(stream: int, data: bytes, *, is_last: bool = False) -> bytes:
-    """For less than 16 MiB."""
+    """Return a data frame. `data` must be less than 16 MiB."""
     return _HEAD.pack(stream, len(data) | _FIN * is_last) + data
 
 

@@ -41,8 +41,9 @@ def websocket_protocols(http: web.BaseRequest) -> list[str]:
 
 
 def require_protocol_beside_token(http: web.BaseRequest, supported: Sequence[str]) -> None:
-    """Before a WebSocket is accepted. aiohttp reads only the header's first line, and logs it if it has none
-    of the supported protocols. Raises StatusError."""
+    """Raise StatusError if the client offers a token but no supported protocol beside it. Call this before a
+    WebSocket is accepted: aiohttp reads only the header's first line, and logs it if it has none of the
+    supported protocols."""
     line = http.headers.get("Sec-WebSocket-Protocol", "")
     if TOKEN_PROTOCOL in line and not any(each.strip() in supported for each in line.split(",")):
         raise bad_request("a token in Sec-WebSocket-Protocol needs a real protocol beside it")
@@ -67,13 +68,16 @@ def _negotiate(offered: Sequence[str], supported: Sequence[str]) -> str:
 
 
 async def _shielded(write: Awaitable[None]) -> None:
-    """All writers of a connection wait for one future of aiohttp's: to cancel one would cancel the others."""
+    """Wait for a write without passing a cancellation on to it. All writers of a connection wait for one
+    future of aiohttp's, so cancelling one would cancel the others."""
     task = asyncio.ensure_future(write)
     task.add_done_callback(lambda _: task.cancelled() or task.exception())
     await shielded(task)
 
 
 class _WebSocketResponse(web.WebSocketResponse):
+    """aiohttp's WebSocket, changed so that it tells the client why it closes."""
+
     async def close(self, *, code: int = WSCloseCode.OK, message: bytes = b"", drain: bool = True) -> bool:
         # aiohttp calls this while it handles a broken frame, and would send the code without the cause.
         if isinstance(error := sys.exception(), WebSocketError):
@@ -94,7 +98,7 @@ class WebSocket:
 
     @classmethod
     async def accept(cls, http: web.BaseRequest, protocols: Sequence[str]) -> WebSocket:
-        """Upgrade, with the client's first choice among `protocols`. Raises StatusError."""
+        """Upgrade the connection, with the client's first choice among `protocols`. Raises StatusError."""
         if offered := websocket_protocols(http):
             _negotiate(offered, protocols)
         require_protocol_beside_token(http, protocols)
@@ -155,31 +159,32 @@ class RawConnection:
 
     @classmethod
     async def accept(cls, http: web.BaseRequest, headers: Mapping[str, str]) -> RawConnection:
-        """Upgrade, and answer with these headers."""
+        """Upgrade the connection, and answer with these headers."""
         connection = cls(http, headers)
         http.protocol.set_parser(connection)  # type: ignore[arg-type]  # it needs only the two `feed` methods
         await connection.response.prepare(http)
         return connection
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
-        """For aiohttp. Returns that the connection goes on, and that nothing is left over."""
+        """Take data from aiohttp. Return that the connection goes on, and that nothing is left over."""
         self._reader.feed_data(data)
         return False, b""
 
     def feed_eof(self) -> None:
-        """For aiohttp."""
+        """Take the end of the input from aiohttp."""
         self._reader.feed_eof()
 
     async def read(self) -> bytes:
         return await self._reader.read(CHUNK_BYTES)
 
     async def write(self, data: bytes) -> None:
-        """Raises ConnectionError."""
+        """Send the data. Raises ConnectionError."""
         await _shielded(self._writer.write(data))
 
 
 async def accept_spdy(http: web.BaseRequest, protocols: Sequence[str]) -> tuple[RawConnection, str]:
-    """Upgrade to SPDY; also returns the client's first choice among `protocols`. Raises StatusError."""
+    """Upgrade to SPDY. Return the connection, and the client's first choice among `protocols`. Raises
+    StatusError."""
     if wanted_upgrade(http) != "spdy/3.1":
         raise bad_request("Upgrade request required")
     if not (offered := header_values(http, _SPDY_PROTOCOL_HEADER)):

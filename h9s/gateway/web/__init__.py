@@ -20,7 +20,8 @@ def is_for_page(http: web.BaseRequest) -> bool:
 
 
 class Page:
-    """Needs no credentials: the files hold nothing about the cluster. `client` has the gateway's identity."""
+    """Serves the web page. That needs no credentials, because the files hold nothing about the cluster.
+    `client` has the gateway's identity."""
 
     def __init__(self, client: Client) -> None:
         self._client = client

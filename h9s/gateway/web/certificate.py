@@ -24,7 +24,7 @@ _RETRY_SECONDS = 5.0
 
 
 class PageCertificate(NamedTuple):
-    """It is shown to clients that ask for one of the `names`."""
+    """The certificate for the page. It is shown to clients that ask for one of the `names`."""
 
     names: tuple[str, ...]
     credential: Credential

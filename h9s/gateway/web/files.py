@@ -68,6 +68,8 @@ _NAME = re.compile(r"(\w[-.\w]{0,99}/){0,8}\w[-.\w]{0,99}", re.ASCII)
 
 @dataclass(frozen=True)
 class _File:
+    """One file of the page, as it is kept in memory."""
+
     path: Path
     #: Differs once the file on the disk has changed.
     version: tuple[int, ...]

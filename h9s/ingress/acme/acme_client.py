@@ -65,7 +65,7 @@ _PASSING = ("badNonce", "rateLimited", "serverInternal", "orderNotReady")
 async def connect(
     settings: AcmeSettings, clock: Clock, account_key: bytes, *, seconds: float = 30.0
 ) -> AsyncIterator[Session]:
-    """A session with the authority. `seconds`: the limit for each request. Raises AuthorityError."""
+    """Yield a session with the authority. `seconds` is the limit for each request. Raises AuthorityError."""
     try:
         tls = await asyncio.to_thread(settings.tls_context)
     except UsageError as error:
@@ -82,10 +82,14 @@ async def connect(
 
 
 class _NewOrder(messages.NewOrder):
+    """The request for a new order, with the field that names the certificate which it replaces."""
+
     replaces: str | None = field("replaces", omitempty=True)
 
 
 class _Session:
+    """A `Session` that is carried out by certbot's library, in a thread of its own."""
+
     def __init__(
         self, settings: AcmeSettings, transport: Transport, thread: Executor, account_key: bytes
     ) -> None:
@@ -196,11 +200,12 @@ class _Session:
         return Authorization(host, body.status.name, offered, error, self._transport.retry_after)
 
     def _post(self, url: str, message: JSONDeSerializable | None = None) -> requests.Response:
-        """Without a message, it reads."""
+        """Send a signed request. Without a message, the request only reads."""
         return self._net.post(url, message, new_nonce_url=self._directory["newNonce"])
 
     async def _call(self, step: Callable[[], T], *, hosts: Sequence[str] = ()) -> T:
-        """`hosts`: those that a refusal may blame."""
+        """Run a step in the session's thread, again after a bad nonce, and raise its errors as
+        AuthorityError. `hosts` are those that a refusal may blame."""
         attempts = 0
         while True:
             attempts += 1
@@ -255,7 +260,7 @@ def _code(problem: messages.Error) -> str:
 
 
 def _describe(problem: messages.Error) -> str:
-    """One line of limited length, whatever the authority has sent."""
+    """Return the problem as one line of limited length, whatever the authority has sent."""
     return f"{_printable(str(problem.detail or 'no reason given')[:_MAX_DETAIL])} ({_code(problem)})"
 
 

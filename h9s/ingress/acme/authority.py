@@ -42,7 +42,8 @@ class AuthorityError(Exception):
 
 
 class Order(NamedTuple):
-    """An order at the authority, with the URLs of its parts. `retry_after`: seconds until the next look."""
+    """An order at the authority, with the URLs of its parts. `retry_after` is the number of seconds until the
+    next look."""
 
     status: str
     authorizations: tuple[str, ...]
@@ -53,14 +54,16 @@ class Order(NamedTuple):
 
 
 class Challenge(NamedTuple):
-    """`answer`: what the authority expects to find. `url`: "" unless it waits for our word."""
+    """One way to prove a host. `answer` is what the authority expects to find. `url` is "" unless the
+    authority waits to be told that the challenge is answered."""
 
     answer: str
     url: str
 
 
 class Authorization(NamedTuple):
-    """The proof for one host or wildcard. `challenges`: by their type, while it is pending."""
+    """The proof for one host or wildcard. While it is pending, `challenges` has its challenges by their
+    type."""
 
     host: str
     status: str
@@ -70,7 +73,7 @@ class Authorization(NamedTuple):
 
 
 class Window(NamedTuple):
-    """When the authority wants a certificate renewed. `explanation`: a URL."""
+    """When the authority wants a certificate renewed. `explanation` is a URL."""
 
     start: float
     end: float
@@ -82,11 +85,11 @@ class Session(Protocol):
     """The requests of one account, one at a time. Each has a time limit, and raises AuthorityError."""
 
     async def register(self) -> None:
-        """Find the account, or create it. This comes first."""
+        """Find the account, or create it. Call this first."""
         ...
 
     async def place_order(self, hosts: Sequence[str], replaces: str = "") -> str:
-        """Returns the new order's URL. `replaces`: the id of the certificate that it renews."""
+        """Place an order, and return its URL. `replaces` is the id of the certificate that it renews."""
         ...
 
     async def order(self, url: str) -> Order:
@@ -106,11 +109,12 @@ class Session(Protocol):
         ...
 
     async def certificate(self, url: str) -> bytes:
-        """Return the certificate with its chain, PEM."""
+        """Return the certificate with its chain, in PEM."""
         ...
 
     async def renewal_window(self, certificate_id: str) -> Window | None:
-        """None if the authority has no such service, or does not know the certificate. Needs no account."""
+        """Return when the authority wants the certificate renewed. Return None if it has no such service, or
+        does not know the certificate. This needs no account."""
         ...
 
 

@@ -43,8 +43,8 @@ def answered_annotation(class_names: Collection[str]) -> str:
 
 
 def answered_revision(node: core_pb2.Node, annotation: str) -> int | None:
-    """Return the revision of the challenges that a node's machine answers; 0: none. None if it has never
-    said."""
+    """Return the revision of the challenges that a node's machine answers, or 0 if it answers none. Return
+    None if it has never said."""
     text = node.metadata.annotations.get(annotation, "")
     return int(text) if re.fullmatch(r"[0-9]{1,19}", text) else None
 
@@ -52,8 +52,8 @@ def answered_revision(node: core_pb2.Node, annotation: str) -> int | None:
 def silent_addresses(
     addresses: Iterable[str], machines: Sequence[tuple[Collection[str], int | None]], revision: int
 ) -> list[str]:
-    """Return those of the addresses that do not answer the challenges of this revision yet. `machines`: the
-    addresses of each, and its `answered_revision`. Machines may share a virtual address."""
+    """Return those of the addresses that do not answer the challenges of this revision yet. `machines` has
+    the addresses of each machine, and its `answered_revision`. Machines may share a virtual address."""
 
     def is_silent(address: str) -> bool:
         revisions = [answered for own, answered in machines if address in own and answered is not None]
@@ -63,7 +63,7 @@ def silent_addresses(
 
 
 async def publish(client: Client, key_authorizations: Collection[str]) -> int:
-    """Make these the pending challenges. Returns their revision. Raises H9sError."""
+    """Make these the pending challenges, and return their revision. Raises H9sError."""
     stored, _ = await client.look_up(coordination_pb2.Lease, CHALLENGE_LEASE, NAMESPACE)
     lease = stored or coordination_pb2.Lease(
         metadata=meta_pb2.ObjectMeta(name=CHALLENGE_LEASE, namespace=NAMESPACE)
@@ -106,7 +106,7 @@ class ChallengeResponder:
         self._revision = int(lease.metadata.resource_version) if lease is not None and self.answers else 0
 
     def mark_applied(self) -> None:
-        """HAProxy has `answers`."""
+        """Record that HAProxy has `answers` now."""
         if self._applied != self._revision:
             self._applied = self._revision
             self._changed.set()

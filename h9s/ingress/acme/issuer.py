@@ -50,6 +50,8 @@ _MAX_NOTICES, _MAX_NOTICES_OF_INGRESS = 3000, 20
 
 
 class _Plan(NamedTuple):
+    """What there is to do at one look: the orders that are due, the warnings, and when to look again."""
+
     demand: Demand
     #: Those to order now: first those without failures, and of namespaces with few orders.
     due: list[tuple[Wanted, Step]]
@@ -95,7 +97,7 @@ class Issuer:
             informer.add_handler(lambda _old, _new: self._changed.set())
 
     async def run(self) -> NoReturn:
-        """Run until cancelled."""
+        """Order and renew certificates, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._secrets.run(), name="acme-secrets")
             group.create_task(self._namespaces.run(), name="acme-namespaces")
@@ -130,7 +132,7 @@ class Issuer:
             await self._wait(min(plan.next_time, removal))
 
     async def _lead(self) -> None:
-        """Order, and remove records, until nothing is due."""
+        """Order certificates, and remove records, until nothing is due."""
         secret, _ = await self._client.look_up(config_pb2.Secret, self._account, NAMESPACE)
         store = StateStore(self._client, self._account, secret)
         prover = Prover(store, self._open_zones, self._clock)
@@ -287,7 +289,8 @@ class Issuer:
 
 
 def _overlaps(wanted: Wanted, others: Collection[Wanted]) -> bool:
-    """Orders for one host take turns, so that each knows the failures and certificates of the last."""
+    """Return whether one of the others has the same Secret, or a host in common. Orders for one host take
+    turns, so that each knows the failures and certificates of the last."""
     return any(one.secret == wanted.secret or not set(one.hosts).isdisjoint(wanted.hosts) for one in others)
 
 

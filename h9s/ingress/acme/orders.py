@@ -125,7 +125,8 @@ class Orders:
             await self._fail(wanted, hosts, versions, unexpected)
 
     async def _register(self, session: Session) -> bool:
-        """Returns whether to go on. One at a time: the account is created once, and a failure counts once."""
+        """Find or create the account, and return whether to go on. Only one call runs at a time, so that the
+        account is created once, and a failure counts once."""
         async with self._registering:
             if self._must_wait(self._store.state):
                 return False
@@ -155,7 +156,8 @@ class Orders:
         return order
 
     async def _place_instead_of(self, session: Session, hosts: Sequence[str], stored: Stored) -> str:
-        """Name the certificate that is replaced: the authority then lifts its limits, and may revoke it."""
+        """Place an order that names the certificate which it replaces, if possible, and return its URL. The
+        authority then lifts its limits, and may revoke that certificate."""
         if self._renewals.is_known(stored.certificate_id) and not stored.hosts.isdisjoint(hosts):
             try:
                 return await session.place_order(hosts, stored.certificate_id)
@@ -190,7 +192,8 @@ class Orders:
             before = found.status
 
     async def _finalize(self, session: Session, wanted: Wanted, order: AcmeOrder, url: str) -> None:
-        """Count the certificate first: it counts for the authority even if its answer is lost."""
+        """Ask for the order's certificate. It is counted first, because it counts for the authority even if
+        the answer is lost."""
         async with self._store.change() as state:
             stored = state.orders["/".join(wanted.secret)]
             if not stored.finalized:
@@ -205,7 +208,7 @@ class Orders:
             raise
 
     async def _uncount(self, wanted: Wanted) -> None:
-        """The authority has issued nothing for this order."""
+        """Take back the count of a certificate, because the authority has issued nothing for this order."""
         async with self._store.change() as state:
             if (order := state.orders.get("/".join(wanted.secret))) is not None:
                 use = AcmeUse(key=digest(*order.hosts), time=order.finalized)
@@ -272,7 +275,7 @@ class Orders:
             )
 
     def _note_answer(self, state: AcmeState) -> None:
-        """The authority works again, unless another order has just found otherwise."""
+        """Record that the authority works again, unless another order has just found otherwise."""
         if not self._must_wait(state):
             state.ClearField("authority_failure")
 

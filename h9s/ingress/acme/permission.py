@@ -16,7 +16,8 @@ _RETRY_SECONDS = 2.0
 
 
 async def allow_acme(admin: Client) -> None:
-    """Set the label, unless an administrator has. Tries until that is done."""
+    """Set the label that lets nodes get certificates, unless an administrator has set it. Try until that is
+    done."""
     while True:
         try:
             namespace = await admin.get(core_pb2.Namespace, NAMESPACE)

@@ -25,13 +25,16 @@ _NEVER = float("inf")
 
 
 class _Advice(NamedTuple):
+    """When the authority wants one certificate renewed, and when to ask it again."""
+
     #: None: the authority has named none.
     renewal_time: float | None
     next_question: float
 
 
 def time_within(window: Window, certificate_id: str) -> float:
-    """Spread evenly over all certificates, and the same on every machine."""
+    """Return the time within the window at which to renew the certificate. These times are spread evenly over
+    all certificates, and are the same on every machine."""
     part = int(digest(certificate_id)[:8], 16) / 2**32
     return window.start + (window.end - window.start) * part
 
@@ -48,24 +51,24 @@ class Renewals:
         self._changed = asyncio.Event()
 
     def follow(self, expiries: Mapping[str, float]) -> None:
-        """Ask about these certificates, and no others. `expiries`: by their ids."""
+        """Ask about these certificates, and no others. `expiries` has their times of expiry, by their ids."""
         self._expiries = expiries
         self._advice = {name: advice for name, advice in self._advice.items() if name in expiries}
         self._changed.set()
 
     def time_for(self, certificate_id: str) -> float | None:
-        """Return when to renew it; None if the authority does not say, and infinite until it has been
-        asked."""
+        """Return when to renew the certificate. That is None if the authority does not say, and infinite
+        until it has been asked."""
         if certificate_id not in self._advice:
             return _NEVER if certificate_id else None
         return self._advice[certificate_id].renewal_time
 
     def is_known(self, certificate_id: str) -> bool:
-        """Return whether the authority has named a time for it, and so has issued it."""
+        """Return whether the authority has named a time for the certificate, and so has issued it."""
         return self.time_for(certificate_id) not in (None, _NEVER)
 
     async def run(self) -> NoReturn:
-        """Run until cancelled."""
+        """Ask the authority about the certificates when that is due, until cancelled."""
         while True:
             self._changed.clear()
             now = self._clock.wall()
@@ -109,7 +112,7 @@ class Renewals:
         self._note(name, time, window.retry_after or _USUAL_PAUSE)
 
     def _note(self, name: str, time: float | None, pause: float) -> None:
-        """Without a new time, the last one holds."""
+        """Record the authority's advice, and when to ask again. Without a new time, the last one holds."""
         if time is None and name in self._advice:
             time = self._advice[name].renewal_time
         self._advice[name] = _Advice(time, self._clock.wall() + min(max(pause, MINUTE), DAY))

@@ -30,7 +30,8 @@ DNS_FAILURE = "dns:"
 
 
 class Backoff(NamedTuple):
-    """Seconds after a failure: at first, then doubled up to `longest`; `changed` if the input has changed."""
+    """The seconds to wait after a failure. The wait is doubled with each failure, up to `longest`. It is
+    `changed` if the input has changed."""
 
     first: float
     longest: float
@@ -79,8 +80,8 @@ def next_step(
     now: float,
     suggested: float | None = None,
 ) -> Step:
-    """Return the next step for a certificate. `versions`: see `Demand`. `suggested`: when the authority wants
-    the stored one renewed."""
+    """Return the next step for a certificate. `Demand` explains `versions`. `suggested` is when the authority
+    wants the stored one renewed."""
     if stored.is_foreign:
         return Step()
     notices = [Notice(problem) for problem in wanted.problems]
@@ -144,7 +145,7 @@ def _backoff_of(failure: AcmeFailure) -> Backoff:
 
 
 def _due_time(wanted: Wanted, usable: Sequence[str], stored: Stored, suggested: float | None) -> float:
-    """From when on the Secret needs a certificate for the usable hosts."""
+    """Return the time from which the Secret needs a certificate for the usable hosts."""
     if not usable:
         return float("inf")
     lifetime = stored.not_after - stored.not_before
@@ -158,14 +159,14 @@ def _due_time(wanted: Wanted, usable: Sequence[str], stored: Stored, suggested: 
 
 
 def _duplicate_time(earlier: Sequence[float]) -> float:
-    """When the same hosts may get another certificate, after those at these times (sorted)."""
+    """Return when the same hosts may get another certificate, after those at these times (sorted)."""
     if len(earlier) < _QUICK_DUPLICATES:
         return 0.0
     return min(earlier[-1] + _DUPLICATE_GAP, earlier[-_QUICK_DUPLICATES] + WEEK)
 
 
 def _order_time(state: AcmeState, namespace: str, *, is_retry: bool) -> float:
-    """When the namespace may place another order."""
+    """Return when the namespace may place another order."""
     everybody = [use.time for use in state.placed]
     own = [use.time for use in state.placed if use.key == namespace]
     limits = (

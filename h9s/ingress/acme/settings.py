@@ -36,7 +36,7 @@ acme_options = combined(
 
 @dataclass(frozen=True)
 class AcmeSettings:
-    """The options; "" where one is not given. Without `email`, no certificates are ordered."""
+    """The --acme options. One that is not given is "". Without `email`, no certificates are ordered."""
 
     email: str = ""
     server: str = ""
@@ -58,7 +58,7 @@ class AcmeSettings:
             raise UsageError("; ".join(problems))
 
     def tls_context(self) -> ssl.SSLContext:
-        """For connections to the authority. Raises UsageError."""
+        """Return the TLS context for connections to the authority. Raises UsageError."""
         if not self.ca_file:
             return ssl.create_default_context()
         try:

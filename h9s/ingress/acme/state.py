@@ -95,7 +95,7 @@ class StateStore:
     holder that was replaced without knowing it can begin nothing."""
 
     def __init__(self, client: Client, name: str, secret: config_pb2.Secret | None) -> None:
-        """`secret`: as it is stored now."""
+        """Begin with the state in `secret`, which is the Secret as it is stored now, or None."""
         self._client = client
         self._secret = secret or config_pb2.Secret(
             metadata=meta_pb2.ObjectMeta(name=name, namespace=NAMESPACE)
@@ -106,7 +106,8 @@ class StateStore:
 
     @asynccontextmanager
     async def change(self, *others: api_pb2.Operation) -> AsyncIterator[AcmeState]:
-        """Gives a copy of the state, and stores it in one transaction after the `others`. Raises H9sError."""
+        """Yield a copy of the state, and store it afterwards, in one transaction after the `others`. Raises
+        H9sError."""
         async with self._lock:
             state = AcmeState()
             state.CopyFrom(self.state)

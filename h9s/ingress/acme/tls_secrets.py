@@ -21,7 +21,8 @@ from h9s.pki import UNREADABLE, is_pair
 
 
 class Stored(NamedTuple):
-    """What a Secret has; without hosts if it is missing or damaged. `is_foreign`: h9s must not touch it."""
+    """What a Secret has. It has no hosts if the Secret is missing or damaged. With `is_foreign`, h9s must not
+    touch it."""
 
     hosts: frozenset[str] = frozenset()
     not_before: float = 0.0
@@ -50,7 +51,8 @@ def stored_in(secret: config_pb2.Secret | None) -> Stored:
 
 
 def certificate_id(certificate: x509.Certificate) -> str:
-    """Return the id of its issuer's key, and its serial number; "" if it does not name that key."""
+    """Return the id of a certificate, which is made of the id of its issuer's key and its serial number.
+    Return "" if it does not name that key."""
     try:
         key = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     except (x509.ExtensionNotFound, *UNREADABLE):
@@ -63,7 +65,7 @@ def certificate_id(certificate: x509.Certificate) -> str:
 
 
 def new_key() -> bytes:
-    """Return a private key on the curve P-256, PEM."""
+    """Return a private key on the curve P-256, in PEM."""
     return ec.generate_private_key(ec.SECP256R1()).private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )

@@ -41,10 +41,11 @@ def retry_after_seconds(header: str, now: float) -> float:
 
 
 class Transport(BaseAdapter):
-    """Is made on the event loop, and sends for one other thread."""
+    """Sends the library's requests through the event loop. It is made on the event loop, and used by one
+    other thread."""
 
     def __init__(self, tls: ssl.SSLContext, clock: Clock, *, seconds: float) -> None:
-        """`seconds`: the limit for a request with its whole answer."""
+        """Open the HTTP client. `seconds` is the limit for a request with its whole answer."""
         super().__init__()
         self._loop = asyncio.get_running_loop()
         self._http = aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=tls), trust_env=True)
@@ -56,14 +57,14 @@ class Transport(BaseAdapter):
         self.retry_after = 0.0
 
     def send(self, request: requests.PreparedRequest, *_args: Any, **_kwargs: Any) -> requests.Response:
-        """Raises AuthorityError."""
+        """Send a request from the library's thread, and wait for the answer. Raises AuthorityError."""
         try:
             return asyncio.run_coroutine_threadsafe(self._send(request), self._loop).result()
         except CancelledError:
             raise AuthorityError("the session was closed") from None
 
     def close(self) -> None:
-        """Does nothing: the connections belong to the event loop. See `aclose`."""
+        """Do nothing, because the connections belong to the event loop. See `aclose`."""
 
     async def aclose(self) -> None:
         """End the request in progress, and refuse further ones."""

@@ -57,7 +57,8 @@ class Validator:
         dns: DnsSettings | None,
         warn: Callable[[str], None],
     ) -> None:
-        """Return when none of these authorizations is pending. Raises AuthorityError, H9sError."""
+        """Answer the challenges of these authorizations, and return when none is pending. Raises
+        AuthorityError, H9sError."""
         pending = await _pending_of(session, urls)
         types = {url: _type_for(one, wanted, dns) for url, one in pending.items()}
         answers: dict[str, dict[str, str]] = {HTTP_01: {}, DNS_01: {}}
@@ -79,13 +80,14 @@ class Validator:
                 pending = await _pending_of(session, list(pending))
 
     async def publish(self) -> int:
-        """Publish the pending challenges, and no others. Returns their revision. Raises H9sError."""
+        """Publish the pending challenges, and no others. Return their revision. Raises H9sError."""
         async with self._lock:
             return await challenges.publish(self._client, set(self._pending))
 
     @asynccontextmanager
     async def _published(self, answers: Sequence[str]) -> AsyncIterator[int]:
-        """They stay published until the next `publish`, so that a successor can finish the validation."""
+        """Publish the answers as pending, and yield their revision. They stay published until the next
+        `publish`, so that a successor can finish the validation."""
         self._pending += answers
         try:
             yield await self.publish()
@@ -94,7 +96,7 @@ class Validator:
                 self._pending.remove(answer)
 
     async def _wait_for_machines(self, ingresses: Collection[Key], revision: int) -> list[str]:
-        """Wait until all addresses of the Ingresses answer. Returns those that do not in time."""
+        """Wait until all addresses of the Ingresses answer. Return those that do not in time."""
         clock, tracker = self._client.clock, self._tracker
         deadline = clock.monotonic() + ANSWER_SECONDS
         while True:

@@ -24,7 +24,8 @@ NO_CERTIFICATE = "NoCertificate"
 
 
 class Wanted(NamedTuple):
-    """One certificate. `hosts`: sorted, those that may get it; `problems`: why others do not."""
+    """One certificate that Ingresses ask for. `hosts` are those that may get it, sorted. `problems` say why
+    others do not."""
 
     secret: Key
     hosts: tuple[str, ...]
@@ -61,8 +62,11 @@ def demand_of(
     dns: DnsSettings | None = None,
     namespaces: Iterable[ObjectMeta] = (),
 ) -> Demand:
-    """`ingresses`: of all classes, so that howbe-ingresses of different classes agree; `served`: those of
-    this one. `recorded`: the namespaces that have got certificates, by host."""
+    """Return the certificates that the Ingresses ask for.
+
+    `ingresses` are those of all classes, so that howbe-ingresses of different classes agree. `served` are
+    those of this howbe-ingress. `recorded` has the namespaces that have got certificates, by host.
+    """
     by_age = sorted(
         (one for one in ingresses if not one.metadata.HasField("deletion_timestamp")),
         # A canary must not take a host from its main Ingress.
@@ -98,9 +102,12 @@ def demand_of(
 
 
 def _holders(by_age: Sequence[Ingress], recorded: Mapping[str, str]) -> dict[str, str]:
-    """Return a namespace keeps a host for which it has got a certificate while it names the host. Any other
-    host belongs to the oldest Ingress that names it, or a wildcard for it. No wildcard takes a host from
-    h9s-system, which has the web page's name."""
+    """Return the namespace that holds each host.
+
+    A namespace keeps a host for which it has got a certificate while it names the host. Any other host
+    belongs to the oldest Ingress that names it, or a wildcard for it. No wildcard takes a host from
+    h9s-system, which has the web page's name.
+    """
     holders: dict[str, str] = {}
     for ingress in by_age:
         namespace, spec = ingress.metadata.namespace, ingress.spec
@@ -132,7 +139,7 @@ class _Proofs:
                 self._claims[name].add((host, namespace))
 
     def obstacle(self, host: str, namespace: str) -> str:
-        """Return why not, or ""."""
+        """Return why the host cannot be proven for the namespace, or ""."""
         if self._dns is None or not self._dns.covers(host):
             if not host.startswith("*."):
                 return ""

@@ -43,7 +43,7 @@ class OpenApi:
         self._v3_bodies: dict[str, tuple[_Resources, StaticBody]] = {}
 
     async def serve(self, http: web.BaseRequest, path: str, groups: Groups) -> web.Response | None:
-        """Answer a request for a path below /openapi; None if there is no such document."""
+        """Answer a request for a path below /openapi, or return None if there is no such document."""
         loop = asyncio.get_running_loop()
         if path == V2:
             as_json = choose_media_type(http, (JSON, _PROTOBUF, _OLD_PROTOBUF)) == JSON
@@ -68,7 +68,7 @@ class OpenApi:
         return made[1]
 
     def _v3(self, groups: Groups, path: str) -> StaticBody:
-        """Return the document of `/apis/apps/v1` and so on; for "", the index."""
+        """Return the document of a path such as `/apis/apps/v1`, or the index if `path` is ""."""
         if not path:
             return self._index(groups)
         if path in VERSIONS:

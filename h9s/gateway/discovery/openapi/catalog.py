@@ -54,8 +54,8 @@ _REMARKS = (("No effect in h9s", IGNORED), ("Left out by h9s", DROPPED), ("Refus
 
 
 class ObjectType(NamedTuple):
-    """A type with fields. `is_kind`: it has `apiVersion` and `kind`. `keywords`: what its schema says
-    besides its fields; `fields` has the same for each field."""
+    """A type with fields. With `is_kind`, it has `apiVersion` and `kind`. `keywords` is what its schema says
+    besides its fields, and `fields` has the same for each field."""
 
     fields: dict[Field, dict[str, Any]]
     is_kind: bool
@@ -63,7 +63,7 @@ class ObjectType(NamedTuple):
 
 
 def definition_name(type_name: str) -> str:
-    """`io.k8s.api.apps.v1.Deployment`."""
+    """Return the name of a type's definition, such as `io.k8s.api.apps.v1.Deployment`."""
     api_version, _, name = type_name.rpartition(".")
     if api_version == META:
         return f"io.k8s.apimachinery.pkg.{_META_PACKAGES.get(name, 'apis.meta.v1')}.{name}"
@@ -155,7 +155,7 @@ def _field_keywords(owner: str, key: str) -> dict[str, Any]:
 
 
 def _message(name: str) -> Descriptor | None:
-    """h9s' message for a type of Kubernetes, if it has one."""
+    """Return h9s' message for a type of Kubernetes, or None if there is none."""
     return meta_pb2.Condition.DESCRIPTOR if name.endswith("Condition") else _own_messages().get(name)
 
 

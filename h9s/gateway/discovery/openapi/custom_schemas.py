@@ -24,12 +24,13 @@ _V2_KEYWORDS = frozenset(
 
 
 def definition_name(resource: CustomResource, kind: str) -> str:
-    """`com.example.v1.Widget`."""
+    """Return the name of a custom kind's definition, such as `com.example.v1.Widget`."""
     return ".".join([*reversed(resource.group.split(".")), resource.version, kind])
 
 
 def published_schema(resource: CustomResource, head: Document, *, v3: bool) -> Document:
-    """`head`: the schemas of the fields apiVersion, kind and metadata."""
+    """Return the schema of a custom kind for OpenAPI v2 or v3. `head` has the schemas of the fields
+    apiVersion, kind and metadata."""
     # Unlike orjson, this parser lets the event loop's thread run in between.
     schema = json.loads(resource.served.schema.open_api_v3_schema.raw or b"{}", object_hook=dict)
     if not v3 and schema.get(_PRESERVE):

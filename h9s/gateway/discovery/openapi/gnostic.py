@@ -23,7 +23,7 @@ def _varint(value: int) -> bytes:
 
 
 def _field(number: int, content: _Encoder = str.encode) -> _Encoder:
-    """Return a string or a message."""
+    """Return the encoder of a field that is a string or a message."""
     tag = _varint(number << 3 | 2)
 
     def encoded(value: Any) -> bytes:
@@ -34,7 +34,7 @@ def _field(number: int, content: _Encoder = str.encode) -> _Encoder:
 
 
 def _integer(number: int) -> _Encoder:
-    """Return an integer or a boolean."""
+    """Return the encoder of a field that is an integer or a boolean."""
     return lambda value: _varint(number << 3) + _varint(int(value) % 2**64)
 
 
@@ -43,7 +43,8 @@ def _double(number: int) -> _Encoder:
 
 
 def _yaml(value: Any) -> bytes:
-    """JSON is YAML, unless it has one of the characters that YAML allows only escaped."""
+    """Encode a value as YAML. Its JSON is YAML already, once the characters that YAML allows only in escaped
+    form are escaped."""
     return _ANY(_NOT_IN_YAML.sub(lambda found: f"\\u{ord(found[0]):04x}", orjson.dumps(value).decode()))
 
 
@@ -53,7 +54,7 @@ def _repeated(number: int, content: _Encoder = str.encode) -> _Encoder:
 
 
 def _named(number: int, content: _Encoder) -> _Encoder:
-    """Return a JSON object, as repeated pairs of name and value."""
+    """Return the encoder of a JSON object, which becomes repeated pairs of name and value."""
     name, value = _field(1), _field(2, content)
     pairs = _repeated(number, lambda pair: name(pair[0]) + value(pair[1]))
     return lambda mapping: pairs(mapping.items())

@@ -68,7 +68,8 @@ _STREAMS: dict[str, Parameters] = {
 
 
 class _Verb(NamedTuple):
-    """`word` starts the operation's id. In the types, `{}` stands for the kind."""
+    """What a verb looks like in OpenAPI. `word` starts the operation's id. In the types, `{}` stands for the
+    kind."""
 
     method: str
     word: str
@@ -93,7 +94,7 @@ _VERBS = {
 
 
 class Operation(NamedTuple):
-    """One method on one path. `takes` and `returns` are types of the catalog; "": no body."""
+    """One method on one path. `takes` and `returns` are types of the catalog, or "" if there is no body."""
 
     path: str
     method: str

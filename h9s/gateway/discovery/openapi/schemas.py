@@ -68,7 +68,7 @@ class Schemas:
         }
 
     def of(self, type_name: str) -> Document:
-        """Return the schema of a type. What it refers to is defined."""
+        """Return the schema of a type, and define the types that it refers to."""
         short = type_name.rpartition(".")[2]
         if short in _UNNAMED and type_name not in self._custom:
             return _UNNAMED[short]

@@ -12,7 +12,8 @@ from h9s.gateway.resources import Resource
 
 
 class Part(NamedTuple):
-    """Some members of `paths` and of `definitions`, in JSON or protobuf. `names`: of the definitions."""
+    """Some members of `paths` and of `definitions`, in JSON or protobuf. `names` are those of the
+    definitions."""
 
     paths: bytes
     definitions: bytes

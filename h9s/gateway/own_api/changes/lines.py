@@ -26,7 +26,7 @@ class Event(NamedTuple):
 
 
 def event(revision: int, event_type: str, resource: str, obj: bytes) -> Event:
-    """`obj` is JSON."""
+    """Return the event of one change. `obj` is the object's JSON."""
     return Event(
         revision,
         b'{"type":"%b","resource":%b,"object":%b}' % (event_type.encode(), orjson.dumps(resource), obj),
@@ -63,17 +63,17 @@ def diagnoses(uids: Mapping[tuple[str, Verdict], Sequence[str]]) -> Iterator[byt
 
 
 def synced(revision: int, time: float, forbidden: Sequence[str]) -> bytes:
-    """`time`: seconds since 1970."""
+    """Return the SYNCED line. `time` is in seconds since 1970."""
     return _line(type="SYNCED", revision=revision, time=format_time(int(time)), forbidden=forbidden)
 
 
 def bookmark(revision: int, problem: str) -> bytes:
-    """`problem`: why no changes can come; "" if they can."""
+    """Return a BOOKMARK line. `problem` says why no changes can come, or is "" if they can."""
     return _line(type="BOOKMARK", revision=revision, **({"problem": problem} if problem else {}))
 
 
 def error(status: StatusError) -> bytes:
-    """Return the last line."""
+    """Return the line with an error, which is the last one."""
     return _line(type="ERROR", status=status.document())
 
 

@@ -22,7 +22,7 @@ _EXAMPLE = "kubectl get --raw '/apis/h9s.io/v1/changes?resources=pods,deployment
 
 @dataclass(frozen=True)
 class Options:
-    """`after` and `at` are revisions; 0: not given."""
+    """The parameters of one stream. `after` and `at` are revisions, or 0 if they are not given."""
 
     #: By their names in the request.
     resources: Mapping[str, Resource]
@@ -31,7 +31,7 @@ class Options:
 
     @classmethod
     def of(cls, request: ApiRequest) -> Options:
-        """Raises StatusError."""
+        """Read the parameters of the request. Raises StatusError."""
         names = [name.strip() for name in ",".join(request.query.getall("resources", ())).split(",")]
         if not any(names):
             raise bad_request(f"the parameter resources is missing, as in: {_EXAMPLE}")

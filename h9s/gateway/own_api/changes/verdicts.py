@@ -44,7 +44,7 @@ _CHANGES_PER_TURN, _QUERIES_PER_REVIEW = 5000, 400
 
 @dataclass
 class _Version:
-    """Of an object. A message cannot be referred to weakly."""
+    """One decoded version of an object. It wraps the message, which cannot be referred to weakly."""
 
     message: ApiObject
 
@@ -58,14 +58,15 @@ class Shared:
         self._versions = WeakValueDictionary[tuple[str, int, bytes], _Version]()
 
     def decoded(self, stored: api_pb2.Object) -> _Version:
-        """One for all streams that hold it. It is found by the bytes that the user was sent."""
+        """Return the decoded object, which all streams that hold it share. It is found by the bytes that the
+        user was sent."""
         value = stored.value
         key = (value.type_url, stored.mod_revision, hashlib.sha256(value.value).digest())
         return self._versions.get(key) or self._versions.setdefault(key, _Version(_slim(from_object(stored))))
 
 
 class Verdicts:
-    """Of one stream."""
+    """Judges the objects of one stream, and sends each verdict that changes."""
 
     def __init__(
         self, client: Client, send: Callable[[Iterable[bytes]], Awaitable[None]], shared: Shared
@@ -169,8 +170,9 @@ class Verdicts:
         return list(lines.diagnoses(changed))
 
     async def _review(self) -> None:
-        """The lists leave out forbidden namespaces in silence, but a rule must know whether an object is
-        missing or hidden. The answers hold: the stream ends when permissions change."""
+        """Ask which of the lists that rules have asked for the user may see. The lists leave out forbidden
+        namespaces in silence, but a rule must know whether an object is missing or hidden. The answers hold:
+        the stream ends when permissions change."""
         queries = list(islice(self._unread, _QUERIES_PER_REVIEW))
         review = await self._client.review_self(
             ResourceAccess(verb=verb, group=kind.group, resource=kind.plural, namespace=each.namespace)

@@ -22,13 +22,13 @@ MAX_VALUE_LENGTH = 4096
 
 
 def time_text(time: float) -> str:
-    """Seconds since 1970, to the millisecond, as Kubernetes' MicroTime."""
+    """Return a time in seconds since 1970 as Kubernetes' MicroTime, rounded to the millisecond."""
     seconds, milliseconds = divmod(round(time * 1000), 1000)
     return format_micro_time(seconds, milliseconds * 1_000_000)
 
 
 def change_document(change: ObjectChange, *, with_status: bool) -> Document | None:
-    """None if only the status has changed, and that is not asked for."""
+    """Return the JSON of a change. Return None if only the status has changed, and that is not asked for."""
     message = change.before if change.after is None else change.after
     assert message is not None
     fields = changed_fields(change.before, change.after, with_status=with_status)
@@ -55,7 +55,8 @@ def reference(message: ApiObject) -> Document:
 def changed_fields(
     before: ApiObject | None, after: ApiObject | None, *, with_status: bool = True
 ) -> Document:
-    """`fields`, and `moreFields` if some are left out. Nothing if no field differs, or a state is missing."""
+    """Return `fields`, and `moreFields` if some are left out. The result is empty if no field differs, or a
+    state is missing."""
     if before is None or after is None:
         return {}
     before, after = _essential(before, with_status), _essential(after, with_status)
@@ -104,7 +105,7 @@ def _field(change: FieldChange) -> Document:
 
 
 def object_text(change: Document) -> str:
-    """`deployment.apps/web`."""
+    """Return the changed object in the form `deployment.apps/web`."""
     group = change["apiVersion"].rpartition("/")[0]
     return f"{change['kind'].lower()}{'.' if group else ''}{group}/{change['name']}"
 

@@ -44,7 +44,7 @@ class Query:
 
     @classmethod
     async def of(cls, request: ApiRequest) -> Query:
-        """Raises StatusError, and InvalidError for an unknown kind."""
+        """Read the request's field selector. Raises StatusError, and InvalidError for an unknown kind."""
         matches, fields = metadata_filter(request, _FIELDS), selected_fields(request, _FIELDS)
         key, name = api_pb2.ObjectKey(), fields.get("name", "")
         namespace = request.namespace
@@ -112,7 +112,7 @@ async def find_any_kind(client: Client, name: str) -> Kind:
 
 
 def parse_point(client: Client, text: str) -> PointInTime:
-    """`812`, `10m` or a time. Raises StatusError."""
+    """Parse a revision such as `812`, an age such as `10m`, or a time. Raises StatusError."""
     try:
         return parse_revision_or_time(text, now=client.clock.wall())
     except UsageError as error:
@@ -134,7 +134,7 @@ async def find_point(client: Client, text: str) -> Point:
 
 
 async def find_revision(client: Client, text: str) -> int:
-    """As `find_point`, but a number is taken as it is."""
+    """Return the revision as `find_point` does, but take a number as it is."""
     if text in (OLDEST, LATEST):
         return (await find_point(client, text)).revision
     point = parse_point(client, text)
@@ -142,7 +142,8 @@ async def find_revision(client: Client, text: str) -> int:
 
 
 async def find_start(client: Client, text: str) -> int:
-    """As `find_revision`, but 1 for a time at which the cluster did not exist yet."""
+    """Return the revision as `find_revision` does, but 1 for a time at which the cluster did not exist
+    yet."""
     try:
         return await find_revision(client, text)
     except CompactedError:

@@ -31,7 +31,7 @@ _CHANGE_COLUMNS = ("Revision", "Time", "Author", "Verb", "Object", "Fields")
 
 
 async def serve_history(request: ApiRequest) -> web.StreamResponse:
-    """Return the revision and time that a name means. The list has `oldest` and `latest`."""
+    """Answer with the revision and time that a name means. The list has `oldest` and `latest`."""
     items: list[Document] = []
     for name in [request.name] if request.name else [OLDEST, LATEST]:
         point = await find_point(request.client, name)
@@ -46,7 +46,8 @@ async def serve_history(request: ApiRequest) -> web.StreamResponse:
 
 
 async def serve_revisions(request: ApiRequest) -> web.StreamResponse:
-    """One revision, or a page of them, newest first. Only a list with `from` has further pages."""
+    """Answer with one revision, or a page of them, newest first. Only a list with `from` has further
+    pages."""
     query = await Query.of(request)
     wanted = history_pb2.RevisionsRequest(key=query.key, filter=query.filter, newest_first=True)
     if request.name:
@@ -86,7 +87,7 @@ async def _send_revision(
 async def _read_revisions(
     request: ApiRequest, query: Query, wanted: history_pb2.RevisionsRequest, limit: int
 ) -> tuple[list[Document], int]:
-    """At most `limit` revisions, and the newest one that was not looked at; 0 if there is none."""
+    """Return at most `limit` revisions, and the newest one that was not looked at; 0 if there is none."""
     items: list[Document] = []
     wanted.limit = limit
     for _ in range(_MAX_CALLS):
@@ -118,7 +119,7 @@ def _revisions(revisions: Sequence[history_pb2.Revision], query: Query) -> list[
 
 
 async def serve_diffs(request: ApiRequest) -> web.StreamResponse:
-    """Return a page of the objects that differ between two revisions. The apiserver chooses its size."""
+    """Answer with a page of the objects that differ between two revisions. The apiserver chooses its size."""
     query, client = await Query.of(request), request.client
     wanted = history_pb2.DiffRequest(key=query.key, filter=query.filter)
     if token := request.query.get("continue", ""):
@@ -170,7 +171,7 @@ def _head(
 
 
 def _parse_token(token: str) -> tuple[int, int, str]:
-    """Two revisions, and the apiserver's own token."""
+    """Return the two revisions in a continue token, and the apiserver's own token."""
     first, last, rest = [*token.split("-", 2), "", ""][:3]
     if not token.isascii() or not all(text.isdigit() and len(text) < 19 for text in (first, last)):
         raise bad_request(_DAMAGED_TOKEN)

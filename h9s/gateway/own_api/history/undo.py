@@ -101,7 +101,8 @@ async def _targets(request: ApiRequest, objects: list[Any]) -> list[ObjectToUndo
 
 
 def _require_known(request: ApiRequest, fields: Document, path: str, known: Sequence[str]) -> None:
-    """Whatever the client's fieldValidation: a misspelled field must not undo something else."""
+    """Raise StatusError for an unknown field, whatever the client's fieldValidation says. A misspelled field
+    must not undo something else."""
     if unknown := sorted(fields.keys() - known):
         raise request.invalid(f"{path}.{unknown[0][:100]}", f"unknown field; there are {', '.join(known)}")
 

@@ -36,6 +36,8 @@ _SPEC_FIELDS = ("force", "mode", "namespace", "original", "text")
 
 @dataclass(frozen=True)
 class _Spec:
+    """The spec of a Submission."""
+
     text: str
     namespace: str
     mode: str
@@ -121,7 +123,8 @@ def _spec(request: ApiRequest, document: dict[str, Any]) -> _Spec:
 
 
 async def _read(budget: Budget, text: str, namespace: str, definitions: Definitions) -> Reading:
-    """A short text without aliases is read at once, so that it need not wait for a process to start."""
+    """Return the objects and the problems of a text. A short text without aliases is read at once, so that it
+    need not wait for a process to start."""
     try:
         if len(text) > INLINE_BYTES or _may_expand(text):
             reading = await budget.run(read, text, namespace, ())

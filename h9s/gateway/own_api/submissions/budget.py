@@ -23,7 +23,8 @@ class Budget:
         self._queue = ""
 
     async def run(self, function: Callable[[*Arguments], R], *arguments: *Arguments) -> R:
-        """As `WorkerProcesses.run`. The process is killed if the request is cancelled."""
+        """Run a function in a worker process, as `WorkerProcesses.run` does. The process is killed if the
+        request is cancelled."""
         if not self._queue:
             self._queue = queue_of((await self._client.access.identify()).username)
         try:
@@ -35,6 +36,6 @@ class Budget:
 
 
 def queue_of(username: str) -> str:
-    """Return the service accounts of a namespace share a queue, because an editor can create any number of
-    them."""
+    """Return the name of the queue for a user's jobs. The service accounts of a namespace share a queue,
+    because an editor can create any number of them."""
     return username.rpartition(":")[0] if username.startswith(_SERVICE_ACCOUNT) else username

@@ -22,7 +22,8 @@ _EDIT_MANAGER = "h9s-web"
 
 
 class WantedObject(NamedTuple):
-    """`wanted` is None if the problems leave nothing to store."""
+    """The object to store for a manifest, and its problems. `wanted` is None if the problems leave nothing to
+    store."""
 
     wanted: ApiObject | None
     problems: list[Problem]
@@ -33,7 +34,8 @@ SubmissionMode = Callable[[Manifest, ApiObject | None], WantedObject]
 
 
 def apply(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> WantedObject:
-    """As `howbectl apply --server-side`. Despite conflicts, the plan says what `force` would store."""
+    """Return what `howbectl apply --server-side` would store. After conflicts, the result has what `force`
+    would store."""
     problems = []
     revision = given_revision(manifest.message)
     if current is not None and not force and revision not in ("", current.metadata.resource_version):
@@ -57,7 +59,7 @@ def _reworded(conflict: FieldError) -> FieldError:
 
 
 def create(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> WantedObject:
-    """As `apply`, for an object that does not exist yet."""
+    """Return what `apply` does, but refuse an object that exists already."""
     if current is not None:
         return WantedObject(
             None, [manifest.problem(ERROR, "metadata.name", f"{manifest.title} exists already")]

@@ -22,7 +22,8 @@ _ITEM = re.compile(r"\[([^]]*)]")
 
 
 class Problem(NamedTuple):
-    """`line` is from 1, or 0 if it is not known. `path` names the field, if it is about one."""
+    """One problem of a text. `line` counts from 1, and is 0 if it is not known. `path` names the field, if
+    the problem is about one."""
 
     severity: str
     line: int
@@ -31,23 +32,24 @@ class Problem(NamedTuple):
 
     @classmethod
     def of_text(cls, severity: str, text: str) -> Problem:
-        """From a message of the manifests' reader, which may begin with its line."""
+        """Return the problem in a message of the manifests' reader, which may begin with its line."""
         found = _LINE.fullmatch(text)
         return cls(severity, int(found[1]), "", found[2]) if found else cls(severity, 0, "", text)
 
     def document(self) -> dict[str, Any]:
-        """Its fields that have a value."""
+        """Return the problem's fields that have a value, for the answer."""
         fields = self._replace(path=_sendable(self.path), message=_sendable(self.message))._asdict()
         return {name: value for name, value in fields.items() if value}
 
     def field_error(self) -> FieldError:
-        """As an error of the Submission."""
+        """Return the problem as an error of the Submission."""
         text = location("", self.line) + str(FieldError(self.path, self.message))
         return FieldError("spec.text", _sendable(text))
 
 
 def _sendable(text: str) -> str:
-    """A message may quote a long value, or half of a surrogate pair."""
+    """Return the text shortened and as valid UTF-8. A message may quote a long value, or half of a surrogate
+    pair."""
     return text[:_MAX_LENGTH].encode(errors="replace").decode()
 
 

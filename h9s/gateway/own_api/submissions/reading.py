@@ -33,26 +33,27 @@ class Manifest:
 
     @property
     def kind(self) -> Kind:
-        """A built-in kind is not stored here: it exists once, and a worker process would send a copy."""
+        """The object's kind. A built-in kind is not stored here, because it exists only once, and a worker
+        process would send a copy."""
         return self.custom_kind or kind_of(self.message)
 
     @property
     def identity(self) -> tuple[str, str, str]:
-        """Resource, namespace and name."""
+        """The resource, namespace and name of the object."""
         return self.kind.resource, self.message.metadata.namespace, self.message.metadata.name
 
     @property
     def title(self) -> str:
-        """`Deployment "web"`."""
+        """The object in words, such as `Deployment "web"`."""
         return f'{self.kind.kind} "{self.message.metadata.name}"'
 
     def problem(self, severity: str, path: str, message: str, *, at: str = "") -> Problem:
-        """On the line of `at`, or else of `path`."""
+        """Return a problem on the line of `at`, or else of `path`."""
         return Problem(severity, line_of(self.written, at or path), path.removeprefix("."), message)
 
     def problems(self, severity: str, field_errors: Sequence[FieldError]) -> list[Problem]:
-        """One for each error. Finding a line may take as long as the text is, so those that are only
-        counted get the last line of the others."""
+        """Return a problem for each error. Finding a line may take as long as the text is, so those that are
+        only counted get the last line of the others."""
         shown = [self.problem(severity, each.path, each.message) for each in field_errors[:MAX_PROBLEMS]]
         last = max((each.line for each in shown), default=0)
         return shown + [
@@ -83,7 +84,8 @@ class Reading:
 
 
 def read(text: str, namespace: str, custom: Sequence[Kind]) -> Reading:
-    """`namespace` is for objects that name none. Of equal `custom` kinds, the first counts."""
+    """Read the objects of a text. `namespace` is for objects that name none. Of equal `custom` kinds, the
+    first counts."""
     reading, unknown = Reading(), list[codec.UnknownKind]()
     try:
         documents = _documents(text.removeprefix("\ufeff"))
@@ -118,7 +120,8 @@ def read(text: str, namespace: str, custom: Sequence[Kind]) -> Reading:
 
 
 def read_with_definitions(text: str, namespace: str, served: Sequence[Kind]) -> Reading:
-    """As `read`. The kinds that the text itself defines go before those that are `served`."""
+    """Read the text as `read` does. The kinds that the text itself defines go before those that are
+    `served`."""
     return read(text, namespace, [*read(text, namespace, ()).defined_kinds(), *served])
 
 

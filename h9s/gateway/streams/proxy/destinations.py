@@ -21,7 +21,8 @@ class Destination:
 
 
 def split_name(request: ApiRequest) -> tuple[str, str, str]:
-    """Scheme, name and port; "" for what is left out. Raises StatusError."""
+    """Return the scheme, name and port in the request's name, with "" for what is left out. Raises
+    StatusError."""
     match request.name.split(":"):
         case [name]:
             return "", name, ""
@@ -36,7 +37,8 @@ def split_name(request: ApiRequest) -> tuple[str, str, str]:
 
 
 async def find_destination(request: ApiRequest) -> Destination:
-    """For a service, any of its ready pods. Raises StatusError, NotFoundError."""
+    """Return the pod and port that the request names. For a service, that is any of its ready pods. Raises
+    StatusError, NotFoundError."""
     scheme, name, port = split_name(request)
     find = _pod_destination if request.resource.kind == "Pod" else _service_destination
     return await find(request, name, port, uses_tls=scheme == "https")
@@ -84,5 +86,5 @@ async def _service_destination(request: ApiRequest, name: str, port: str, *, use
 
 
 def unavailable(message: str) -> StatusError:
-    """Return the answer when the target cannot be reached."""
+    """Return the error for a destination that cannot be reached."""
     return StatusError(503, "ServiceUnavailable", message)

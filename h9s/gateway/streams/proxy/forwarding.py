@@ -25,7 +25,8 @@ _MAX_PAGE_BYTES = 4 * 1024 * 1024
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """Each request has its own connection to the pod. Redirects go back to the client."""
+    """Pass the request on to a pod. Each request has its own connection to the pod. Redirects go back to the
+    client."""
     http = request.http
     target = await find_destination(request)
     prefix = f"/api/v1/namespaces/{request.namespace}/{request.resource.plural}/{request.name}/proxy"

@@ -21,13 +21,15 @@ _URL_ATTRIBUTES = frozenset(
 
 @dataclass(frozen=True)
 class LinkRewriter:
-    """`prefix`: the proxy's path, without a slash at its end. `hosts`: what the pod may call itself."""
+    """Rewrites the links of one pod. `prefix` is the proxy's path, without a slash at its end. `hosts` are
+    what the pod may call itself."""
 
     prefix: str
     hosts: Collection[str]
 
     def url(self, url: str) -> str:
-        """Relative links and those to other hosts stay as they are."""
+        """Return the link so that it leads through the proxy. Relative links and those to other hosts stay as
+        they are."""
         if origin := _ORIGIN.match(url):
             if origin[1] not in self.hosts:
                 return url
@@ -35,7 +37,8 @@ class LinkRewriter:
         return self.prefix + url if url.startswith("/") and not url.startswith(self.prefix) else url
 
     def html(self, page: bytes) -> bytes:
-        """Changes no byte outside of links, whatever the page's encoding."""
+        """Return the page with its links rewritten. No byte outside of links changes, whatever the page's
+        encoding."""
         text, parts, copied, position = page.decode("latin-1"), [], 0, 0
         while tag := _TAG.search(text, position):
             position = tag.end()

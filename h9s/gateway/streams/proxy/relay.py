@@ -55,7 +55,8 @@ def forwarded_headers(http: web.BaseRequest) -> CIMultiDict[str]:
 
 
 def request_head(method: str, target: str, headers: CIMultiDict[str]) -> h11.Request:
-    """Raises StatusError for what HTTP does not allow, such as a line break in a header."""
+    """Return the head of the request to pass on. Raises StatusError for what HTTP does not allow, such as a
+    line break in a header."""
     try:
         pairs = [(_raw(name), _raw(value)) for name, value in headers.items()]
         return h11.Request(method=method, target=_raw(target), headers=pairs)
@@ -79,7 +80,7 @@ def _is_withheld(name: str) -> bool:
 
 
 def _end_to_end(pairs: Iterable[tuple[str, str]]) -> CIMultiDict[str]:
-    """Without the headers that concern only one connection."""
+    """Return the headers without those that concern only one connection."""
     headers = CIMultiDict(list(pairs))
     if "Transfer-Encoding" in headers:
         headers.popall("Content-Length", None)

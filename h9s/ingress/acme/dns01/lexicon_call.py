@@ -73,7 +73,8 @@ def _describe(provider: str, error: Exception) -> str:
 
 
 def main() -> None:
-    """The argument: the seconds after which it ends, also if its parent is gone."""
+    """Carry out one request. The only argument is the number of seconds after which the process ends, even if
+    its parent is gone."""
     signal.alarm(int(sys.argv[1]))
     request = json.load(sys.stdin)
     with os.fdopen(os.dup(1), "w") as result:

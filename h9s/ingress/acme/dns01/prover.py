@@ -29,7 +29,7 @@ _SILENT_LOOKS = 3
 
 
 def removal_time(state: AcmeState, settings: DnsSettings | None, busy: Collection[Key]) -> float:
-    """When the next record is to be removed. `busy`: the Secrets with an order in progress."""
+    """Return when the next record is to be removed. `busy` are the Secrets with an order in progress."""
     return min((_removal_time(one, settings, busy) for one in state.records.values()), default=float("inf"))
 
 
@@ -40,7 +40,7 @@ def _removal_time(record: AcmeRecord, settings: DnsSettings | None, busy: Collec
 
 
 class Prover:
-    """Belongs to the holder of the Lease."""
+    """Publishes and removes the TXT records of orders. Only the holder of the Lease has one."""
 
     def __init__(self, store: StateStore, open_zones: OpenZones, clock: Clock) -> None:
         self._store = store
@@ -50,8 +50,8 @@ class Prover:
         self._changing = asyncio.Lock()
 
     async def publish(self, settings: DnsSettings, wanted: Wanted, values: Mapping[str, str]) -> None:
-        """Return when the name servers show these values, given by host. Raises AuthorityError, which blames
-        the hosts for which they do not, and H9sError."""
+        """Publish these values, given by host, and return when the name servers show them. Raises
+        AuthorityError, which blames the hosts for which they do not, and H9sError."""
         zones = self._open_zones(settings)
         by_zone: dict[str, dict[str, Record]] = defaultdict(dict)
         failures = {}
@@ -79,7 +79,7 @@ class Prover:
     async def remove_unused(
         self, settings: DnsSettings | None, busy: Callable[[], Collection[Key]]
     ) -> list[AcmeRecord]:
-        """Remove the records whose `removal_time` has come. Returns those for which that has failed for the
+        """Remove the records whose `removal_time` has come. Return those for which that has failed for the
         first time. Raises H9sError."""
         async with self._changing:
             by_zone: dict[str, dict[str, Record]] = defaultdict(dict)
@@ -122,7 +122,7 @@ class Prover:
                 raise
 
     async def _remove(self, settings: DnsSettings | None, zone: str, records: Sequence[Record]) -> str:
-        """Returns why it has failed, or ""."""
+        """Remove the records from the zone. Return why that has failed, or ""."""
         try:
             if settings is None or settings.problem:
                 raise DnsError(settings.problem if settings else f"there is no {SECRET}")
@@ -139,7 +139,8 @@ class Prover:
     async def _wait(
         self, zones: Zones, zone: str, records: Mapping[str, Record], deadline: float, seconds: int
     ) -> dict[str, str]:
-        """Returns the hosts whose records are not served in time, with the reasons."""
+        """Wait until the zone's servers show the records. Return the hosts whose records are not served in
+        time, with the reasons."""
         servers = await zones.servers(zone)
         waiting = dict(records)
         silence: Counter[tuple[str, str]] = Counter()

@@ -34,10 +34,10 @@ _QUERY_SECONDS, _RESOLVE_SECONDS = 3.0, 10.0
 
 
 class ZoneClient:
-    """See `Zones`."""
+    """Implements `Zones` with real name servers and the configured provider."""
 
     def __init__(self, settings: DnsSettings, *, port: int = DNS_PORT) -> None:
-        """`port`: where the servers of NS records listen."""
+        """Choose the way to the provider. `port` is where the servers of NS records listen."""
         self._settings = settings
         self._port = port
         self._change = rfc2136.change if settings.provider == rfc2136.NAME else lexicon_provider.change
@@ -77,8 +77,8 @@ class ZoneClient:
         await self._change(self._settings, zone, records, remove=remove)
 
     async def _alias_of(self, name: str) -> str:
-        """Return the target of its CNAME, or "". That of a wildcard delegates nothing: a record of the name
-        itself will take its place."""
+        """Return the name that the CNAME of `name` leads to, or "". The CNAME of a wildcard delegates
+        nothing, because a record of the name itself will take its place."""
         aliases = await self._resolve(name, "CNAME")
         if not aliases or aliases == await self._resolve(
             f"{_UNUSED_LABEL}.{name.partition('.')[2]}", "CNAME"
@@ -87,7 +87,8 @@ class ZoneClient:
         return _text(aliases[0].target)
 
     async def _require_harmless(self, target: str, zone: str) -> None:
-        """Whoever owns a host chooses the target of its CNAME, which may be in the zones of others."""
+        """Raise DnsError if a record at `alias` could harm somebody else. Whoever owns a host chooses where
+        its CNAME leads, which may be in the zones of others."""
         if not _TARGET.fullmatch(target) or "._domainkey." in target:
             raise DnsError(f"its {_LABEL} leads to {target}, which cannot be used for validation")
         # A wildcard no longer answers for a name that has any record, or has one below it (RFC 4592).

@@ -33,11 +33,13 @@ class Zones(Protocol):
         ...
 
     async def add(self, zone: str, records: Sequence[Record]) -> None:
-        """Other records with the same names stay. It is no error if one exists."""
+        """Add the records to the zone. Other records with the same names stay. It is no error if one
+        exists."""
         ...
 
     async def remove(self, zone: str, records: Sequence[Record]) -> None:
-        """Other records with the same names stay. It is no error if one is missing."""
+        """Remove the records from the zone. Other records with the same names stay. It is no error if one is
+        missing."""
         ...
 
 
