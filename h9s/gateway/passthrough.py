@@ -53,8 +53,8 @@ class Passthrough:
             return
 
 
-async def _copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
-    with closing(target):
-        while (data := await source.read(65536)) and not target.is_closing():
-            target.write(data)
-            await target.drain()
+async def _copy(source: asyncio.StreamReader, destination: asyncio.StreamWriter) -> None:
+    with closing(destination):
+        while (data := await source.read(65536)) and not destination.is_closing():
+            destination.write(data)
+            await destination.drain()

@@ -57,7 +57,7 @@ def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
     found = split_path(raw_path)
     if found is None or not is_custom_group(group := found.api_version.rpartition("/")[0]):
         return None
-    plural = "".join(found.below[:1])
+    plural = found.below[0] if found.below else ""
     return (found.api_version, plural) if _DEFINITION_NAME.fullmatch(f"{plural}.{group}") else None
 
 
@@ -71,7 +71,8 @@ def split_path(raw_path: str) -> Segments | None:
         return None
     api_version, parts = "/".join(parts[1:start]), parts[start:]
     watch = parts[0] == "watch"
-    parts = parts[watch:]
+    if watch:
+        parts = parts[1:]
     namespace = ""
     below_namespaces = _NAMESPACES.subresources if api_version == "v1" else ()
     if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in ("", *below_namespaces):

@@ -159,9 +159,9 @@ class Router:
         resource = request.resource
         if resource.absence:
             return await absent.serve(request, verb, clock=self._clock)
-        target = resource.subresources.get(request.subresource, resource)
+        addressed = resource.subresources.get(request.subresource, resource)
         spans_namespaces = resource.namespaced and not request.namespace
-        is_allowed = verb in target.verbs and (not spans_namespaces or verb in ("list", "watch"))
+        is_allowed = verb in addressed.verbs and (not spans_namespaces or verb in ("list", "watch"))
         if not is_allowed and request.subresource != "proxy":
             message = f"the server does not allow the method {request.http.method} on the requested resource"
             raise StatusError(405, "MethodNotAllowed", message, {})
@@ -169,7 +169,7 @@ class Router:
             return await stream(request)
         if resource.deprecation_warning:
             request.warnings.append(resource.deprecation_warning)
-        handler = self._by_kind.get(target.kind if resource.built_in_kind else "") or self._by_verb[verb]
+        handler = self._by_kind.get(addressed.kind if resource.built_in_kind else "") or self._by_verb[verb]
         if scrape_targets.is_asked_for(request, verb):
             handler = scrape_targets.serve
         if verb == "watch":

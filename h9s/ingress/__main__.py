@@ -243,7 +243,7 @@ def _why_not_listen(ports: list[int], tracker: ChangeTracker, data_dir: Path) ->
     if has_configuration(data_dir):
         return ""
     taken = taken_by_proxy(ports, tracker.services.items(), tracker.network)
-    return taken and f"{taken}, so no Ingress is served here: {FREE_THE_PORTS}"
+    return f"{taken}, so no Ingress is served here: {FREE_THE_PORTS}" if taken else ""
 
 
 def _authority(arguments: Arguments) -> Connect | None:

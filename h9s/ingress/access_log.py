@@ -72,7 +72,8 @@ class AccessLog:
     def note_pods(self, endpoint_slice: services_pb2.EndpointSlice) -> None:
         """Remember the names of the pods at the addresses of this slice."""
         for endpoint in endpoint_slice.endpoints:
-            for address in endpoint.addresses[:1]:
+            if endpoint.addresses:
+                address = endpoint.addresses[0]
                 self._pods[address.encode()] = orjson.dumps(endpoint.target_ref.name or address)
                 self._pods.move_to_end(address.encode())
         while len(self._pods) > _MAX_PODS:

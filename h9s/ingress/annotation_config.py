@@ -159,14 +159,14 @@ def _rewrite(options: BackendOptions, by_path: Mapping[str, Match]) -> list[str]
     lines = []
     if options.forwarded_prefix:
         lines.append(f"http-request set-header X-Forwarded-Prefix {_format(options.forwarded_prefix)}")
-    target = options.rewrite_target
-    if not target:
+    rewrite_target = options.rewrite_target
+    if not rewrite_target:
         return lines
-    if target.startswith(("http://", "https://", "$scheme")):
-        return [*lines, f"http-request redirect code 302 location {_format(target)}"]
-    path, mark, query = target.partition("?")
+    if rewrite_target.startswith(("http://", "https://", "$scheme")):
+        return [*lines, f"http-request redirect code 302 location {_format(rewrite_target)}"]
+    path, mark, query = rewrite_target.partition("?")
     # As in ingress-nginx, a path is not rewritten to itself: "/" with the target "/" passes everything on.
-    rewritten = "".join(f" !{_is(name)}" for name, match in by_path.items() if match.path == target)
+    rewritten = "".join(f" !{_is(name)}" for name, match in by_path.items() if match.path == rewrite_target)
     condition = f" if{rewritten}" if rewritten else ""
     lines += [
         f"http-request set-var-fmt(txn.target) /{_format(path)}{condition}",
@@ -198,13 +198,16 @@ def _timeouts(options: BackendOptions) -> list[str]:
 def _cookie(cookie: Cookie, by_path: Mapping[str, Match]) -> list[str]:
     """Return the lines that keep a client on one pod by a cookie. Its value is a hash of the pod's address,
     so it is the same on all machines."""
-    attributes = [
-        *([f"Domain={cookie.domain}"] if cookie.domain else []),
-        *([] if cookie.max_age is None else [f"Max-Age={cookie.max_age}"]),
-        *([] if cookie.expires is None else [f"Expires=%[date({cookie.expires}),http_date]"]),
-        *([f"SameSite={cookie.same_site}"] if cookie.same_site else []),
-        "HttpOnly",
-    ]
+    attributes = []
+    if cookie.domain:
+        attributes.append(f"Domain={cookie.domain}")
+    if cookie.max_age is not None:
+        attributes.append(f"Max-Age={cookie.max_age}")
+    if cookie.expires is not None:
+        attributes.append(f"Expires=%[date({cookie.expires}),http_date]")
+    if cookie.same_site:
+        attributes.append(f"SameSite={cookie.same_site}")
+    attributes.append("HttpOnly")
     replace = "http-after-response replace-header Set-Cookie"
     ours = f"{re.escape(cookie.name)}=[0-9a-f]{{16}}"
     lines = [f"cookie {cookie.name} insert indirect nocache dynamic", "dynamic-cookie-key h9s"]

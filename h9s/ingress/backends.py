@@ -53,14 +53,14 @@ def backend_of(
     ready: dict[Address, None] = {}
     terminating: dict[Address, None] = {}
     for endpoint_slice in slices:
-        target = next((each.port for each in endpoint_slice.ports if each.name == port.name), 0)
-        if not target or endpoint_slice.address_type == "FQDN":
+        target_port = next((each.port for each in endpoint_slice.ports if each.name == port.name), 0)
+        if not target_port or endpoint_slice.address_type == "FQDN":
             continue
         for endpoint in endpoint_slice.endpoints:
             # An address that HAProxy cannot parse would invalidate the whole configuration.
             if not endpoint.addresses or not is_ip_address(endpoint.addresses[0]):
                 continue
-            address = Address(endpoint.addresses[0], target)
+            address = Address(endpoint.addresses[0], target_port)
             conditions = endpoint.conditions
             if conditions.ready or not conditions.HasField("ready"):
                 ready[address] = None

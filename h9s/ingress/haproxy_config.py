@@ -91,12 +91,12 @@ class Contents:
     authorities: bytes = b""
 
 
-def backend_name(target: ServiceBackend) -> str:
+def backend_name(service_backend: ServiceBackend) -> str:
     """Return the name of the backend for a port of a Service."""
-    name = f"{target.namespace or '_host'}:{target.service}:{target.port}"
-    if target.protocol:
-        return f"{name}:_{target.protocol}"
-    return f"{name}:{target.ingress}" if target.ingress else name
+    name = f"{service_backend.namespace or '_host'}:{service_backend.service}:{service_backend.port}"
+    if service_backend.protocol:
+        return f"{name}:_{service_backend.protocol}"
+    return f"{name}:{service_backend.ingress}" if service_backend.ingress else name
 
 
 def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenOptions) -> dict[str, bytes]:
@@ -135,7 +135,7 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
         found[_SCRIPTS] = _SCRIPTS_TEXT
         unmapped = {match: value for match, value in values.items() if match not in mapped}
         found[_SCRIPT_DATA] = render_data(rules, unmapped, contents.users, backend_name)
-    if any(target.protocol == VERIFIED for target in contents.backends):
+    if any(service_backend.protocol == VERIFIED for service_backend in contents.backends):
         # HAProxy would reject an empty file. This certificate has signed nothing.
         found[_AUTHORITIES] = contents.authorities or contents.default_certificate
     for secret, bundle in contents.bundles.items():
@@ -296,7 +296,7 @@ def _route_value(rules: Rules, match: Match, secure: Collection[str]) -> str:
 
 
 def _backend_of_route(rules: Rules, match: Match) -> str:
-    target, origin = rules.routes[match], rules.origins.get(match)
+    service_backend, origin = rules.routes[match], rules.origins.get(match)
     if origin is not None:
         if origin.www_of:
             return "add-www" if origin.www_of == f"www.{match.host}" else "remove-www"
@@ -304,7 +304,7 @@ def _backend_of_route(rules: Rules, match: Match) -> str:
             return "closed"
         if origin.annotations.backend.redirect:
             return ":".join(["_redirect", *origin.ingress])
-    return backend_name(target) if target else _UNAVAILABLE
+    return backend_name(service_backend) if service_backend else _UNAVAILABLE
 
 
 def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]:
@@ -313,31 +313,39 @@ def _backends(contents: Contents, slots: Mapping[str, ServerSlots]) -> list[str]
     for match, origin in rules.origins.items():
         if origin.annotations.backend != BackendOptions():
             annotated[_backend_of_route(rules, match)].append(match)
-    targets = {backend_name(target): target for target in contents.backends}
+    by_name = {backend_name(service_backend): service_backend for service_backend in contents.backends}
     lines = []
-    for name in sorted({*targets, *annotated} - _FIXED_BACKENDS.keys()):
+    for name in sorted({*by_name, *annotated} - _FIXED_BACKENDS.keys()):
         lines.append(f"backend {name}")
         options = BackendOptions()
         if matches := annotated.get(name):
             origin = rules.origins[matches[0]]
             options = origin.annotations.backend
             lines += _indented(annotation_lines(origin.ingress[0], options, matches, contents.users))
-        if target := targets.get(name):
-            lines += _servers(target, contents.backends[target], slots[name], options.protocol)
+        if service_backend := by_name.get(name):
+            lines += _servers(
+                service_backend, contents.backends[service_backend], slots[name], options.protocol
+            )
     for name, rule in _FIXED_BACKENDS.items():
         lines += [f"backend {name}", f"    {rule}"]
     return lines
 
 
-def _servers(target: ServiceBackend, backend: Backend, slots: ServerSlots, protocol: str) -> list[str]:
-    protocol = target.protocol or protocol or backend.protocol
-    options = _VERIFIED.format(target.service) if protocol == VERIFIED else _SERVER_OPTIONS.get(protocol, "")
+def _servers(
+    service_backend: ServiceBackend, backend: Backend, slots: ServerSlots, protocol: str
+) -> list[str]:
+    protocol = service_backend.protocol or protocol or backend.protocol
+    options = (
+        _VERIFIED.format(service_backend.service)
+        if protocol == VERIFIED
+        else _SERVER_OPTIONS.get(protocol, "")
+    )
     lines = (
         ["    balance source", "    hash-type consistent"]
         if backend.is_sticky
         else ["    balance roundrobin"]
     )
-    if target.protocol or not target.namespace:
+    if service_backend.protocol or not service_backend.namespace:
         # A sign-in service: each further attempt at its only address takes a second.
         lines.append("    retries 2")
     for number, address in enumerate(slots.addresses):

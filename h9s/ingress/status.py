@@ -183,7 +183,7 @@ class StatusSyncer:
             else:
                 await self._client.update(updated)
         except (ConflictError, NotFoundError):
-            # As above.
+            # The Node has changed meanwhile: the informer will report that.
             return True
         except H9sError as error:
             logger.warning("cannot annotate node %s: %s", self._node_name, error.message)

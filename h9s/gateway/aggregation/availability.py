@@ -49,7 +49,7 @@ class Availability:
     """The result of the checks of one APIService, for as long as it leads to the same server."""
 
     def __init__(self, service: APIService, connections: Connections) -> None:
-        #: As it was seen last.
+        #: The APIService as it was seen last.
         self.service = service
         self._failure = ""
         #: Set when this gateway or another one has checked the Service.

@@ -44,7 +44,7 @@ class Discovery:
         """Begin without documents. `remote_versions` returns the versions that APIServices send elsewhere."""
         self._definitions, self._remote_versions = definitions, remote_versions
         self._groups = Groups()
-        #: Of `_groups`, by path and media type.
+        #: The documents of `_groups`, by path and media type.
         self._bodies: dict[tuple[str, str], StaticBody] = {}
         self._openapi = openapi.OpenApi()
 

@@ -16,7 +16,8 @@ Document = dict[str, Any]
 _PREFIX = b"k8s\0"
 #: Clients send and expect these under the version of any group.
 META_KINDS = frozenset({"DeleteOptions", "PartialObjectMetadata", "PartialObjectMetadataList", "Status"})
-#: In a body, with the entries of maps. An empty one takes two bytes there, and hundreds when it is parsed.
+#: The most messages in a body, including the entries of maps. An empty one takes two bytes there, and
+#: hundreds when it is parsed.
 MAX_MESSAGES = 400_000
 _VARINT, _WITH_LENGTH = 0, 2
 #: By wire type.

@@ -37,10 +37,15 @@ class RowCells:
         """Compute the cells of the object. A custom object needs its `kind`, which has the definition."""
         cells = [column.cell(message) for column in columns_of(kind or kind_of(message), "kubectl")]
         self._timed = tuple(filter(callable, cells))
-        escaped = [
-            cell.replace("%", "%%") if isinstance(cell, str) else "%s" if callable(cell) else cell
-            for cell in cells
-        ]
+        # The template is for the operator %. A cell that depends on the time is filled in later.
+        escaped: list[object] = []
+        for cell in cells:
+            if isinstance(cell, str):
+                escaped.append(cell.replace("%", "%%"))
+            elif callable(cell):
+                escaped.append("%s")
+            else:
+                escaped.append(cell)
         self._template = orjson.dumps(escaped).decode()
 
     def at(self, now: float) -> bytes:

@@ -116,7 +116,7 @@ class Deletions:
             operation.verb = api_pb2.Operation.EVICT
         (stored,) = (await request.client.commit([operation], dry_run=options.dry_run)).objects
         if not options.dry_run:
-            # So that the cache does not keep the object.
+            # This tells the cache not to keep the object.
             self._cache.get(request.resource, stored, deleted=True)
         return stored
 

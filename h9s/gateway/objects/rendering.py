@@ -109,8 +109,12 @@ class Renderer:
         response, is_first = ChunkedResponse(self._request, media_type=JSON), True
         await response.write([self._list_start(metadata)])
         async for items in pages:
-            await response.write(_with_commas(items)[is_first:])
-            is_first &= not items
+            parts = _with_commas(items)
+            if is_first and items:
+                # No comma comes before the first item of the list.
+                del parts[0]
+                is_first = False
+            await response.write(parts)
         await response.write([b"]}\n"])
         return await response.finish()
 

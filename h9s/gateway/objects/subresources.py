@@ -104,12 +104,14 @@ def workload_of(
     return {"metadata": scale_metadata(metadata), **spec}, unknown
 
 
-def _take(target: ApiObject, source: ApiObject, *paths: str) -> ApiObject:
-    """Replace these fields of `target` by those of `source`."""
+def _take(destination: ApiObject, source: ApiObject, *paths: str) -> ApiObject:
+    """Replace these fields of `destination` by those of `source`."""
     for path in paths:
         parent, _, name = path.rpartition(".")
-        into, origin = (getattr(each, parent) if parent else cast(Any, each) for each in (target, source))
+        into, origin = (
+            getattr(each, parent) if parent else cast(Any, each) for each in (destination, source)
+        )
         into.ClearField(name)
         if origin.DESCRIPTOR.fields_by_name[name].is_repeated or origin.HasField(name):
             into.MergeFrom(type(origin)(**{name: getattr(origin, name)}))
-    return target
+    return destination

@@ -69,7 +69,8 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
             return
         if uids is not None:
             raise RefusedError(f"somebody has uncordoned {name} during its drain")
-        drain_steps.cordon(cordoned := copy.deepcopy(node))
+        cordoned = copy.deepcopy(node)
+        drain_steps.cordon(cordoned)
         record_update(cordoned, node, manager=writing.field_manager or "drain", now=clock.wall())
         await client.commit([write_operation(cordoned, patch=True)], dry_run=options.dry_run)
 

@@ -42,7 +42,9 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
             if action == "drain":
                 extras = await _plan_drain(client, machine, plan)
             else:
-                extras = await _plan_order(client, DRILL if action == "drill" else REBOOT, machine, plan)
+                extras = await _plan_maintenance(
+                    client, DRILL if action == "drill" else REBOOT, machine, plan
+                )
         except H9sError as error:
             # Its message names the object that it is about, which is not the Plan.
             raise status_of(error) from error
@@ -66,7 +68,8 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
 
 async def _plan_drain(client: Client, name: str, result: PlanResponse) -> Document:
     """Add the outcome of a drain to `result`, and return the other fields of the status."""
-    drain_steps.cordon(node := await client.get(Node, name))
+    node = await client.get(Node, name)
+    drain_steps.cordon(node)
     chosen = select_pods(await drain_steps.pods_on(client, name), _DRAIN)
     changes = [write_operation(node, patch=True), *map(_DRAIN.removal, chosen.pods_to_evict)]
     plan = await client.plan(changes, without_nodes=[name])
@@ -81,17 +84,18 @@ async def _plan_drain(client: Client, name: str, result: PlanResponse) -> Docume
     return {"evicted": _names(chosen.pods_to_evict), "atRisk": at_risk | {"allowLastCopy": last}}
 
 
-async def _plan_order(client: Client, action: str, machine: str, result: PlanResponse) -> Document:
+async def _plan_maintenance(client: Client, action: str, machine: str, result: PlanResponse) -> Document:
     """Add the outcome for each machine to `result`, and return the other fields of the status."""
     is_reboot = action == REBOOT
     spec = MaintenanceSpec(action=action, delete_empty_dir_data=is_reboot, force=is_reboot)
-    order = Maintenance(spec=spec)
-    order.metadata.generate_name = f"{action.lower()}-"
-    order.spec.machines.extend(filter(None, [machine]))
+    maintenance = Maintenance(spec=spec)
+    maintenance.metadata.generate_name = f"{action.lower()}-"
+    if machine:
+        maintenance.spec.machines.append(machine)
     leaving: list[Pod] = []
     refusals = []
     try:
-        async for turn in plan_turns(client, order):
+        async for turn in plan_turns(client, maintenance):
             _add_loss(result, turn.plan, predicted(spec, turn.plan))
             leaving += evictions_for(spec, turn.pods).pods_to_evict
             refusals.append(turn.refusal)

@@ -17,10 +17,10 @@ class ProtocolError(Exception):
     """The client broke the protocol of its connection. The text says how."""
 
 
-async def copy(source: ByteStream, target: ByteStream) -> None:
-    """Copy until `source` ends, no faster than `target` takes it."""
+async def copy(source: ByteStream, destination: ByteStream) -> None:
+    """Copy until `source` ends, no faster than `destination` takes it."""
     while data := await source.read():
-        await target.write(data)
+        await destination.write(data)
 
 
 async def discard(source: ByteStream) -> None:

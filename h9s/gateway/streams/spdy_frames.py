@@ -12,7 +12,8 @@ from h9s.gateway.streams.byte_streams import ProtocolError
 
 #: Of a control frame, and of its headers once they are decompressed. Clients send about 60 bytes.
 MAX_CONTROL_BYTES = 16 * 1024
-#: Of one frame. Clients send a few; thousands of empty ones compress to some bytes, and take milliseconds.
+#: The most headers in one frame. Clients send a few; thousands of empty ones compress to some bytes, and
+#: take milliseconds.
 MAX_HEADERS = 32
 _HEAD = struct.Struct(">II")
 _CONTROL = 1 << 31
@@ -70,7 +71,8 @@ class Frame:
 
 def data_frame(stream: int, data: bytes, *, is_last: bool = False) -> bytes:
     """Return a data frame. `data` must be less than 16 MiB."""
-    return _HEAD.pack(stream, len(data) | _FIN * is_last) + data
+    flags = _FIN if is_last else 0
+    return _HEAD.pack(stream, len(data) | flags) + data
 
 
 def control_frame(kind: FrameType, *words: int, rest: bytes = b"") -> bytes:

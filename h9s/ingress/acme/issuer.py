@@ -49,7 +49,7 @@ _RETRY_SECONDS, _LONGEST_RETRY_SECONDS = 2.0, 60.0
 _MAX_NOTICES, _MAX_NOTICES_OF_INGRESS = 3000, 20
 
 
-class _Plan(NamedTuple):
+class _Agenda(NamedTuple):
     """What there is to do at one look: the orders that are due, the warnings, and when to look again."""
 
     demand: Demand
@@ -122,14 +122,14 @@ class Issuer:
         """Do what is due, or wait until something may be."""
         self._changed.clear()
         state = state_in(await self._secrets.get(config_pb2.Secret, NAMESPACE, self._account, user="account"))
-        plan = await self._plan(state)
-        removal = removal_time(state, plan.demand.dns, ())
-        has_news = any(name not in state.reported for name in plan.notices)
-        if plan.due or has_news or removal <= self._clock.wall():
+        agenda = await self._agenda(state)
+        removal = removal_time(state, agenda.demand.dns, ())
+        has_news = any(name not in state.reported for name in agenda.notices)
+        if agenda.due or has_news or removal <= self._clock.wall():
             await self._election.run(self._lead)
             await asyncio.sleep(_BATCH_SECONDS)
         else:
-            await self._wait(min(plan.next_time, removal))
+            await self._wait(min(agenda.next_time, removal))
 
     async def _lead(self) -> None:
         """Order certificates, and remove records, until nothing is due."""
@@ -154,29 +154,29 @@ class Issuer:
 
         def busy() -> set[Key]:
             # An order that waits for its turn may be a predecessor's, which the authority validates now.
-            return {wanted.secret for wanted in (*running.values(), *(one for one, _ in plan.due))}
+            return {wanted.secret for wanted in (*running.values(), *(one for one, _ in agenda.due))}
 
         async with asyncio.TaskGroup() as group:
             while True:
                 self._changed.clear()
                 running = {task: wanted for task, wanted in running.items() if not task.done()}
-                plan = await self._plan(store.state)
-                await self._report(store, plan)
-                for wanted, step in plan.due:
+                agenda = await self._agenda(store.state)
+                await self._report(store, agenda)
+                for wanted, step in agenda.due:
                     if len(running) < _PARALLEL_ORDERS and not _overlaps(wanted, running.values()):
-                        task = group.create_task(orders.attempt(wanted, step.hosts, plan.demand))
+                        task = group.create_task(orders.attempt(wanted, step.hosts, agenda.demand))
                         task.add_done_callback(lambda _: self._changed.set())
                         running[task] = wanted
-                removal = removal_time(store.state, plan.demand.dns, busy())
+                removal = removal_time(store.state, agenda.demand.dns, busy())
                 if removing is not None and not removing.done():
                     removal = float("inf")
                 elif removal <= self._clock.wall():
-                    removing = group.create_task(self._remove_records(prover, plan.demand.dns, busy))
+                    removing = group.create_task(self._remove_records(prover, agenda.demand.dns, busy))
                     removing.add_done_callback(lambda _: self._changed.set())
                     removal = float("inf")
                 elif not running:
                     break
-                await self._wait(min(plan.next_time, removal))
+                await self._wait(min(agenda.next_time, removal))
         await validator.publish()
 
     async def _remove_records(
@@ -194,7 +194,7 @@ class Issuer:
         await is_set_within(self._changed, min(until - self._clock.wall(), HOUR))
         await asyncio.sleep(_BATCH_SECONDS)
 
-    async def _plan(self, state: AcmeState) -> _Plan:
+    async def _agenda(self, state: AcmeState) -> _Agenda:
         dns = await self._dns_settings()
         demand = demand_of(
             self._tracker.ingresses.items(),
@@ -236,7 +236,7 @@ class Issuer:
             (one for one in steps if one[1].hosts),
             key=lambda one: (one[1].failures, placed[one[0].secret[0]]),
         )
-        return _Plan(demand, due, notices, min((step.next_time for _, step in steps), default=float("inf")))
+        return _Agenda(demand, due, notices, min((step.next_time for _, step in steps), default=float("inf")))
 
     async def _dns_settings(self) -> DnsSettings | None:
         try:
@@ -257,7 +257,7 @@ class Issuer:
 
     async def _read(self, name: Key) -> Stored:
         parsed, stored = self._stored.setdefault(name, (None, Stored()))
-        # So that other tasks run between two Secrets.
+        # Let other tasks run between two Secrets.
         await asyncio.sleep(0)
         try:
             secret = await self._secrets.get(config_pb2.Secret, *name, user="/".join(name))
@@ -270,9 +270,9 @@ class Issuer:
             self._stored[name] = version, stored
         return stored
 
-    async def _report(self, store: StateStore, plan: _Plan) -> None:
+    async def _report(self, store: StateStore, agenda: _Agenda) -> None:
         """Record the warnings that nobody has recorded yet, and forget what is over."""
-        for name, (_, problem) in plan.notices.items():
+        for name, (_, problem) in agenda.notices.items():
             ingress = self._tracker.ingresses.get(*problem.ingress)
             if name not in store.state.reported and ingress is not None:
                 self._recorder.record(ingress, "Warning", problem.reason, problem.message)
@@ -282,9 +282,9 @@ class Issuer:
         async with store.change() as state:
             kept = {name: uid for name, uid in state.reported.items() if uid in of_others}
             state.reported.clear()
-            state.reported.update(kept | {name: uid for name, (uid, _) in plan.notices.items()})
+            state.reported.update(kept | {name: uid for name, (uid, _) in agenda.notices.items()})
             for host, namespace in list(state.holders.items()):
-                if plan.demand.holders.get(host) != namespace:
+                if agenda.demand.holders.get(host) != namespace:
                     del state.holders[host]
 
 

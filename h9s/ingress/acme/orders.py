@@ -50,7 +50,7 @@ from h9s.monitoring.certificates import date_of
 
 logger = logging.getLogger(__name__)
 
-#: For one attempt. The next one continues the same order.
+#: The time for one attempt. The next one continues the same order.
 ATTEMPT_SECONDS = 300.0
 #: More for each host that is proven by DNS, beside the wait for the name servers.
 _RECORD_SECONDS = 10.0

@@ -123,7 +123,8 @@ def next_step(
             gap = max((stored.not_after - stored.not_before) * _RENEWAL_GAP, MINUTE)
             if suggested is not None and len(duplicates) < _QUICK_DUPLICATES:
                 gap = min(gap, _SUGGESTED_GAP)
-            time = max([time, *(last + gap for last in duplicates[-1:])])
+            if duplicates:
+                time = max(time, duplicates[-1] + gap)
         elif (allowed := _duplicate_time(duplicates)) > now:
             reason = f"its hosts have had {_QUICK_DUPLICATES} certificates in a week"
             warn(

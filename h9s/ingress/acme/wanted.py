@@ -40,7 +40,7 @@ class Demand:
     """What all Ingresses ask for."""
 
     certificates: tuple[Wanted, ...]
-    #: Of `tls:` entries without a Secret.
+    #: The problems of `tls:` entries without a Secret.
     problems: tuple[Problem, ...]
     #: The namespace that may get certificates for a host.
     holders: Mapping[str, str]

@@ -82,11 +82,11 @@ class OpenApi:
         self._v3_bodies = {key: made for key, made in self._v3_bodies.items() if key in groups.resources}
         remote = {each.path: each.openapi_hash for each in groups.remote}
         own = {path: self._v3(groups, path).hash for path in groups.resources if path not in remote}
-        index = {
-            path[1:]: {"serverRelativeURL": V3 + path + (digest and f"?hash={quote(digest, safe='')}")}
-            for path, digest in (own | remote).items()
-            if digest is not None
-        }
+        index = {}
+        for path, digest in (own | remote).items():
+            if digest is not None:
+                query = f"?hash={quote(digest, safe='')}" if digest else ""
+                index[path[1:]] = {"serverRelativeURL": V3 + path + query}
         return StaticBody(orjson.dumps({"paths": index}))
 
 

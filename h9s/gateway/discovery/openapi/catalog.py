@@ -121,7 +121,12 @@ def _required(name: str) -> set[str]:
 
 def _own_field(field: FieldDescriptor, api_version: str) -> Field:
     value = map_value(field) or field
-    shape = MAP if value is not field else LIST if field.is_repeated else ""
+    if value is not field:
+        shape = MAP
+    elif field.is_repeated:
+        shape = LIST
+    else:
+        shape = ""
     if value.message_type is None:
         return Field(field.number, field.json_name, shape, _SCALAR_NAMES[value.type])
     name = "Time" if value.message_type.name == "Timestamp" else value.message_type.name

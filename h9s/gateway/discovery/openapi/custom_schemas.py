@@ -12,7 +12,7 @@ from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.discovery.groups import Document
 
 _PRESERVE = "x-kubernetes-preserve-unknown-fields"
-#: With every `x-kubernetes-` keyword.
+#: The keywords that OpenAPI v2 keeps, beside those that begin with `x-`.
 _V2_KEYWORDS = frozenset(
     {
         *("type", "format", "title", "description", "example", "enum", "pattern", "minLength", "maxLength"),

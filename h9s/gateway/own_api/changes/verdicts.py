@@ -163,7 +163,8 @@ class Verdicts:
                 )
                 waiting.append(identity)
                 continue
-            if self._sent.get(uid := obj.metadata.uid) != (verdict := verdict.abridged()):
+            uid, verdict = obj.metadata.uid, verdict.abridged()
+            if self._sent.get(uid) != verdict:
                 self._sent[uid] = verdict
                 changed[type(obj).__name__, verdict].append(uid)
         snapshot.outdated.update(dict.fromkeys(waiting))
@@ -174,12 +175,14 @@ class Verdicts:
         namespaces in silence, but a rule must know whether an object is missing or hidden. The answers hold:
         the stream ends when permissions change."""
         queries = list(islice(self._unread, _QUERIES_PER_REVIEW))
-        review = await self._client.review_self(
-            ResourceAccess(verb=verb, group=kind.group, resource=kind.plural, namespace=each.namespace)
-            for each in queries
-            for kind in [kind_of(each.cls)]
-            for verb in ("list", "watch")
-        )
+        accesses: list[ResourceAccess] = []
+        for each in queries:
+            kind = kind_of(each.cls)
+            accesses += [
+                ResourceAccess(verb=verb, group=kind.group, resource=kind.plural, namespace=each.namespace)
+                for verb in ("list", "watch")
+            ]
+        review = await self._client.review_self(accesses)
         for each, *denials in zip(queries, review.denials[::2], review.denials[1::2], strict=True):
             self._snapshot.lists[each] = kind_of(each.cls) in self._kinds and not any(denials)
         self._unread.clear()

@@ -17,7 +17,7 @@ from h9s.syntax.names import LAST_APPLIED
 Document = dict[str, Any]
 
 MAX_FIELDS = 100
-#: Of one value, as JSON.
+#: The limit for one value, as JSON.
 MAX_VALUE_LENGTH = 4096
 
 

@@ -111,7 +111,8 @@ async def _read_revisions(
 def _revisions(revisions: Sequence[history_pb2.Revision], query: Query) -> list[Document]:
     items = []
     for each in revisions:
-        if changes := [found for change in each.changes if (found := _selected(each, change, query))]:
+        changes = [found for change in each.changes if (found := _selected(each, change, query))]
+        if changes:
             namespaces = {change.get("namespace") for change in changes}
             namespace = namespaces.pop() if len(namespaces) == 1 else None
             items.append({**_head(each, str(each.revision), namespace), "changes": changes})
@@ -172,7 +173,8 @@ def _head(
 
 def _parse_token(token: str) -> tuple[int, int, str]:
     """Return the two revisions in a continue token, and the apiserver's own token."""
-    first, last, rest = [*token.split("-", 2), "", ""][:3]
+    first, _, after_first = token.partition("-")
+    last, _, rest = after_first.partition("-")
     if not token.isascii() or not all(text.isdigit() and len(text) < 19 for text in (first, last)):
         raise bad_request(_DAMAGED_TOKEN)
     return int(first), int(last), rest

@@ -33,7 +33,7 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
     require_type(document, request.resource.kind, request.resource.api_version)
     spec = field_of(document, "spec", dict) or {}
     _require_known(request, spec, "spec", _SPEC_FIELDS)
-    targets = await _targets(request, field_of(document, "spec.objects", list) or [])
+    to_undo = await _objects_to_undo(request, field_of(document, "spec.objects", list) or [])
     revision = await find_revision(client, _point(request, document))
     status: Document = {"toRevision": revision}
 
@@ -45,7 +45,7 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
         return answer
 
     try:
-        restorations = await undo(client, targets, revision, commit)
+        restorations = await undo(client, to_undo, revision, commit)
     except FutureRevisionError as error:
         raise bad_request(error.message) from error
     except RefusedError as error:
@@ -72,13 +72,13 @@ def _point(request: ApiRequest, document: Document) -> str:
     return str(revision) if time is None else time
 
 
-async def _targets(request: ApiRequest, objects: list[Any]) -> list[ObjectToUndo]:
+async def _objects_to_undo(request: ApiRequest, objects: list[Any]) -> list[ObjectToUndo]:
     if not objects:
         raise request.invalid("spec.objects", f"required: 1 to {MAX_OBJECTS} objects", FieldCode.REQUIRED)
     if len(objects) > MAX_OBJECTS:
         raise request.invalid("spec.objects", f"too many: 1 to {MAX_OBJECTS} objects", FieldCode.TOO_MANY)
     kinds: dict[str, Kind] = {}
-    targets: dict[tuple[str, str, str], ObjectToUndo] = {}
+    to_undo: dict[tuple[str, str, str], ObjectToUndo] = {}
     for index, named in enumerate(objects):
         path = f"spec.objects[{index}]"
         if not isinstance(named, dict) or not all(isinstance(value, str) for value in named.values()):
@@ -94,10 +94,10 @@ async def _targets(request: ApiRequest, objects: list[Any]) -> list[ObjectToUndo
             raise request.invalid(
                 f"{path}.namespace", f"forbidden: a {kind.kind} has none", FieldCode.FORBIDDEN
             )
-        if (kind.resource, namespace, name) in targets:
+        if (kind.resource, namespace, name) in to_undo:
             raise request.invalid(path, f"duplicate value: {kind.kind} {name!r}", FieldCode.DUPLICATE)
-        targets[kind.resource, namespace, name] = ObjectToUndo(kind, namespace, name)
-    return list(targets.values())
+        to_undo[kind.resource, namespace, name] = ObjectToUndo(kind, namespace, name)
+    return list(to_undo.values())
 
 
 def _require_known(request: ApiRequest, fields: Document, path: str, known: Sequence[str]) -> None:
@@ -109,6 +109,11 @@ def _require_known(request: ApiRequest, fields: Document, path: str, known: Sequ
 
 def _result(restoration: Restoration) -> Document:
     current, wanted, remarks = restoration
-    verb = "created" if current is None else "unchanged" if restoration.is_unchanged else "changed"
+    if current is None:
+        verb = "created"
+    elif restoration.is_unchanged:
+        verb = "unchanged"
+    else:
+        verb = "changed"
     noted = {"remarks": remarks} if remarks else {}
     return {"verb": verb, **reference(wanted), **changed_fields(current, wanted), **noted}

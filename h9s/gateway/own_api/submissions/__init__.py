@@ -60,7 +60,7 @@ async def serve(
         )
         return _answer(request, results, found, dry_run=options.dry_run)
     reading = await _read(budget, spec.text, spec.namespace, definitions)
-    planner: outcomes.SubmissionMode
+    mode: outcomes.SubmissionMode
     if spec.mode == "Edit":
         original = await _read(budget, spec.original, spec.namespace, definitions)
         if len(original.manifests) != 1 or _has_errors(original.problems):
@@ -68,11 +68,11 @@ async def serve(
                 "spec.original", "required: the one object as it was before the edit", FieldCode.REQUIRED
             )
         _require_same_object(reading, original.manifests[0])
-        planner = partial(outcomes.edit, original=original.manifests[0], now=clock.wall(), force=spec.force)
+        mode = partial(outcomes.edit, original=original.manifests[0], now=clock.wall(), force=spec.force)
     else:
-        plan = outcomes.create if spec.mode == "Create" else outcomes.apply
-        planner = partial(plan, now=clock.wall(), force=spec.force)
-    transaction = Transaction(request, planner)
+        wanted_object = outcomes.create if spec.mode == "Create" else outcomes.apply
+        mode = partial(wanted_object, now=clock.wall(), force=spec.force)
+    transaction = Transaction(request, mode)
     await transaction.run(reading.manifests, dry_run=options.dry_run or _has_errors(reading.problems))
     problems = sorted(
         dict.fromkeys([*reading.problems, *transaction.problems]),

@@ -76,8 +76,10 @@ def _key_at(mapping: dict[str, Any], path: str) -> tuple[str, str] | None:
     """Return the key that a path begins with, and the rest. Keys such as those of labels have dots."""
     for key in sorted(mapping, key=len, reverse=True):
         for spelling in (f"[{key}]", key):
-            if spelling and path.startswith(spelling) and path[len(spelling) :][:1] in ("", ".", "["):
-                return key, path[len(spelling) :]
+            if spelling and path.startswith(spelling):
+                rest = path.removeprefix(spelling)
+                if not rest or rest.startswith((".", "[")):
+                    return key, rest
     return None
 
 

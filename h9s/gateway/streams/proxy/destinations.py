@@ -49,8 +49,10 @@ async def _pod_destination(request: ApiRequest, name: str, port: str, *, uses_tl
     declared = [each for container in pod.spec.containers for each in container.ports]
     if port:
         number = next((each.container_port for each in declared if each.name == port), parse_port(port))
+    elif declared:
+        number = declared[0].container_port
     else:
-        number = declared[0].container_port if declared else 443 if uses_tls else 80
+        number = 443 if uses_tls else 80
     if number is None:
         raise bad_request(f'pod "{name}" has no port "{port}"')
     if not pod.spec.node_name:
@@ -67,22 +69,20 @@ async def _service_destination(request: ApiRequest, name: str, port: str, *, use
             raise unavailable(f'no service port {number} found for service "{name}"')
         port = names[0]
     endpoints, _ = await client.look_up(services_pb2.Endpoints, name, request.namespace)
-    ready = [
-        (address, each.port)
-        for subset in (endpoints.subsets if endpoints else ())
-        for each in subset.ports
-        if each.name == port
-        for address in subset.addresses
-    ]
-    targets = [
+    ready = []
+    for subset in endpoints.subsets if endpoints else ():
+        for each in subset.ports:
+            if each.name == port:
+                ready += [(address, each.port) for address in subset.addresses]
+    destinations = [
         Destination(address.target_ref.name, address.ip, number, uses_tls)
         for address, number in ready
         if address.target_ref.kind == "Pod" and address.target_ref.namespace in ("", request.namespace)
     ]
-    if not targets:
+    if not destinations:
         cause = ": the proxy reaches only pods of the service's namespace" if ready else ""
         raise unavailable(f'no endpoints available for service "{request.name}"{cause}')
-    return client.rng.choice(targets)
+    return client.rng.choice(destinations)
 
 
 def unavailable(message: str) -> StatusError:

@@ -28,18 +28,18 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     """Pass the request on to a pod. Each request has its own connection to the pod. Redirects go back to the
     client."""
     http = request.http
-    target = await find_destination(request)
+    destination = await find_destination(request)
     prefix = f"/api/v1/namespaces/{request.namespace}/{request.resource.plural}/{request.name}/proxy"
     _, mark, query = http.raw_path.partition("?")
     if not request.rest and http.method in ("GET", "HEAD") and not wanted_upgrade(http):
         # Relative links in the page need the slash.
         return web.Response(status=301, headers={"Location": f"{prefix}/{mark}{query}"})
-    address = format_address(target.ip, target.port)
+    address = format_address(destination.ip, destination.port)
     head = _request_head(http, prefix, f"{request.rest or '/'}{mark}{query}", address)
     links = LinkRewriter(prefix, {address, http.headers.get("Host", address)})
     try:
-        async with connect(request.client, request.namespace, target.pod, target.port) as pod:
-            exchange = Exchange(await TlsStream(pod).handshake() if target.uses_tls else pod)
+        async with connect(request.client, request.namespace, destination.pod, destination.port) as pod:
+            exchange = Exchange(await TlsStream(pod).handshake() if destination.uses_tls else pod)
             return await relay(http, head, exchange, partial(_rewrite, links))
     except (NotFoundError, RefusedError, UnavailableError) as error:
         raise unavailable(f"error trying to reach service: {error.message}") from error

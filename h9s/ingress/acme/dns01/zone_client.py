@@ -28,7 +28,7 @@ logger = logging.getLogger(__name__)
 _LABEL = "_acme-challenge"
 #: Nobody has this name, so only a wildcard answers for it.
 _UNUSED_LABEL = "_h9s-no-such"
-_TARGET = re.compile(r"[a-z0-9_.-]+")
+_ALIAS = re.compile(r"[a-z0-9_.-]+")
 _MAX_CNAMES, _MAX_SERVERS = 8, 13
 _QUERY_SECONDS, _RESOLVE_SECONDS = 3.0, 10.0
 
@@ -45,12 +45,12 @@ class ZoneClient:
     async def locate(self, host: str) -> tuple[str, str]:
         name = own = f"{_LABEL}.{host.removeprefix('*.')}"
         for _ in range(_MAX_CNAMES + 1):
-            if not (target := await self._alias_of(name)):
+            if not (alias := await self._alias_of(name)):
                 zone = await self._zone_of(name)
                 if name != own:
                     await self._require_harmless(name, zone)
                 return name, zone
-            name = target
+            name = alias
         raise DnsError(f"its {_LABEL} leads through more than {_MAX_CNAMES} CNAMEs")
 
     async def servers(self, zone: str) -> Mapping[str, Sequence[Server]]:
@@ -86,19 +86,19 @@ class ZoneClient:
             return ""
         return _text(aliases[0].target)
 
-    async def _require_harmless(self, target: str, zone: str) -> None:
+    async def _require_harmless(self, alias: str, zone: str) -> None:
         """Raise DnsError if a record at `alias` could harm somebody else. Whoever owns a host chooses where
         its CNAME leads, which may be in the zones of others."""
-        if not _TARGET.fullmatch(target) or "._domainkey." in target:
-            raise DnsError(f"its {_LABEL} leads to {target}, which cannot be used for validation")
+        if not _ALIAS.fullmatch(alias) or "._domainkey." in alias:
+            raise DnsError(f"its {_LABEL} leads to {alias}, which cannot be used for validation")
         # A wildcard no longer answers for a name that has any record, or has one below it (RFC 4592).
-        name = target
+        name = alias
         while name != zone:
             parent = name.partition(".")[2]
             is_host = not name.startswith("_") and await self._is_in_use(name)
             if is_host and await self._is_in_use(f"{_UNUSED_LABEL}.{parent}"):
                 raise DnsError(
-                    f"its {_LABEL} leads to {target}, where a record could hide the wildcard for {name}: "
+                    f"its {_LABEL} leads to {alias}, where a record could hide the wildcard for {name}: "
                     "delegate to a name that no wildcard covers"
                 )
             name = parent
@@ -112,7 +112,7 @@ class ZoneClient:
     async def _zone_of(self, name: str) -> str:
         zone = name
         while zone:
-            # For an alias, a resolver would go on to the target, which may fail.
+            # A resolver would follow a CNAME, which may fail.
             if not await self._resolve(zone, "CNAME") and await self._resolve(zone, "SOA"):
                 return zone
             zone = zone.partition(".")[2]
