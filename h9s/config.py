@@ -47,7 +47,7 @@ class ClientConfig:
     current_context: str = ""
     #: The file that it comes from, if it does.
     path: Path | None = field(default=None, compare=False)
-    #: Of a daemon: it talks only to apiservers of this generation (`api.backups.generations`). Not saved.
+    #: A daemon talks only to apiservers of this generation (`api.backups.generations`). It is not saved.
     generation: int | None = field(default=None, compare=False)
     #: After `howbectl login`: the gateways ("host:port") through which it gets tokens. The certificate then
     #: has no rights by itself.

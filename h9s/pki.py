@@ -114,7 +114,7 @@ class Identity:
 
     name: str
     role: str
-    #: Of the User or ServiceAccount.
+    #: The uid of the User or ServiceAccount.
     uid: str = ""
     #: Only for ROLE_USER, once an apiserver has authenticated it.
     groups: tuple[str, ...] = ()

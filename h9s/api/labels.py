@@ -14,7 +14,8 @@ from h9s._pb import meta_pb2
 from h9s.errors import InvalidError
 from h9s.syntax import names
 
-#: Of a selector in text form: an apiserver parses it in its event loop, and compares it with each object.
+#: The limits of a selector in text form: an apiserver parses it in its event loop, and compares it with each
+#: object.
 MAX_REQUIREMENTS = 1000
 MAX_VALUES = 20_000
 

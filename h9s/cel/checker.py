@@ -43,9 +43,9 @@ class StaticType:
 
     #: The class of the values; `object` for dyn.
     kind: type
-    #: Of a list, a map or an optional, if known.
+    #: The type of the elements of a list, a map or an optional, if known.
     element: StaticType | None = None
-    #: Of an object that has no other fields.
+    #: The schemas of the fields, if the value is an object that has no other fields.
     properties: Mapping[str, Schema] | None = None
 
     def __str__(self) -> str:

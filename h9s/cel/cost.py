@@ -23,7 +23,7 @@ class Budget:
         self.left = units
         #: The running evaluation is stopped below it.
         self.floor = 0
-        #: Those whose compilation has been charged.
+        #: The patterns whose compilation has been charged.
         self.patterns: set[str] = set()
 
     def charge(self, units: int) -> None:

@@ -38,7 +38,7 @@ class Program:
         self._frame_size = compiler.frame_size
         self._cost = compiler.cost()
         self._result = result
-        #: Those that the expression uses.
+        #: The variables that the expression uses.
         self.variables = frozenset(self._slots)
 
     def evaluate(self, variables: Mapping[str, Any], *, budget: Budget | None = None) -> Any:

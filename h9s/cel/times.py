@@ -78,7 +78,7 @@ class Duration:
 class Timestamp:
     """A point in time."""
 
-    #: Since 1970.
+    #: The nanoseconds since 1970.
     nanoseconds: int
 
     def __post_init__(self) -> None:

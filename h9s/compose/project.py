@@ -68,7 +68,8 @@ class Project:
     extended: frozenset[str] = frozenset()
     #: The variables that it uses, and that have no value.
     unset: frozenset[str] = frozenset()
-    #: Of large read-only folders, so that each is read once however often the project is converted.
+    #: The fingerprints of large read-only folders, so that each is read once however often the project is
+    #: converted.
     fingerprints: dict[object, str] = field(default_factory=dict, compare=False)
 
     @property

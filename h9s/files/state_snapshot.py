@@ -25,7 +25,7 @@ from h9s.errors import DamagedError, UnsupportedError
 FORMAT_VERSION = 1
 KEYS_FORMAT_VERSION = 1
 MAGIC = b"H9SBACKUP1\n"
-#: As long as `MAGIC`.
+#: This has the same length as `MAGIC`.
 MAGIC_WITH_KEYS = b"H9SSERVER1\n"
 
 _FRAME = struct.Struct("<II")
@@ -39,7 +39,7 @@ class StateSnapshotSummary(NamedTuple):
     objects: int
     requests: int
     size_bytes: int
-    #: Of all records but the last.
+    #: The hash of all records but the last.
     sha256: bytes
     #: Whether the cluster's keys stand before the state.
     has_keys: bool = False

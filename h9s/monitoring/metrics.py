@@ -293,7 +293,7 @@ INTERVAL_SECONDS = 0.01
 #: more often than all its work does. Such a loop's next long turn is missed if it ends between two looks.
 _CALM_INTERVAL_SECONDS = 0.25
 _CALM_SECONDS = 1.0
-#: The same for a loop that has had little to do for much longer.
+#: The interval and the quiet time for a loop that has had little to do for much longer.
 _IDLE_INTERVAL_SECONDS, _IDLE_SECONDS = 1.0, 20.0
 #: The share of a processor from which a loop has more than little to do.
 _BUSY_SHARE = 0.1

@@ -24,7 +24,7 @@ from h9s.network import veth
 
 _MAIN_TABLE = 254
 _PERMANENT, _REACHABLE = 0x80, 0x02
-#: Of an entry in a device's own table of hardware addresses.
+#: The flag of an entry in a device's own table of hardware addresses.
 _ITSELF = 0x02
 _IFF_UP = 0x1
 _RTN_UNICAST = 1

@@ -19,7 +19,7 @@ NESTED = 0x8000
 _ERROR, _DONE = 2, 3
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
-#: Of netfilter's own header: family, version, resource.
+#: The layout of netfilter's own header: family, version, resource.
 _NETFILTER = struct.Struct("=BBH")
 _TYPE_MASK = 0x3FFF
 _RECEIVE_BYTES = 1 << 18

@@ -25,7 +25,7 @@ _DELETE_NEIGHBOUR = 29
 _DELETE_RULE = 33
 _IFF_UP = 0x1
 _WHOLE_ADDRESS, _PERMANENT = 32, 0x80
-#: Of nftables: a table, a chain, a rule is deleted.
+#: The subsystem nftables, and its messages for a deleted table, chain or rule.
 _NFTABLES = 10
 _DELETIONS = (2, 5, 8)
 _BUFFER_BYTES = 1 << 20

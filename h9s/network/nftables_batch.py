@@ -147,7 +147,7 @@ class BatchSocket:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _SEND_BYTES)
         self._socket.bind((0, 0))
-        #: Under which the kernel tells of what is done here.
+        #: The id under which the kernel reports the changes that this socket makes.
         self.port_id: int = self._socket.getsockname()[0]
 
     def run(self, batch: Batch) -> None:

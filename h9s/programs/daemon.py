@@ -266,8 +266,8 @@ def _innermost(error: BaseException) -> BaseException:
     return error
 
 
-#: Of scheduler and controller manager. Whatever they want written, the apiservers have to do: on a machine
-#: that they share with them, a control loop that gets ahead only makes everybody wait.
+#: The niceness of scheduler and controller manager. Whatever they want written, the apiservers have to do: on
+#: a machine that they share with them, a control loop that gets ahead only makes everybody wait.
 CONTROL_LOOP_NICE = 5
 NICE_HELP = (
     "The nice value of the process. With a higher value, it gets less CPU time when the machine is busy."

@@ -19,7 +19,7 @@ class BackendError(H9sError):
 class Backend(Protocol):
     """Something that forwards connections to Services."""
 
-    #: Its name in the option `--mode`.
+    #: The backend's name in the option `--mode`.
     mode: str
 
     async def apply(self, changes: Changes) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 DEFAULT_REGISTRY = "docker.io"
-#: Of the image that each howbelet makes for its pods' sandboxes.
+#: The repository of the image that each howbelet makes for its pods' sandboxes.
 SANDBOX_REPOSITORY = "h9s/pause"
 SANDBOX_TAG = "1"
 SANDBOX_IMAGE = f"{SANDBOX_REPOSITORY}:{SANDBOX_TAG}"

@@ -18,7 +18,7 @@ from h9s.syntax.names import user_name_problem
 
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 APPROVED, DENIED, FAILED = "Approved", "Denied", "Failed"
-#: Also the default.
+#: The longest validity that a request can get, which is also the default.
 LONGEST_SECONDS = 365 * pki.DAY_SECONDS
 _CLIENT_USAGES = ("client auth", "digital signature", "key encipherment")
 

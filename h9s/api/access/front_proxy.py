@@ -5,5 +5,5 @@ from __future__ import annotations
 USER_HEADER = "X-Remote-User"
 UID_HEADER = "X-Remote-Uid"
 GROUP_HEADER = "X-Remote-Group"
-#: It is followed by the key, percent-encoded.
+#: This prefix is followed by the key, percent-encoded.
 EXTRA_PREFIX = "X-Remote-Extra-"

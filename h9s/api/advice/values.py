@@ -10,7 +10,7 @@ from h9s.api.cluster.components import CONTROL_PLANE_LABEL
 from h9s.api.rules import check
 from h9s.syntax import quantity
 
-#: For one object.
+#: The most warnings that one object gets.
 MAX_WARNINGS = 20
 #: Labels of nodes, and those that have replaced them.
 _OLD_LABELS = {

@@ -19,7 +19,7 @@ from h9s.api.custom_resources.value_validation import value_errors
 from h9s.api.custom_resources.versions import content_as_read
 from h9s.errors import FieldCode, FieldError, InvalidError
 
-#: Of objects and lists in each other.
+#: How deeply objects and lists may be nested.
 MAX_DEPTH = 64
 _CHEAP_SCHEMA_BYTES = 16 * 1024
 _CHEAP_CONTENT_BYTES = 4 * 1024

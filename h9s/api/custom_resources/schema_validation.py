@@ -22,9 +22,9 @@ from h9s.api.custom_resources.structure import Node, node_errors, root_errors
 from h9s.api.custom_resources.value_validation import value_errors
 from h9s.errors import FieldCode, FieldError, InvalidError
 
-#: Of the schema's JSON, in which each level of fields takes two.
+#: How deeply a schema's JSON may be nested. Each level of fields takes two.
 MAX_SCHEMA_DEPTH = 100
-#: Of one version. Gateways and howbectl read a schema in one step.
+#: The most nodes in the schema of one version. Gateways and howbectl read a schema in one step.
 MAX_SCHEMA_NODES = 20_000
 
 _MAX_SHOWN_TURNS = 10**18

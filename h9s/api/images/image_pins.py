@@ -19,9 +19,9 @@ from h9s.api.stacks.stack_labels import NEW_IMAGE, STACK_LABEL
 from h9s.api.workloads.config_changes import CONFIG_CHANGE
 from h9s.api.workloads.pods import top_controller
 
-#: Of an ImagePin: a checksum of its workload's kind and name.
+#: On an ImagePin: a checksum of its workload's kind and name.
 WORKLOAD_LABEL = "h9s.io/workload"
-#: Of an ImagePin: `true` if one of its images was loaded.
+#: On an ImagePin: `true` if one of its images was loaded.
 LOADED_LABEL = "h9s.io/loaded"
 PRESENT, PULLING, FAILED = STATES = ("Present", "Pulling", "Failed")
 #: The message of one reason for Failed, which other nodes may not have.

@@ -144,7 +144,7 @@ class Kind:
     short_names: tuple[str, ...]
     namespaced: bool
     message: type[ApiObject]
-    #: Not shown to users.
+    #: Whether the kind is hidden from users.
     internal: bool = False
     #: Whether its objects can own others, for which the garbage collector watches them. Not so
     #: Events and Leases: there are many, and they change often.
@@ -170,7 +170,7 @@ class Kind:
     created_on_update: bool = False
     #: Whether a DELETE without a propagation policy leaves the dependents, as Kubernetes does for some kinds.
     orphans_by_default: bool = False
-    #: Of a custom kind, if it is known: see `CustomKind`.
+    #: The definition of a custom kind, if it is known: see `CustomKind`.
     definition: extensions_pb2.CustomResourceDefinition | None = None
 
     @cached_property

@@ -126,8 +126,8 @@ def compact_json(value: Any) -> bytes:
     return bytes(memoryview(orjson.dumps(value)))
 
 
-#: Of the objects in an object, such as containers. Each takes over a kilobyte in a gateway, and a
-#: body has room for a million `{}`.
+#: The limit for the objects within one object, such as containers. Each takes over a kilobyte in a gateway,
+#: and a body has room for a million `{}`.
 MAX_PARTS = 100_000
 
 

@@ -28,7 +28,7 @@ class Loaded(NamedTuple):
     """One object that was read from a text."""
 
     message: ApiObject
-    #: As it was written, in the version of today.
+    #: The manifest as it was written, in the version of today.
     written: dict[str, Any]
     #: What was read otherwise than it is written: `web.yaml:1: apps/v1beta1 Deployment is ...`.
     warnings: tuple[str, ...] = ()

@@ -24,7 +24,7 @@ from h9s.api.manifests.json_writer import map_value
 KEY_DEFAULTS = {"protocol": "TCP"}
 #: Messages whose JSON is not made of their fields.
 _OPAQUE = frozenset({"FieldsV1", "IntOrString", "JSONObject", "Struct", "Timestamp"})
-#: Of a field that no schema describes: objects are merged, and all else is replaced.
+#: The rules for a field that no schema describes: objects are merged, and all else is replaced.
 _UNDESCRIBED = Schema({"x-kubernetes-preserve-unknown-fields": True})
 _EMBEDDED_METADATA = Schema(
     {

@@ -9,10 +9,10 @@ from typing import TypeAlias
 from h9s._pb import network_pb2, services_pb2
 from h9s.api.network.cluster_network import number_of, ranges_of
 
-#: Of EndpointSlices: the Service that they belong to, and who keeps them.
+#: On EndpointSlices: the Service that they belong to, and who keeps them.
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
 MANAGED_BY_LABEL = "endpointslice.kubernetes.io/managed-by"
-#: Of EndpointSlices and Endpoints: their Service has no address of its own.
+#: On EndpointSlices and Endpoints: their Service has no address of its own.
 HEADLESS_LABEL = "service.kubernetes.io/headless"
 
 #: (namespace, name).

@@ -97,6 +97,6 @@ def new_from_old(old: M, *, existing_owners: Collection[str]) -> M:
             # The scheduler chooses a node again: the old one may be gone or full.
             new.spec.ClearField("node_name")
         new.ClearField("created_with_node")
-        # Only a pod that exists can get them.
+        # Only a pod that exists can get ephemeral containers.
         new.spec.ClearField("ephemeral_containers")
     return new

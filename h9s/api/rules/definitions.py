@@ -17,7 +17,7 @@ from h9s.syntax.patterns import possessive
 
 #: A group of the Kubernetes project needs it.
 APPROVAL = "api-approved.kubernetes.io"
-#: Of versions, short names, categories, and the columns of a version.
+#: The limit for versions, short names, categories, and the columns of a version.
 MAX_ITEMS = 32
 MAX_SELECTABLE_FIELDS = 8
 MAX_PATH = 512

@@ -12,7 +12,7 @@ from h9s.api.rules.check import FieldErrors
 from h9s.errors import FieldCode
 from h9s.syntax import names
 
-#: Those that Kubernetes has for resources. A rule may name others.
+#: The verbs that Kubernetes has for resources. A rule may name others.
 VERBS = (
     *("*", "get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"),
     *("approve", "attest", "bind", "escalate", "impersonate", "proxy", "sign", "use"),

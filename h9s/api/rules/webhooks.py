@@ -13,7 +13,7 @@ from h9s.api.rules.check import FieldErrors
 from h9s.errors import FieldCode
 from h9s.syntax import names
 
-#: Of AdmissionReview and ConversionReview.
+#: The supported versions of AdmissionReview and ConversionReview.
 REVIEW_VERSIONS = ("v1", "v1beta1")
 _OPERATIONS = ("CREATE", "UPDATE", "DELETE", "CONNECT", "*")
 _MAX_TIMEOUT_SECONDS = 30

@@ -7,7 +7,7 @@ import copy
 from h9s._pb import core_pb2
 from h9s.api.workloads import pods
 
-#: On a pod that is to move: its own uid, so that no template or copy can carry the order.
+#: On a pod that is to move: its own uid, so that no template or copy can carry the mark.
 MOVE = "h9s.io/move"
 #: On a moving pod once its replacement is created, so that there is only one.
 MOVE_STARTED = "h9s.io/move-started"

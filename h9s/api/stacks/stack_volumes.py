@@ -18,29 +18,29 @@ from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s.api.workloads import pods
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
 
-#: Of a Deployment or Job, and from there of its pods: the claim for the VOLUMEs of their images.
+#: On a Deployment or Job, and from there of its pods: the claim for the VOLUMEs of their images.
 IMAGE_VOLUMES = "h9s.io/image-volumes"
-#: Of a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
+#: On a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
 VOLUMES_FROM = "h9s.io/volumes-from"
 #: Why a container waits whose image has VOLUMEs while its pod lacks the claim. The message names them.
 NEEDS_CLAIM, NEEDS_CLAIM_FOR = "WaitingForVolume", "it gets a volume for the data in "
-#: Of a claim for VOLUMEs: the folders that it was made for, one per line.
+#: On a claim for VOLUMEs: the folders that it was made for, one per line.
 UNNAMED = "h9s.io/unnamed-volumes"
 
-#: Of a claim: the folder or file of the project that it stands for.
+#: On a claim: the folder or file of the project that it stands for.
 FOLDER = "h9s.io/folder"
-#: Of a claim: `true` if it is a read-only copy, which a deploy deletes when nothing uses it.
+#: On a claim: `true` if it is a read-only copy, which a deploy deletes when nothing uses it.
 IS_COPY = "h9s.io/is-copy"
-#: Of a claim: `true` once the stack mounts the SMB share in whose place an earlier version made it.
+#: On a claim: `true` once the stack mounts the SMB share in whose place an earlier version made it.
 REPLACED = "h9s.io/replaced-by-share"
-#: Of a claim: `PUSHED,PULLED`, the last fingerprints of local files; `pending` before the first push ends.
+#: On a claim: `PUSHED,PULLED`, the last fingerprints of local files; `pending` before the first push ends.
 CONTENT, PENDING = "h9s.io/content", "pending"
 #: In place of `PUSHED` while a later push writes among the old files. It stays if howbectl is killed.
 PARTIAL = "partial"
-#: Of a claim: `true` if it stands for a single file, which it has under the name `file`.
+#: On a claim: `true` if it stands for a single file, which it has under the name `file`.
 IS_FILE, FILE = "h9s.io/is-file", "file"
 
-#: Of a pod that may run the archiver. `helper`: it exists for that. `stopped`: its containers are stopped.
+#: On a pod that may run the archiver. `helper`: it exists for that. `stopped`: its containers are stopped.
 TRANSFER, HELPER, STOPPED = "h9s.io/transfer", "helper", "stopped"
 HELPER_IMAGE = f"{SANDBOX_REPOSITORY}:1"
 #: A command that the howbelet runs for a container, whose image need not have tar. `pack PATH` writes an

@@ -12,7 +12,7 @@ from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
 from h9s.api.kinds import ApiObject, M
 
-#: Of a workload: the replicas that it had before it was stopped, or `true` if it has no such field. A
+#: On a workload: the replicas that it had before it was stopped, or `true` if it has no such field. A
 #: DaemonSet also gets it as a node selector, which no node matches.
 STOPPED = "h9s.io/stopped"
 

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncObject, SyncRequest, SyncStatus
 from h9s.errors import InvalidError
 
-#: Of the Leases, and of service accounts for the whole cluster.
+#: The namespace of the Leases, and of service accounts for the whole cluster.
 NAMESPACE = "h9s-system"
 LEASE = "syncs"
 #: On what `howbectl sync add` has created for a sync.

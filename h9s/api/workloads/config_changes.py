@@ -8,12 +8,12 @@ from typing import Any, TypeAlias
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s.api.kinds import ApiObject
 
-#: Of a Deployment, StatefulSet or DaemonSet: with `"true"` it rolls out when the data changes of a ConfigMap
+#: On a Deployment, StatefulSet or DaemonSet: with `"true"` it rolls out when the data changes of a ConfigMap
 #: or Secret that its variables or volumes use.
 ROLLOUT_ON_CHANGE = "h9s.io/rollout-on-change"
-#: Of a workload with `rollout-on-change`, written only by h9s: the versions that it has last seen.
+#: On a workload with `rollout-on-change`, written only by h9s: the versions that it has last seen.
 CONFIG_VERSIONS = "h9s.io/config-versions"
-#: Of a pod template, written by h9s: the last change for which `rollout-on-change` has replaced the pods.
+#: On a pod template, written by h9s: the last change for which `rollout-on-change` has replaced the pods.
 CONFIG_CHANGE = "h9s.io/config-change"
 
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet

@@ -25,7 +25,7 @@ class URL:
     """The result of `url(text)`."""
 
     scheme: str
-    #: With the port.
+    #: The host with its port.
     host: str
     hostname: str
     port: str

@@ -24,7 +24,7 @@ _SPACE = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map
 _CLAUSE = re.compile(r"%(?:\.([0-9]{1,3}))?(.?)", re.DOTALL)
 #: What one call into RE2 costs.
 _MATCH_UNITS = 6
-#: For compiling a pattern, and for failing to.
+#: The rates for compiling a pattern, and for failing to.
 _INSTRUCTIONS_PER_UNIT = 4
 _TOO_LARGE_UNITS = 600_000
 

@@ -16,7 +16,7 @@ GATEWAY_NAME = "kubernetes"
 LOCAL_API_HOST = "127.0.0.1"
 #: Counted from the base port: the port of a gateway, and the one of that host which leads to all gateways.
 GATEWAY_OFFSET, LOCAL_API_OFFSET = 4, 43
-#: Of the programs that give kubectl its credentials.
+#: The API version of the programs that give kubectl its credentials.
 EXEC_VERSION = "client.authentication.k8s.io/v1"
 
 

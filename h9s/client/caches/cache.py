@@ -61,8 +61,8 @@ class Cache:
         With `custom_objects` it follows those too, and `classes` must then include their definitions. `retry`
         gives the waits between attempts while the apiservers are unavailable.
         """
-        #: Of all custom kinds, by `custom_key`; without content, annotations and managed fields. The objects
-        #: of a new definition come after it in the same watch, so no kind is ever known in part.
+        #: The objects of all custom kinds, by `custom_key`; without content, annotations and managed fields.
+        #: The objects of a new definition come after it in the same watch, so no kind is ever known in part.
         self.custom_objects = Collection(CustomObject, isolate_handlers=True, key=_key_of_custom)
         self._has_custom_objects = custom_objects
         #: Set after the first list.

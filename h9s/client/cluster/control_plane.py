@@ -33,7 +33,7 @@ Q = TypeVar("Q", bound=Message)
 #: then from one query to the next.
 _FIRST_SECONDS = 2.0
 _INTERVAL_SECONDS = 60.0
-#: The same if there is a sign of a change, such as a server that has failed.
+#: The interval if there is a sign of a change, such as a server that has failed.
 _URGENT_SECONDS = 1.0
 #: How long a server may take to answer, in seconds.
 _TIMEOUT_SECONDS = 5.0

@@ -50,7 +50,7 @@ _CONNECT_LIMIT = "grpc.min_reconnect_backoff_ms"
 #: A transport doubles that limit for a server whose handshakes take longer, up to this.
 _LONGEST_CONNECT_MS = 16_000
 
-#: For every channel to a server of h9s.
+#: The options of every channel to a server of h9s.
 CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     # Reconnect soon after a server is back, and give up an attempt that hangs after a second.
     ("grpc.initial_reconnect_backoff_ms", 100),

@@ -63,7 +63,7 @@ class TlsClient:
         ):
             return None
         context = _client_context(certificate, credential=self._credential)
-        # It must not become an authority for others.
+        # The certificate must not become an authority for others.
         return None if context.get_ca_certs() else context
 
 

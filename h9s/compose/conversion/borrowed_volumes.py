@@ -38,7 +38,7 @@ class Loan(NamedTuple):
 class Holdings:
     """The volumes of one service. Both fields are in the order in which its pod has them."""
 
-    #: By target.
+    #: The mounts by their paths in the container.
     mounts: dict[str, Mount] = field(default_factory=dict)
     loans: dict[Loan, None] = field(default_factory=dict)
 

@@ -131,13 +131,13 @@ class Service:
     local_volumes: set[str] = field(default_factory=set)
     #: The ports that its Ingresses name, and whether requests get there.
     routed_ports: dict[int, bool] = field(default_factory=dict)
-    #: It has labels for a Traefik that runs.
+    #: Whether the service has labels for a Traefik that runs.
     is_proxied: bool = False
-    #: That Traefik runs in its pod.
+    #: Whether that Traefik runs in the service's pod.
     has_traefik: bool = False
     #: Clients reach a proxy at its published ports.
     has_proxy_ports: bool = False
-    #: Its `ports` and `expose`.
+    #: The service's `ports` and `expose`.
     described_ports: list[DescribedPort] = field(default_factory=list)
 
     def metadata_of(self, keys: Keys) -> Model:

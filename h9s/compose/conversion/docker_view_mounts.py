@@ -12,11 +12,11 @@ from h9s.compose.project import Model
 
 #: Names of images whose programs need no more than the view, or pass it on.
 _LABEL_READERS = re.compile(r"traefik|prometheus|vmagent|victoria-metrics|(docker-)?socket-proxy")
-#: Those that are there to read labels, but may ask for more, such as statistics.
+#: Programs that are there to read labels, but may ask for more, such as statistics.
 _DASHBOARDS = re.compile(r"glance|homepage|flame|autokuma|tinyauth")
-#: Those that start containers of their own, for which any Docker will do.
+#: Programs that start containers of their own, for which any Docker will do.
 _RUNNERS = re.compile(r"(.*[-_])?runner(-docker)?|woodpecker-agent|jenkins")
-#: Those that need more, and what does their work in h9s.
+#: Programs that need more, and what does their work in h9s.
 _REPLACEMENTS = {
     r"watchtower|ouroboros|shepherd|diun|wud|whats-up-docker|cup": (
         "`howbectl stack deploy --pull` updates images"
@@ -40,13 +40,13 @@ _OF_ONE_MACHINE = (
 
 
 def only_reads_labels(service: Model) -> bool:
-    """Return whether it mounts the socket, and its image is known to read labels with it."""
+    """Return whether the service mounts the socket, and its image is known to read labels with it."""
     program = _program(service.get("image"))
     return has_socket(service) and any(each.fullmatch(program) for each in (_LABEL_READERS, _DASHBOARDS))
 
 
 def convert_socket(service: Service, entry: Keys, target: str) -> bool:
-    """Give a service the cluster's view at `target` if it is chosen for that. Returns whether it is."""
+    """Mount the cluster's view of Docker if the service is chosen for that, and return whether it is."""
     is_reader = service.name in service.stack.routing.readers
     program = _program(service.keys.peek("image"))
     if is_reader:
@@ -95,7 +95,7 @@ def note_remote_engine(service: Service) -> None:
 
 
 def add_grant(stack: Stack, origin: Keys) -> None:
-    """Add the ServiceAccount that reads the view, and its right to."""
+    """Add the ServiceAccount that reads the view, and the binding that allows it to."""
     account, group = docker_view.account_name(stack.name), "rbac.authorization.k8s.io"
     stack.add("v1/ServiceAccount", account, {"automountServiceAccountToken": False}, origin)
     binding = {

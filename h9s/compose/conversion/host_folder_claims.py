@@ -18,7 +18,7 @@ from h9s.api.stacks.stack_names import digest, object_name
 from h9s.compose import files
 from h9s.compose.project import Model, Project
 
-#: Of files that programs fill themselves.
+#: The endings of files that programs fill themselves.
 DATA_ENDINGS = (".json", ".db", ".sqlite", ".sqlite3", ".log", ".txt")
 _FILE_ENDINGS = (
     *DATA_ENDINGS,
@@ -28,7 +28,7 @@ _FILE_ENDINGS = (
 
 
 def shared_ending(source: str, target: str) -> str:
-    """Return the ending that both have, such as `.conf`: a sign of a file. "" if there is none."""
+    """Return the ending that both paths have, such as `.conf`, or "". It is a sign that they name a file."""
     ending = Path(source).suffix
     return ending if ending == Path(target).suffix and ending != ".d" else ""
 
@@ -62,7 +62,7 @@ class Folder:
     #: As the project names it. Not absolute: the next deploy may come from another folder, or another user.
     name: str
     is_file: bool = False
-    #: Of a read-only folder, whose claim has another name for each content.
+    #: Whether this is a read-only folder, whose claim has another name for each content.
     is_copy: bool = False
     #: What lies in it but is mounted from another claim.
     holes: tuple[Path, ...] = ()
@@ -82,7 +82,7 @@ class Folders:
         self._paths_below: dict[Path, set[Path]] = defaultdict(set)
         self._trees: dict[Path, files.Tree | None] = {}
         self._named = {object_name((v or {}).get("name") or n) for n, v in project.model["volumes"].items()}
-        #: Those that a service mounts, by claim.
+        #: The folders that a service mounts, by claim.
         self.used: dict[str, Folder] = {}
         disk = files.disk()
         binds = [
@@ -127,16 +127,18 @@ class Folders:
         return not (is_kept or self.stays_on_node(path))
 
     def has_claim(self, folder: Folder) -> bool:
-        """Return whether its claim exists, filled or not."""
+        """Return whether the folder's claim exists, filled or not."""
         return folder.claim in self._deployed.claims
 
     def has_content(self, container: str, target: str) -> bool:
-        """Return whether the deployed container mounts anything there but the stand-in for a missing file."""
+        """Return whether the deployed container mounts anything at this path but the stand-in for a missing
+        file."""
         secret = self._deployed.mounts.get((container, target))
         return secret is not None and not secret.startswith(f"{container}-empty-")
 
     def is_earlier(self, folder: Folder) -> bool:
-        """Return whether its claim is from a version of h9s that knew nothing of folders in folders."""
+        """Return whether the folder's claim is from a version of h9s that knew nothing of folders in
+        folders."""
         annotations = self._deployed.claims.get(folder.claim)
         return annotations is not None and not {stack_volumes.FOLDER, stack_volumes.CONTENT} & set(
             annotations
@@ -147,7 +149,8 @@ class Folders:
         return str(path) in self._deployed.host_paths
 
     def tree(self, path: Path) -> files.Tree | None:
-        """As `files.read_tree`. It is read once, however many services mount it."""
+        """Return the result of `files.read_tree` for a path. It is read once, however many services mount
+        it."""
         if path not in self._trees:
             self._trees[path] = files.read_tree(path, [each.path for each in self.below(path)])
         return self._trees[path]

@@ -35,7 +35,7 @@ def convert_mounts(service: Service, holdings: Holdings, folders: Folders) -> No
     _add_loans(service, holdings.loans)
     for entry, owner, read_only in holdings.mounts.values():
         target, kind = posixpath.join("/", entry.take("target")), entry.take("type")
-        # It only ever had an effect on macOS.
+        # This key only ever had an effect on macOS.
         entry.take("consistency")
         if kind == "volume":
             _volume(service, entry, owner, target, read_only=read_only)

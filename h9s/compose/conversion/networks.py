@@ -114,7 +114,7 @@ def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model
                 mode=mode,
             )
         )
-        # It only describes the port.
+        # The name only describes the port.
         entry.take("name")
         described = {"appProtocol": entry.take("app_protocol")} if "app_protocol" in entry else {}
         targets[target, protocol] = _port(target, protocol) | described

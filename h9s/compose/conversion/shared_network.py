@@ -12,7 +12,7 @@ from h9s.syntax.suggestions import suggestion
 _PREFIX = "service:"
 #: Docker refuses them in a container without a network of its own.
 _OF_THE_HOST = ("ports", "networks", "hostname", "dns", "extra_hosts")
-#: Of a pod, for all of its containers.
+#: The fields of a pod that hold for all of its containers.
 _SHARED = ("hostPID", "hostIPC", "shareProcessNamespace", "os", "tolerations", "serviceAccountName")
 
 

@@ -52,7 +52,7 @@ class Conversion:
     order: list[str]
     #: The claims that start with files of the project.
     folders: list[Folder]
-    #: Those of the warnings that name a lost function, and what to do.
+    #: The warnings that name a lost function, and what to do.
     losses: list[str]
     #: What later deploys of this stack and of others get to know.
     record: StackRecord

@@ -13,7 +13,7 @@ from h9s.compose.conversion.volume_shares import SHARE_TYPES
 from h9s.compose.conversion.volumes import flags_of, is_bind, per_machine_path
 
 _MOUNT_TYPES = ("volume", "bind", "tmpfs")
-#: Those of Docker's local driver.
+#: The options of Docker's local driver.
 _OPTIONS = ("type", "device", "o", "size")
 _FILE_SYSTEMS = ("nfs", "nfs4", "tmpfs", *SHARE_TYPES)
 #: What a bind has anyway.
@@ -42,7 +42,7 @@ def _check(service: Service, name: str, keys: Keys, deployed: Deployed) -> None:
         _check_share(service.stack, name, keys, deployed)
         return
     if not unknown:
-        # Not their values, which may be passwords.
+        # Only the names are shown, because the values may be passwords.
         flags = [each.partition("=")[0] for each in flags_of(options) if each not in _BIND_FLAGS]
         if flags and is_bind(options):
             keys.note(

@@ -27,7 +27,7 @@ from h9s.presentation.columns import (
 )
 from h9s.presentation.columns.column import AGE, NAME, NONE, Cell, Column, Program, joined
 
-#: Of the kinds whose cells are computed. The others name their columns in their descriptions.
+#: The columns of the kinds whose cells are computed. The others name their columns in their descriptions.
 _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **pods.COLUMNS,
     **nodes.COLUMNS,

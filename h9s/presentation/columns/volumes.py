@@ -20,7 +20,7 @@ _SHORT_MODES = {
 
 
 def access_modes(modes: Iterable[str]) -> str:
-    """Return `RWO,ROX`, or ""."""
+    """Return the abbreviations of access modes, such as `RWO,ROX`, or ""."""
     return ",".join(_SHORT_MODES.get(mode, mode) for mode in modes)
 
 
@@ -30,7 +30,7 @@ def status_of(obj: volumes_pb2.PersistentVolume | volumes_pb2.PersistentVolumeCl
 
 
 def claim_of(volume: volumes_pb2.PersistentVolume) -> str:
-    """Return `default/data`, or ""."""
+    """Return the volume's claim, such as `default/data`, or ""."""
     ref = volume.spec.claim_ref
     return f"{ref.namespace}/{ref.name}" if ref.name else ""
 

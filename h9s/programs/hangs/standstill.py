@@ -51,7 +51,7 @@ class Trouble(enum.StrEnum):
 
     #: It stands still, and will be restarted if that goes on.
     STALLED = "Stalled"
-    #: It waits for a disk, and is left alone.
+    #: The process waits for a disk, and is left alone.
     BLOCKED = "BlockedOnDisk"
     #: It has stood still for too long, and is restarted.
     HUNG = "Hung"

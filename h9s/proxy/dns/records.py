@@ -35,7 +35,7 @@ from h9s.api.stacks import stack_labels
 #: The records at each name, by type. No tuple is empty or has duplicates.
 Records: TypeAlias = dict[Name, dict[RdataType, tuple[Rdata, ...]]]
 
-#: The same for all SRV records: no endpoint is preferred.
+#: All SRV records have the same weight: no endpoint is preferred.
 _WEIGHT = 100
 _HEADLESS = "None"
 

@@ -37,16 +37,18 @@ class _Member(NamedTuple):
 
 
 class _Network(NamedTuple):
+    """A network of a stack, or one that stacks share."""
+
     name: str
-    #: Of a stack's own network, which others join as STACK_NETWORK; "" for a shared one.
+    #: The namespace of a stack's own network, which others join as STACK_NETWORK; "" for a shared one.
     namespace: str = ""
 
 
 class SharedNames:
-    """Use `*_changed` as handlers of informers."""
+    """The names of stacks' services on their networks. Use `*_changed` as handlers of informers."""
 
     def __init__(self, nodes: Iterable[str] = ()) -> None:
-        """`nodes`: those on this machine, whose pods ask here."""
+        """Start without names. `nodes` are those on this machine, whose pods ask here."""
         #: Increases whenever `knows` may answer differently.
         self.version = 0
         #: False while pods, namespaces and policies are still being read.
@@ -106,8 +108,10 @@ class SharedNames:
         return any(map(_is_of_stack, self._by_name.get(name, {}).values()))
 
     def find(self, name: str, client: str, namespace: str = "", *, dotted_aliases: bool = False) -> list[str]:
-        """Return what NAME, `tasks.NAME` or NAME.NETWORK means for the pod with the address `client`, as
-        names such as `web.shop`. `namespace`: the one that the pod must be in."""
+        """Return what NAME, `tasks.NAME` or NAME.NETWORK means for the pod with the address `client`.
+
+        The results are names such as `web.shop`. `namespace` is the one that the pod must be in.
+        """
         for prefix, plain, network in _readings(name):
             if self.knows(plain) and (dotted_aliases or "." not in plain):
                 found = (self._meant(plain, network, pod) for pod in self._askers(client, namespace))
@@ -118,8 +122,11 @@ class SharedNames:
         return []
 
     def _askers(self, client: str, namespace: str) -> list[PodInfo]:
-        """Return a pod asks before the API has its address, and without a majority the API learns no new one.
-        So an unknown address stands for the pods that may have it."""
+        """Return the pods that may have sent a query from this address.
+
+        A pod asks before the API has its address, and without a majority the API learns no new one. So an
+        unknown address stands for the pods that may have it.
+        """
         pods = [pod for pod in self._local.values() if namespace in ("", pod.namespace)]
         if any(pod.address == client for pod in self._local.values()):
             return [pod for pod in pods if pod.address == client]
@@ -156,7 +163,8 @@ class SharedNames:
         return not (self._confined.get(member.namespace, True) or self._is_copy(member) or is_original)
 
     def _is_copy(self, member: _Member) -> bool:
-        """Copies that an earlier version has restored are known only by their policy."""
+        """Return whether the service belongs to a restored copy. Those of an earlier version are known only
+        by their policy."""
         isolated = self._isolated.get(member.namespace, {}).values()
         return not {"", member.stack}.isdisjoint(isolated) or any(
             backups.COPY_OF in each.metadata.annotations for each in self._services.get(member, {}).values()

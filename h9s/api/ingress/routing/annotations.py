@@ -26,7 +26,7 @@ _MAX_TEXT_LENGTH = 1024
 #: HAProxy counts milliseconds in 31 bits.
 _MAX_TIMEOUT_SECONDS = 24 * 86_400
 _PROTOCOLS = {"HTTP": "http", "AUTO_HTTP": "http", "HTTPS": "https", "GRPC": "h2", "GRPCS": "h2-tls"}
-#: As Go reads them.
+#: The texts that Go reads as booleans.
 _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 
@@ -80,7 +80,7 @@ class BackendOptions:
     forwarded_prefix: str = ""
     max_body_bytes: int = 0
     connect_timeout: int = 0
-    #: For a pod that neither sends nor reads.
+    #: The time limit for a pod that neither sends nor reads.
     idle_timeout: int = 0
     cookie: Cookie | None = None
     #: "http", "https", "h2" or "h2-tls".
@@ -102,7 +102,7 @@ class Annotations:
     force_ssl_redirect: bool = False
     www_redirect: bool = False
     has_regex_paths: bool = False
-    #: For the headers of a response; 0: not set.
+    #: The size limit for the headers of a response, or 0 if it is not set.
     header_bytes: int = 0
     #: The annotation that closes the whole host, not only the paths of this Ingress.
     host_guard: str = ""

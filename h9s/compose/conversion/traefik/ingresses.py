@@ -106,7 +106,8 @@ def _problem(router: Router, match: Match) -> str:
 
 def _stripping(route: _Route) -> Iterator[_Route]:
     """Yield the route in parts, each with the first of the prefixes that its paths have."""
-    for prefix in () if route.closed else route.router.effects.stripped:
+    prefixes = [] if route.closed else route.router.effects.stripped
+    for prefix in prefixes:
         if route.match.path.startswith(prefix):
             yield replace(route, stripped=prefix)
             return

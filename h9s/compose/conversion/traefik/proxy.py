@@ -61,7 +61,7 @@ class Proxy:
     #: Its entry points that are not published, or only at one address.
     private: set[str] = field(default_factory=set)
     on_host_network: bool = False
-    #: It is told where to find Docker.
+    #: Whether Traefik is told where to find Docker.
     has_endpoint: bool = False
     #: Why its default TLS options may ask for client certificates; "" if they do not.
     certificate_demand: str = ""

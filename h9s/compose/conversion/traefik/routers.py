@@ -91,8 +91,8 @@ def read_routers(project: Project, stack: Stack) -> list[Router]:
     _close_twins(routers)
     if not proxy.known_entry_points:
         _protect_https(routers, labels)
-    # Those that redirect HTTP to HTTPS are still open, so that they have not outranked the routers for HTTPS.
-    # They get no route if their host has TLS, because it then redirects by itself.
+    # The routers that redirect HTTP to HTTPS are still open, so that they have not outranked the routers for
+    # HTTPS. They get no route if their host has TLS, because it then redirects by itself.
     for router in noops:
         router.effects.closed = router.effects.closed or _NOOP
     return routers
@@ -211,20 +211,25 @@ def _effects(
 
 def _add_protections(keys: Keys, effects: Effects, entry_points: Sequence[str], routing: Routing) -> None:
     """Let a router have the protection of another stack's entry points, or close it."""
+    if routing.own.names:
+        return
     waived = items(routing.options.harmless_middlewares)
-    for proxy in () if routing.own.names else routing.others:
+    for proxy in routing.others:
         for protection in proxy.guards:
             entry_point = protection.entry_point
             name, ranges = f"{entry_point}@{proxy.stack}", protection.source_ranges
-            applies = name not in waived and (
-                entry_point in entry_points if entry_points else protection.is_default
-            )
-            if applies and not (ranges and effects.annotations.setdefault(_ALLOW_LIST, ranges) == ranges):
+            is_used = (entry_point in entry_points) if entry_points else protection.is_default
+            if name in waived or not is_used:
+                continue
+            if ranges:
+                effects.annotations.setdefault(_ALLOW_LIST, ranges)
+            # An Ingress can only apply an allow-list, and only one.
+            if not ranges or effects.annotations[_ALLOW_LIST] != ranges:
                 effects.closed = (
                     f"an Ingress cannot apply the protection of the entry point {entry_point} of stack "
                     f"{proxy.stack} (if that is not meant for it, deploy with --harmless-middlewares {name})"
                 )
-            elif applies:
+            else:
                 keys.note(
                     "labels",
                     f"the allow-list of the entry point {entry_point} of stack {proxy.stack} applies to it",
