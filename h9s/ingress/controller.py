@@ -46,11 +46,12 @@ class LoadBalancer(Protocol):
 
     @property
     def is_serving(self) -> bool:
-        """Whether it may send requests to any endpoint."""
+        """Whether the load balancer may send requests to any endpoint."""
         ...
 
     async def configure(self, files: Mapping[str, bytes]) -> None:
-        """Switch to a new configuration. Logs and raises HaproxyError; then the last one stays in use."""
+        """Switch to a new configuration. A failure is logged and raised as HaproxyError, and then the last
+        configuration stays in use."""
         ...
 
     async def send_commands(self, commands: Sequence[str]) -> None:
@@ -85,8 +86,11 @@ class Controller:
         gets_certificates: bool = False,
         look_up: LookUp = look_up,
     ) -> None:
-        """`on_applied` is called with the revision up to which all changes of endpoints are applied.
-        `gets_certificates`: a missing Secret is no error, since it is being ordered."""
+        """Prepare to configure the load balancer.
+
+        `on_applied` is called with the revision up to which all changes of endpoints are applied. With
+        `gets_certificates`, a missing Secret is no error, since it is being ordered.
+        """
         self._gets_certificates = gets_certificates
         self._clock = client.clock
         self._on_applied = on_applied
@@ -127,7 +131,7 @@ class Controller:
         self.rules_changed = asyncio.Event()
 
     async def run(self) -> NoReturn:
-        """Run until cancelled."""
+        """Apply each change, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._secrets.run(), name="certificates")
             group.create_task(self._challenges.run(), name="challenges")
@@ -136,7 +140,7 @@ class Controller:
         raise AssertionError("these tasks do not end")
 
     def handle_restart(self) -> None:
-        """HAProxy has restarted with its last configuration: send a new one."""
+        """Send a new configuration, because HAProxy has restarted with its last one."""
         self._reset()
         self._tracker.changed.set()
 
@@ -153,7 +157,8 @@ class Controller:
             await asyncio.sleep(_BATCH_SECONDS)
 
     async def _sync(self) -> float | None:
-        """Apply all changes. Returns the seconds after which to continue; None: after the next change."""
+        """Apply all changes. Return the seconds after which to continue, or None to continue after the next
+        change."""
         revision = self._tracker.endpoint_revision
         changes = self._tracker.take_changes()
         if changes.rules or self.rules is None:
@@ -178,27 +183,30 @@ class Controller:
         return await self._save(self.rules) if wait is None else wait
 
     def _update_backends(self, rules: Rules, changes: Changes) -> list[str]:
-        """Update the backends and their slots. Returns the names of those whose endpoints changed."""
+        """Update the backends and their slots. Return the names of those whose endpoints changed."""
         services = self._tracker.services
-        for target in self._backends.keys() - rules.targets:
-            del self._backends[target], self._slots[backend_name(target)]
+        for service_backend in self._backends.keys() - rules.targets:
+            del self._backends[service_backend], self._slots[backend_name(service_backend)]
             self._must_configure = True
         changed = []
-        for target in rules.targets:
-            key, before = (target.namespace, target.service), self._backends.get(target)
-            if not target.namespace:
-                hosts = self._outside.addresses.get(target.service, ())
-                backend = Backend(tuple(Address(host, target.port) for host in hosts))
+        for service_backend in rules.targets:
+            key, before = (
+                (service_backend.namespace, service_backend.service),
+                self._backends.get(service_backend),
+            )
+            if not service_backend.namespace:
+                hosts = self._outside.addresses.get(service_backend.service, ())
+                backend = Backend(tuple(Address(host, service_backend.port) for host in hosts))
                 if backend == before:
                     continue
             elif (service := services.get(*key)) and (before is None or key in changes.services):
-                backend = backend_of(service, target.port, self._tracker.slices_of(key))
+                backend = backend_of(service, service_backend.port, self._tracker.slices_of(key))
             else:
                 continue
-            name = backend_name(target)
+            name = backend_name(service_backend)
             # HAProxy may still have the slots of a backend that was removed for a moment.
             slots = self._slots.get(name) or self._running.get(name, ServerSlots())
-            self._backends[target] = backend
+            self._backends[service_backend] = backend
             self._slots[name] = slots.with_addresses(backend.addresses)
             changed.append(name)
             if (
@@ -210,7 +218,7 @@ class Controller:
         return changed
 
     async def _send_endpoints(self, changed: Sequence[str]) -> bool:
-        """Update the endpoints of the running HAProxy. Returns False if removed endpoints still get requests,
+        """Update the endpoints of the running HAProxy. Return False if removed endpoints still get requests,
         because all new ones have to wait for a new configuration."""
         updated: dict[str, ServerSlots] = {}
         is_complete = True
@@ -232,7 +240,7 @@ class Controller:
         return is_complete
 
     async def _configure(self, rules: Rules) -> float | None:
-        """Load a new configuration if it is needed and allowed now. Returns the seconds until it is
+        """Load a new configuration if it is needed and allowed now. Return the seconds until it is
         allowed."""
         if not self._must_configure:
             return None
@@ -256,8 +264,8 @@ class Controller:
 
     async def _save(self, rules: Rules) -> float | None:
         """Write the current endpoints into the configuration on disk, for a HAProxy that starts while the
-        apiservers are unavailable. Returns the seconds after which to continue; None: after the next
-        change."""
+        apiservers are unavailable. Return the seconds after which to continue, or None to continue after the
+        next change."""
         if self._structure is None or self._running == self._saved:
             return None
         wait = self._next_save - self._clock.monotonic()
@@ -275,7 +283,7 @@ class Controller:
 
     def _contents(self, rules: Rules) -> Contents:
         bundles, challenges = self._certificates.bundles, self._challenges.answers
-        verifies = any(target.protocol == VERIFIED for target in self._backends)
+        verifies = any(service_backend.protocol == VERIFIED for service_backend in self._backends)
         return Contents(
             rules,
             self._backends,
@@ -306,12 +314,13 @@ class Controller:
         self.rules = rules
         self._must_configure = True
         self.rules_changed.set()
-        metrics.ROUTES.set(sum(target is not None for target in rules.routes.values()))
+        metrics.ROUTES.set(sum(service_backend is not None for service_backend in rules.routes.values()))
         metrics.PROBLEMS.set(len(problems))
         self._report(problems)
 
     def _unmet_wishes(self, rules: Rules) -> Iterator[Problem]:
-        """Ingresses that nobody serves, and those that ask for larger headers than this machine allows."""
+        """Yield a problem for the Ingresses that nobody serves, and for those that ask for larger headers
+        than this machine allows."""
         classes = list(self._tracker.classes.items())
         names = {*self._class_names, *announced_classes(self._tracker.nodes.items())}
         for ingress in self._tracker.ingresses.items():
@@ -323,7 +332,7 @@ class Controller:
         yield from (Problem(key, "HeadersLimited", message) for key in sorted(asking))
 
     async def _read_certificates(self, rules: Rules) -> list[Problem]:
-        """Read the certificates that the rules refer to. Returns their errors."""
+        """Read the certificates that the rules refer to, and return their errors."""
         named = {certificate.secret: certificate.ingress for certificate in reversed(rules.certificates)}
         errors = await self._certificates.read(named)
         if self._retry is not None:
@@ -343,7 +352,7 @@ class Controller:
         return problems
 
     async def _read_passwords(self, rules: Rules) -> list[Problem]:
-        """Read the passwords that the rules refer to. Returns their errors."""
+        """Read the passwords that the rules refer to, and return their errors."""
         named = {
             origin.ingress: PasswordSource(origin.ingress[0], auth.secret, auth.is_map)
             for origin in rules.origins.values()
@@ -360,7 +369,7 @@ class Controller:
         return problems
 
     def _look_up_hosts(self, rules: Rules) -> list[Problem]:
-        """Follow the names of sign-in services outside the cluster. Returns their errors."""
+        """Follow the names of sign-in services outside the cluster, and return their errors."""
         origins = rules.origins.values()
         named = {(one.ingress, one.asks.service) for one in origins if one.asks and not one.asks.namespace}
         self._outside.follow({host for _, host in named})

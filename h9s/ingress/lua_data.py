@@ -45,7 +45,7 @@ def render_data(
     users: Mapping[PasswordSource, Users],
     backend_name: Callable[[ServiceBackend], str],
 ) -> bytes:
-    """Return the file data.lua. `values`: the routes of the scripted hosts, with what a map would have for
+    """Return the file data.lua. `values` has the routes of the scripted hosts, with what a map would have for
     them."""
     by_host: dict[str, dict[Match, dict[str, Any]]] = defaultdict(dict)
     for match in sorted(values):

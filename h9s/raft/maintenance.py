@@ -71,7 +71,7 @@ class Maintenance:
                 self._full_disk_transfer.consider()
 
     def usage(self) -> cluster_pb2.Usage:
-        """Return how much is used of everything that is limited. Costs a few system calls."""
+        """Return how much is used of everything that is limited. This costs a few system calls."""
         disk, machine = self.disk, self._machine
         if disk is not None:
             disk.look()
@@ -93,7 +93,7 @@ class Maintenance:
         self._compaction = self._loop.call_later(self._settings.compaction_interval, self._compact)
 
     def _compact(self) -> None:
-        """Every replica compacts its log. The leader also compacts the history of all replicas."""
+        """Compact this replica's log if that is due. The leader also compacts the history of all replicas."""
         show_usage(self.usage())
         if self._log_compaction.is_due:
             self._node.background.spawn(self._log_compaction.take())

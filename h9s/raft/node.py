@@ -55,7 +55,8 @@ class NodeHost(Protocol):
     """What a node needs from the store that is built on it."""
 
     def apply(self, index: int, command: bytes) -> None:
-        """Apply a committed entry. Called once for each, in order. An exception stops the replica."""
+        """Apply a committed entry. This is called once for each entry, in order. An exception stops the
+        replica."""
         ...
 
     def restore(self, snapshot: StateSnapshot) -> None:
@@ -75,11 +76,11 @@ class NodeHost(Protocol):
         ...
 
     def role_changed(self, role: Role) -> None:
-        """The role, the leader or the term is another one now."""
+        """Take note that the role, the leader or the term has changed."""
         ...
 
     def removed(self, reason: str) -> None:
-        """This replica was removed from the cluster, and has to stop."""
+        """Stop this replica, because it was removed from the cluster."""
         ...
 
 
@@ -97,8 +98,8 @@ class RaftNode:
         addresses: Mapping[str, ReplicaAddress],
         applied_index: int = 0,
     ) -> None:
-        """`applied_index`: the last entry that `host` has applied already. Without a worker in `storage` a
-        leader waits for its journal like a follower."""
+        """Build the replica with all its parts. `applied_index` is the last entry that `host` has applied
+        already. Without a worker in `storage`, a leader waits for its journal like a follower."""
         self.host, self.membership, self.environment = host, membership, environment
         self.replica_id, self.journal = membership.replica_id, storage.journal
         if storage.worker is not None:
@@ -114,7 +115,7 @@ class RaftNode:
         self._members_changed()
 
     def _build_core(self, settings: RaftSettings, applied_index: int) -> None:
-        """The core, and what drives it."""
+        """Build the core, and the parts that drive it."""
         environment = self.environment
         self._transport = CoreTransport(self.send)
         self.core = RaftCore(
@@ -145,7 +146,7 @@ class RaftNode:
         self.background = BackgroundTasks(environment.loop, on_failure=self.ticker.fail)
 
     def _build_leadership(self, worker: DiskWorker | None) -> None:
-        """Becoming the leader, what only a leader does, and making way for another."""
+        """Build the parts that win the leadership, do a leader's work, and make way for another leader."""
         core, loop = self.core, self.environment.loop
         self._pre_vote = PreVote(core, self.send, self.is_connected)
         self._leader_sync = LeaderFsync(core, worker, loop, self.ticker.run_and_continue)
@@ -163,7 +164,8 @@ class RaftNode:
         )
 
     def _build_changes(self, snapshots: SnapshotFiles, own: ReplicaAddress) -> None:
-        """Changing the members, and bringing one up to date that the log cannot."""
+        """Build the parts that change the members, and that send a snapshot to a member whom the log cannot
+        bring up to date."""
         self.installer = SnapshotInstaller(
             self.core,
             snapshots,
@@ -190,12 +192,12 @@ class RaftNode:
         self.ticker.start()
 
     def stop(self) -> None:
-        """Do nothing any more. Whether an entry that is not applied yet takes effect is open."""
+        """Stop all work. An entry that is not applied yet may or may not take effect."""
         self.ticker.stop()
 
     @property
     def is_stopped(self) -> bool:
-        """Whether it was stopped, by `stop` or by an error."""
+        """Whether the replica was stopped, by `stop` or by an error."""
         return self.ticker.is_stopped
 
     def propose(self, command: bytes) -> None:
@@ -205,7 +207,7 @@ class RaftNode:
         self.ticker.advance()
 
     def propose_configuration(self, encoded: bytes) -> None:
-        """Like `propose`, for an entry with a configuration."""
+        """Append an entry with a configuration, as `propose` does."""
         self.core.propose_configuration(encoded)
         self.ticker.wake()
 
@@ -219,7 +221,7 @@ class RaftNode:
         return replica_id in self.peers.hellos
 
     def _members_changed(self) -> None:
-        """Another configuration is in effect."""
+        """Pass the configuration that is now in effect on to the parts that depend on it."""
         membership = self.membership
         voters = set(membership.effective.voters)
         if not membership.is_voter:
@@ -340,8 +342,8 @@ class RaftNode:
         self.installer.send_to(replica_id)
 
     def send(self, replica_id: str, message: log_pb2.PeerMessage) -> bool:
-        """Send a message, after syncing the term and the vote if they are not on disk; False if it cannot be
-        sent."""
+        """Send a message, after syncing the term and the vote if they are not on disk. Return False if it
+        cannot be sent."""
         if self.ticker.is_stopped or not self._rollbacks.may_send(replica_id, message):
             return False
         if self.journal.hard_state_is_dirty:

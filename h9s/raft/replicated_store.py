@@ -123,13 +123,14 @@ class ReplicatedStore:
         self._groups.abandon(UnavailableError("this replica is shutting down"))
         self._maintenance.archiver.close()
 
-    async def _transfer_leadership(self, target: str, *, until_known: bool = True) -> bool:
-        """Transfer the leadership, after the entries in flight are committed; whether that succeeded."""
+    async def _transfer_leadership(self, successor: str, *, until_known: bool = True) -> bool:
+        """Transfer the leadership after the entries in flight are committed. Return whether that
+        succeeded."""
         self._is_transferring = True
         self._reject_pending()
         try:
             return await self.node.leadership_transfer.run(
-                target=target, timeout=_TRANSFER_SECONDS, until_known=until_known
+                successor=successor, timeout=_TRANSFER_SECONDS, until_known=until_known
             )
         finally:
             self._is_transferring = False
@@ -142,7 +143,7 @@ class ReplicatedStore:
             self.node.background.spawn(self._transfer_leadership(""))
 
     def removed(self, reason: str) -> None:
-        """This replica was removed from the cluster."""
+        """Stop this replica with a RemovedError, because it was removed from the cluster."""
         self.node.stop()
         self._on_removed()
         self.node.ticker.fail(RemovedError(f"replica {self.replica_id} stops: {reason}"))
@@ -206,8 +207,9 @@ class ReplicatedStore:
             proposal.abandon()
 
     def submit(self, transaction: log_pb2.Transaction, on_outcome: OnOutcome) -> Proposal:
-        """Like `propose`, without a deadline and without a coroutine. `on_outcome` gets the outcome, or an
-        error that means that the outcome is open. Raises an error if nothing was done."""
+        """Propose a transaction as `propose` does, but without a deadline and without a coroutine.
+        `on_outcome` gets the outcome, or an error that means that the outcome is open. Raises an error if
+        nothing was done."""
         self._require_disk_space(transaction)
         return self._groups.submit(transaction, on_outcome)
 

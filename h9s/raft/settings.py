@@ -40,8 +40,8 @@ class RaftSettings:
 
     @property
     def idle_heartbeat_interval(self) -> float:
-        """Between heartbeats while all followers have the whole log: four in the shortest election timeout.
-        Each one wakes all replicas."""
+        """The time between heartbeats while all followers have the whole log. Four of them fit into the
+        shortest election timeout. Each heartbeat wakes all replicas."""
         return max(self.heartbeat_interval, self.election_timeout_min / 4)
 
 
@@ -51,7 +51,7 @@ class HistorySettings:
 
     max_bytes: int = 512 << 20
     max_age: float = 24 * 3600.0
-    #: In memory, if there is an archive.
+    #: The most history in memory, if there is an archive.
     recent_max_bytes: int = 16 << 20
     recent_max_age: float = 600.0
     #: In all, for a store that has no archive.

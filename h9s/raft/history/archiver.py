@@ -183,7 +183,7 @@ class HistoryArchiver:
         await self._release(_MEMORY_FACTOR * self._settings.recent_max_bytes, up_to=self._history.revision)
 
     async def _release(self, max_bytes: int, *, up_to: int) -> None:
-        """Keep only little and recent history in memory. Yields to the event loop now and then."""
+        """Keep only little and recent history in memory. Other tasks get a turn now and then."""
         history = self._history
         while history.oldest_recent_revision < up_to:
             limit = min(_RELEASED_AT_ONCE, up_to - history.oldest_recent_revision)
@@ -200,8 +200,8 @@ class HistoryArchiver:
             await asyncio.sleep(0)
 
     async def _prune_if_due(self, archive: HistoryArchive) -> None:
-        """It reads much of the archive, and each new horizon costs a log entry. So time alone makes it due
-        only rarely."""
+        """Prune the archive if that is due. Pruning reads much of the archive, and each new horizon costs a
+        log entry, so time alone makes it due only rarely."""
         step = self._clock.monotonic() // (self._settings.max_age / _STEPS)
         state = (archive, archive.last_revision, self._history.compact_revision, step)
         if state != self._pruned_for:
@@ -219,7 +219,7 @@ class HistoryArchiver:
 
     def _measure(self, archive: HistoryArchive) -> None:
         self.archive_bytes = archive.size_bytes
-        # In steps: otherwise each compaction would find a later horizon, and cause the next one.
+        # Time counts in steps, or each compaction would find a later horizon and cause the next one.
         now, age = wall_ms(self._clock), int(self._settings.max_age * 1000)
         try:
             found = archive.revision_at(now - now % max(age // _STEPS, 1) - age)
@@ -270,8 +270,8 @@ _STEPS = 64
 
 
 class RevisionAge:
-    """Which revisions are at least `seconds` old, by the time that this process has seen pass. Changing the
-    wall clock does not age them. Revisions from before the first call count from that call."""
+    """Tracks which revisions are at least `seconds` old, by the time that this process has seen pass.
+    Changing the wall clock does not age them. Revisions from before the first call count from that call."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
@@ -281,7 +281,7 @@ class RevisionAge:
         self.reached = 0
 
     def update(self, monotonic: float, revision: int) -> None:
-        """Tell the time and the latest revision. Call this often."""
+        """Record the time and the latest revision. Call this often."""
         if not self._seen or monotonic - self._seen[-1][0] >= self._seconds / _STEPS:
             self._seen.append((monotonic, revision))
         while self._seen and monotonic - self._seen[0][0] >= self._seconds:

@@ -35,8 +35,8 @@ class LeadershipTransfer:
         self._until_known = False
         self._taken_over: asyncio.Future[None] | None = None
 
-    async def run(self, *, target: str = "", timeout: float, until_known: bool = False) -> bool:
-        """Transfer the leadership to `target`, or to any voter that has all entries. Return whether it was
+    async def run(self, *, successor: str = "", timeout: float, until_known: bool = False) -> bool:
+        """Transfer the leadership to `successor`, or to any voter that has all entries. Return whether it was
         taken over.
 
         Nothing may be proposed meanwhile. The call gives up after `timeout` seconds. With `until_known`, also
@@ -44,7 +44,7 @@ class LeadershipTransfer:
         """
         self._until_known = until_known
         self._taken_over = taken_over = asyncio.get_running_loop().create_future()
-        self._wanted_successor, self._must_choose = target, True
+        self._wanted_successor, self._must_choose = successor, True
         self._wake()
         try:
             async with time_limit(timeout):

@@ -52,7 +52,7 @@ class FeatureLevels:
         self._heard = {replica_id: FEATURE_LEVEL}
 
     def update(self, name: str, level: int) -> None:
-        """The replica `name` has this level now."""
+        """Record the level that the replica `name` has now."""
         self._heard[name] = level
 
     def of(self, name: str) -> int:

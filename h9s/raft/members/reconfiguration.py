@@ -32,7 +32,7 @@ _CHECKS_PER_REMINDER = 300
 
 
 class Reconfiguration:
-    """The changes that one replica makes. `refusal` says why it may not make any now, or None."""
+    """Changes the members on one replica. `refusal` returns why it may not change them now, or None."""
 
     def __init__(
         self,
@@ -126,7 +126,7 @@ class Reconfiguration:
     # --- at every tick -----------------------------------------------------------------------
 
     def advance(self) -> None:
-        """Continue the waiting changes, and check the members regularly. Called at every tick."""
+        """Continue the waiting changes, and check the members regularly. Call this at every tick."""
         if self._membership.index != self._queued_after or not self._core.is_leader:
             self._queued_after = None
         self._ticked.set()
@@ -138,7 +138,7 @@ class Reconfiguration:
             self._check_members()
 
     def receive_not_member(self, name: str, notice: log_pb2.NotMember) -> None:
-        """Another replica says that this one was removed from the cluster."""
+        """Handle another replica's notice that this one was removed from the cluster."""
         if notice.incarnation == self._membership.incarnation:
             self._on_removed(
                 f"replica {name} says that it was removed from the cluster (by entry {notice.index})"
