@@ -14,9 +14,11 @@ Arguments = TypeVarTuple("Arguments")
 
 
 async def in_thread(function: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-    """Call a blocking function in a thread, and return its result. Unlike with `asyncio.to_thread`, a
-    cancelled caller waits for the function's end, so that it can close and delete the files that the function
-    uses."""
+    """Run a function in a thread, and return its result.
+
+    Unlike with `asyncio.to_thread`, a cancelled caller waits for the function's end, so that it can close and
+    delete the files that the function uses.
+    """
     call = asyncio.get_running_loop().run_in_executor(None, function, *arguments)
     try:
         return await shielded(call)
@@ -26,8 +28,7 @@ async def in_thread(function: Callable[[*Arguments], T], *arguments: *Arguments)
 
 
 async def steps_in_thread(steps: Generator[T, None, None]) -> AsyncGenerator[T, None]:
-    """Yield what a blocking generator yields, taking each step in a thread. The generator is closed at the
-    end."""
+    """Yield what a blocking generator yields, and close it at the end."""
 
     def step() -> list[T]:
         for item in steps:

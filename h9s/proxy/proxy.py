@@ -161,7 +161,7 @@ class Proxy:
         metrics.CHANGED_SERVICES.inc(len(changes.services))
         for service, rules in changes.services.items():
             ports = {each.port_name: each.internal.targets for each in rules.frontends}
-            self._counts[service] = len(rules.frontends), sum(len(targets) for targets in ports.values())
+            self._counts[service] = len(rules.frontends), sum(len(addresses) for addresses in ports.values())
             if not rules.frontends:
                 del self._counts[service]
         metrics.SERVICES.set(len(self._counts))

@@ -366,5 +366,7 @@ class FakeRuntime:
         )
 
     def _notify(self, pod_uid: str) -> None:
-        for queue in () if self.is_mute else self._listeners:
+        if self.is_mute:
+            return
+        for queue in self._listeners:
             queue.put_nowait(pod_uid)

@@ -30,9 +30,13 @@ def places_of(part: BackupPart) -> Iterator[str]:
 def data_of(pod: Pod) -> Iterator[str]:
     """Yield the data that the pod may write to and that outlives the pod, under the names that messages
     use."""
+    if is_helper(pod):
+        return
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     written = {mount.name for mount in mounts if not mount.read_only}
-    for volume in () if is_helper(pod) else (each for each in pod.spec.volumes if each.name in written):
+    for volume in pod.spec.volumes:
+        if volume.name not in written:
+            continue
         if volume.HasField("persistent_volume_claim"):
             yield claim_place(volume.persistent_volume_claim.claim_name)
         elif volume.HasField("nfs"):

@@ -58,7 +58,10 @@ def is_cheap(
 
 @lru_cache(maxsize=256)
 def _cheap_size(schema: Schema) -> int:
-    """Less, if the schema makes much work for each item of a list, which can be as short as `{}`."""
+    """Return the size up to which an object of this schema is cheap to check.
+
+    The size is smaller if the schema makes much work for each item of a list, which can be as short as `{}`.
+    """
     nodes = list(schema.nodes())
     if any(node.rules or node.pattern or node.embedded for node in nodes):
         return -1
@@ -96,15 +99,18 @@ def refuse_too_deep(content: dict[str, Any]) -> None:
 
 
 def unknown_field_warnings(pruned: Iterable[str]) -> list[str]:
-    """In Kubernetes' words."""
+    """Return a warning for each pruned field, in Kubernetes' words."""
     return [f'unknown field "{path}"' for path in pruned]
 
 
 def object_errors(
     version: bytes, new: bytes, old: bytes | None = None, status_only: bool = False
 ) -> list[FieldError]:
-    """Return the errors of a normalized object, except those that metadata of any kind can have. `old` is in
-    the same version. `status_only`: it is written through the status subresource."""
+    """Return the errors of a normalized object, except those that metadata of any kind can have.
+
+    `old` is in the same version. `status_only` says that the object is written through the status
+    subresource.
+    """
     declared = CustomResourceDefinitionVersion.FromString(version)
     schema = schema_of(declared)
     document, before = _document(new), None if old is None else _document(old, schema)
@@ -127,7 +133,10 @@ def object_errors(
 
 
 def _document(serialized: bytes, schema: Schema | None = None) -> dict[str, Any]:
-    """With the part of the metadata that schemas and rules can see. With a schema, as it is read today."""
+    """Return an object as a document, with only the metadata that schemas and rules can see.
+
+    If a schema is given, the content is pruned and defaulted by it, as readers get it.
+    """
     obj = CustomObject.FromString(serialized)
     metadata = {"name": obj.metadata.name, "generateName": obj.metadata.generate_name}
     return {
@@ -148,7 +157,7 @@ def copy_status(obj: CustomObject, source: CustomObject | None) -> None:
 
 
 def with_status(content: bytes, source: bytes) -> bytes:
-    """`copy_status` for the contents of two objects."""
+    """Return the content of one object with the status from the content of another, as `copy_status` does."""
     obj = CustomObject(content=content)
     copy_status(obj, CustomObject(content=source))
     return obj.content

@@ -64,7 +64,7 @@ def field_path_names(path: str) -> list[str] | None:
 
 
 class _Evaluation:
-    """The rules of one object."""
+    """The evaluation of all rules for one object."""
 
     def __init__(self) -> None:
         self._budget = cel.Budget()

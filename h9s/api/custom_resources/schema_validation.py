@@ -71,7 +71,8 @@ def _first(field_errors: _FieldErrors) -> list[FieldError]:
 def _version_errors(
     version: CustomResourceDefinitionVersion, version_path: str, tolerated: Callable[[], set[str]]
 ) -> list[FieldError]:
-    """Each step relies on those before it."""
+    """Return the errors of the first check that a version's schema fails. Each check relies on those before
+    it."""
     path = f"{version_path}.schema.openAPIV3Schema"
     try:
         node = orjson.loads(version.schema.open_api_v3_schema.raw or b"{}")
@@ -194,7 +195,7 @@ def _cost_cause(expression: str, schema: Schema) -> str:
 
 
 def _over_budget(schema: Schema) -> Iterator[tuple[int, str, str]]:
-    """Yield the index of the rule, its field, and the expression."""
+    """Yield each expression that can cost too much, as the index of its rule, its field and its text."""
     for index, rule in enumerate(schema.rules):
         for field, expression in (("rule", rule.rule), ("messageExpression", rule.message_expression)):
             if expression and estimated_turns(expression, schema) > MAX_TURNS:

@@ -35,7 +35,7 @@ _RESOURCE_TYPES = dict(zip(RESOURCE_FIELDS, ("string", "string", "object"), stri
 
 
 def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
-    """Yield what holds only for the schema of the whole object."""
+    """Yield the errors against the rules that hold only for the schema of the whole object."""
     if schema.type not in ("", "object"):
         yield FieldError(f"{path}.type", f"Invalid value: {shown(schema.type)}: must be object at the root")
     for name in ("additionalProperties", "nullable", "default"):
@@ -64,7 +64,7 @@ def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
 
 
 def node_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
-    """Errors of one node and of its allOf, anyOf, oneOf and not, but not of its fields or items."""
+    """Yield the errors of one node and of its allOf, anyOf, oneOf and not, but not of its fields or items."""
     if schema.embedded and schema.type != "object":
         message = "Required value: must be object if x-kubernetes-embedded-resource is true"
         yield FieldError(f"{path}.type", message, FieldCode.REQUIRED)
@@ -149,7 +149,10 @@ def _pattern_errors(node: Node, path: str) -> _FieldErrors:
 
 
 def _junctors(node: Node, path: str) -> Iterator[tuple[Node, str]]:
-    """Without the anyOf that spells out x-kubernetes-int-or-string."""
+    """Yield the schemas in a node's allOf, anyOf, oneOf and not, each with its path.
+
+    The anyOf that spells out x-kubernetes-int-or-string is left out.
+    """
     for name in JUNCTORS:
         if name != "anyOf" or node.get(name) != _INT_OR_STRING:
             for index, part in enumerate(node.get(name) or ()):

@@ -53,7 +53,8 @@ def _is_duplicate(error: FieldError) -> bool:
 
 
 def old_items(items: list[Any], schema: Schema, old: Any) -> list[Any]:
-    """For each item, what it was before, or None. Only the items of a list of type map can be recognized."""
+    """Return for each item what it was before, or None. Only the items of a list of type map can be
+    recognized."""
     if not schema.list_keys or not isinstance(old, list):
         return [None] * len(items)
     by_key = {schema.item_key(item): item for item in old}
@@ -91,7 +92,7 @@ def _errors(value: Any, schema: Schema, old: Any, at: Location) -> _FieldErrors:
 
 
 def _is_listed_number(value: Any, schema: Schema) -> bool:
-    """The enum may have written 2 as 2.0."""
+    """Return whether the value is an integer that the enum lists as a float, such as 2 as 2.0."""
     return type(value) is int and canonical(float(value)) in schema.enum
 
 
@@ -202,7 +203,7 @@ def _junctor_errors(value: Any, schema: Schema, at: Location) -> _FieldErrors:
 
 
 def _resource_errors(resource: dict[str, Any], at: Location) -> _FieldErrors:
-    """Errors of the apiVersion, kind and metadata of an embedded resource."""
+    """Yield the errors in the apiVersion, kind and metadata of an embedded resource."""
     for name in ("apiVersion", "kind"):
         text, path = resource.get(name), (at, name)
         if text is None or text == "":
