@@ -71,8 +71,10 @@ class Credential:
     key: bytes
 
     def save(self, certificate_path: str | os.PathLike[str], key_path: str | os.PathLike[str]) -> None:
-        """Write both files; only the owner can read the key's. If this is interrupted, `load` finds either
-        the old or the new pair."""
+        """Write both files; only the owner can read the key's.
+
+        If this is interrupted, `load` finds either the old or the new pair.
+        """
         next_key = _next_key_path(key_path)
         write_private(next_key, self.key)
         with replacing(Path(certificate_path), sync="content", mode=ORDINARY, is_shared=True) as file:
@@ -109,8 +111,10 @@ class Validity:
 
 @dataclass(frozen=True)
 class Identity:
-    """The name and role in a certificate's subject. The name is a replica's id or the name of a node or
-    user."""
+    """The name and role in a certificate's subject.
+
+    The name is a replica's id or the name of a node or user.
+    """
 
     name: str
     role: str

@@ -133,8 +133,10 @@ def is_in_content(path: str) -> bool:
 
 
 def field_texts(message: extensions_pb2.CustomObject, paths: Collection[str]) -> dict[str, str]:
-    """Return the scalars at these paths, as selectors see them. Parses the content once, if a path is in
-    it."""
+    """Return the scalars at these paths, as selectors see them.
+
+    Parses the content once, if a path is in it.
+    """
     content = content_of(message) if any(map(is_in_content, paths)) else {}
     return {
         path: _content_text(content, path) if is_in_content(path) else _field_text(message, path)

@@ -115,8 +115,11 @@ class Selector:
 
     @classmethod
     def from_label_selector(cls, selector: meta_pb2.LabelSelector) -> Selector:
-        """Return the selector of a spec. An empty one selects everything, so the caller must check whether
-        the field is set. Raises InvalidError on an unknown operator or wrong values."""
+        """Return the selector of a spec.
+
+        An empty one selects everything, so the caller must check whether the field is set. Raises
+        InvalidError on an unknown operator or wrong values.
+        """
         requirements = [
             Requirement(key, Operator.IN, (value,)) for key, value in sorted(selector.match_labels.items())
         ]

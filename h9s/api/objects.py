@@ -43,7 +43,9 @@ def encode(message: ApiObject) -> bytes:
 
 def decode(kind: Kind, value: bytes, mod_revision: int) -> ApiObject:
     """Return the message of stored bytes, `metadata.resource_version` filled from `mod_revision` unless 0.
-    Raises InvalidError if the bytes are not one."""
+
+    Raises InvalidError if the bytes are not one.
+    """
     return _decode(kind.message, value, mod_revision)
 
 

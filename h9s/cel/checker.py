@@ -84,8 +84,10 @@ def named_type(node: Node, variables: Collection[str]) -> Type | None:
 
 
 class Checker:
-    """The type checker for one expression. `object_types` are the names that may stand before `{`, such as
-    `Object`."""
+    """The type checker for one expression.
+
+    `object_types` are the names that may stand before `{`, such as `Object`.
+    """
 
     def __init__(self, text: str, object_types: Collection[str]) -> None:
         self._text = text

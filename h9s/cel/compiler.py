@@ -176,8 +176,10 @@ def _call(function: str, arguments: list[Code]) -> Code:
 
 
 def _logical(function: str, operands: list[Code]) -> Code:
-    """Return the code of `&&` or `||`. An operand that decides the result hides the errors of the others,
-    wherever it stands."""
+    """Return the code of `&&` or `||`.
+
+    An operand that decides the result hides the errors of the others, wherever it stands.
+    """
     decisive = function == "||"
     neutral = not decisive
 

@@ -39,7 +39,9 @@ class Budget:
         self.charge(characters // CHARACTERS_PER_UNIT)
 
     def charge_comparisons(self, value: object, count: int = 1) -> None:
-        """Charge for comparing a scalar with others, also as a key. Only long strings and bytes cost
-        something."""
+        """Charge for comparing a scalar with others, also as a key.
+
+        Only long strings and bytes cost something.
+        """
         if isinstance(value, (str, bytes)) and len(value) > _COMPARED_PER_UNIT:
             self.charge(len(value) // _COMPARED_PER_UNIT * count)

@@ -64,8 +64,10 @@ class Index(Node):
 
 @dataclass(slots=True)
 class Call(Node):
-    """A call of a function or an operator. The name of a method begins with a dot, and its receiver is the
-    first argument."""
+    """A call of a function or an operator.
+
+    The name of a method begins with a dot, and its receiver is the first argument.
+    """
 
     function: str
     arguments: list[Node]
@@ -83,8 +85,10 @@ class Macro(Node):
 
 @dataclass(slots=True)
 class Entry:
-    """An entry of a map, an object or a list, where it has no key. It is `optional` if it is written with
-    `?`."""
+    """An entry of a map, an object or a list, where it has no key.
+
+    It is `optional` if it is written with `?`.
+    """
 
     key: Node | None
     value: Node

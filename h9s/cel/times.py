@@ -53,8 +53,10 @@ class Duration:
 
     @classmethod
     def parse(cls, text: str, *, words: bool = False) -> Duration:
-        """Parse Go's notation, such as `1h30m` or `-1.5s`, and with `words` also `1d` or `2 weeks`. Raises
-        EvaluationError."""
+        """Parse Go's notation, such as `1h30m` or `-1.5s`, and with `words` also `1d` or `2 weeks`.
+
+        Raises EvaluationError.
+        """
         if words:
             text = text.replace(" ", "")
         start = position = 1 if text[:1] in ("+", "-") else 0

@@ -104,8 +104,10 @@ def checked_uint(number: int) -> UInt:
 
 
 def equal(a: Any, b: Any, budget: Budget) -> bool:
-    """Return whether two values are equal. Numbers are equal across their types; other values of different
-    types are not."""
+    """Return whether two values are equal.
+
+    Numbers are equal across their types; other values of different types are not.
+    """
     kind = type(a)
     if kind is str or kind is bytes:
         budget.charge_comparisons(a)
@@ -158,8 +160,10 @@ def check_comparable(function: str, values: Sequence[Any], budget: Budget) -> No
 
 
 def to_json(value: Any, budget: Budget) -> Any:
-    """Return a copy that has only what JSON has. Raises EvaluationError for what cannot be written in
-    JSON."""
+    """Return a copy that has only what JSON has.
+
+    Raises EvaluationError for what cannot be written in JSON.
+    """
     budget.charge(1)
     kind = type(value)
     if kind is str:

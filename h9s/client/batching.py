@@ -101,16 +101,20 @@ class BatchingClient(Client):
         strict: bool = False,
         timeout: float | None = None,
     ) -> asyncio.Future[api_pb2.CommitResponse]:
-        """Start a commit without waiting, and return the future of its answer. Cancelling that does not stop
-        the commit."""
+        """Start a commit without waiting, and return the future of its answer.
+
+        Cancelling that does not stop the commit.
+        """
         if self._running is None or self._running.done():
             raise UnavailableError("this client is not running; use it as `async with`")
         return self._commits.submit(operations, dry_run=dry_run, strict=strict, timeout=timeout)
 
 
 def _report_crash(task: asyncio.Task[NoReturn]) -> None:
-    """Pass an error of the stream's task to the loop's exception handler. The task should end only when
-    cancelled."""
+    """Pass an error of the stream's task to the loop's exception handler.
+
+    The task should end only when cancelled.
+    """
     if task.cancelled() or task.exception() is None:
         return
     context = {"message": "the commit stream crashed", "exception": task.exception(), "task": task}
@@ -182,8 +186,10 @@ class CommitStream:
         strict: bool = False,
         timeout: float | None,
     ) -> asyncio.Future[api_pb2.CommitResponse]:
-        """Start a commit and return the future of its answer. Arguments and errors are those of
-        `Client.commit`."""
+        """Start a commit and return the future of its answer.
+
+        Arguments and errors are those of `Client.commit`.
+        """
         self._tag = tag = self._tag + 1
         item = api_pb2.CommitStreamRequest.Item(tag=tag)
         request = item.commit

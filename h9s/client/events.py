@@ -41,8 +41,10 @@ class _Series:
 
 
 class EventRecorder:
-    """The queue of one component's events. `run` writes them; without it they are only queued, up to
-    `capacity`."""
+    """The queue of one component's events.
+
+    `run` writes them; without it they are only queued, up to `capacity`.
+    """
 
     def __init__(
         self,
@@ -110,8 +112,11 @@ class EventRecorder:
                 await asyncio.sleep(backoff.next())
 
     async def flush(self) -> None:
-        """Write everything recorded so far. Raises H9sError if the apiservers are unavailable; the events
-        stay queued. Events that an apiserver refuses are dropped and counted."""
+        """Write everything recorded so far.
+
+        Raises H9sError if the apiservers are unavailable; the events stay queued. Events that an apiserver
+        refuses are dropped and counted.
+        """
         self._wakeup.clear()
         while self._unwritten:
             keys = list(self._unwritten)[:_BATCH]

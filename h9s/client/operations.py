@@ -19,8 +19,11 @@ def create(obj: ApiObject) -> Operation:
 
 
 def update(obj: ApiObject, *, mod_revision: int | None = None, uid: str = "") -> Operation:
-    """Replace everything but the status. If the object has a metadata.resourceVersion, or `mod_revision` or
-    `uid` is given, it must be the current one."""
+    """Replace everything but the status.
+
+    If the object has a metadata.resourceVersion, or `mod_revision` or `uid` is given, it must be the current
+    one.
+    """
     return Operation(
         verb=Operation.UPDATE, object=to_any(obj), preconditions=_preconditions(mod_revision, uid)
     )

@@ -9,8 +9,11 @@ from typing import BinaryIO
 
 
 class Disk:
-    """The files of this machine. A subclass that limits them replaces the first four methods, which raise
-    OSError. It may also raise InvalidError, and the other methods let that pass."""
+    """The files of this machine.
+
+    A subclass that limits them replaces the first four methods, which raise OSError. It may also raise
+    InvalidError, and the other methods let that pass.
+    """
 
     def open(self, path: str | Path) -> BinaryIO:
         """Open a file for reading."""

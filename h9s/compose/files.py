@@ -51,8 +51,10 @@ class Source:
         return stored
 
     def variable(self, _path: str | Path, _name: str, value: str) -> str:
-        """Return the value that counts for a variable of a file. For an encrypted one, that is a
-        placeholder."""
+        """Return the value that counts for a variable of a file.
+
+        For an encrypted one, that is a placeholder.
+        """
         return value
 
     def is_placeholder(self, _text: str) -> bool:
@@ -108,8 +110,10 @@ def within_limit(content: bytes, source: str) -> bytes:
 
 
 def read_text(path: str | Path) -> str:
-    """Return the text of a file in UTF-8, or in any encoding that has a byte-order mark. Raises
-    InvalidError."""
+    """Return the text of a file in UTF-8, or in any encoding that has a byte-order mark.
+
+    Raises InvalidError.
+    """
     return text_encoding.decode(read_bytes(path), shown(path))
 
 

@@ -16,8 +16,11 @@ MAX_WATCHES = 256
 
 
 async def gather_bounded(calls: Iterator[Awaitable[T]], *, limit: int = MAX_CALLS) -> list[T]:
-    """Return the results in order, with at most `limit` calls running. The first error cancels the running
-    ones and is raised. `calls` must make each call only when asked for it, as a generator does."""
+    """Return the results in order, with at most `limit` calls running.
+
+    The first error cancels the running ones and is raised. `calls` must make each call only when asked for
+    it, as a generator does.
+    """
     import asyncio
 
     numbered = enumerate(calls)

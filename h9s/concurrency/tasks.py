@@ -14,8 +14,9 @@ T = TypeVar("T")
 
 
 async def shielded(task: asyncio.Future[T]) -> T:
-    """Return the task's result. If the caller is cancelled, the task goes on, and somebody must retrieve its
-    error.
+    """Return the task's result.
+
+    If the caller is cancelled, the task goes on, and somebody must retrieve its error.
 
     From Python 3.14 on, `asyncio.shield` reports that error even if it is retrieved, which ends a daemon.
     """
@@ -32,8 +33,9 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:
 
 
 def abandon(future: asyncio.Future[Any]) -> None:
-    """Declare that nobody will ask this task or future for its result. It may be done already, and is not
-    cancelled.
+    """Declare that nobody will ask this task or future for its result.
+
+    It may be done already, and is not cancelled.
 
     An error that nobody retrieves ends a daemon. After this, an H9sError or OSError is only logged; any other
     still goes to the event loop's exception handler.

@@ -11,8 +11,10 @@ from typing import Any
 
 
 def time_limit(seconds: float | None) -> AbstractAsyncContextManager[asyncio.Timeout]:
-    """Raise TimeoutError if the block takes longer than `seconds`, as `asyncio.timeout` does. None means no
-    limit."""
+    """Raise TimeoutError if the block takes longer than `seconds`, as `asyncio.timeout` does.
+
+    None means no limit.
+    """
     if sys.hexversion >= 0x030B03F0:
         return asyncio.timeout(seconds)
     return _AsInLaterVersions(seconds)

@@ -24,8 +24,10 @@ T = TypeVar("T")
 
 
 class Checkpoint(Generic[T]):
-    """A file that holds one value. It is for one process at a time, and any of its threads. Its methods
-    block."""
+    """A file that holds one value.
+
+    It is for one process at a time, and any of its threads. Its methods block.
+    """
 
     def __init__(
         self,

@@ -25,8 +25,9 @@ PRIVATE, ORDINARY = 0o600, 0o666
 
 @contextmanager
 def replacing(path: Path, *, sync: Sync, mode: int = PRIVATE, is_shared: bool = False) -> Iterator[BinaryIO]:
-    """Open a new file that takes the place of `path` when the block ends. If the block raises, nothing
-    changes.
+    """Open a new file that takes the place of `path` when the block ends.
+
+    If the block raises, nothing changes.
 
     Set `is_shared` if other processes may write `path` at the same time. Without it, the next writer removes
     what a crash has left.
@@ -44,8 +45,10 @@ def replacing(path: Path, *, sync: Sync, mode: int = PRIVATE, is_shared: bool = 
 
 
 def replace_file(path: Path, content: bytes, *, mode: int = PRIVATE, sync: Sync = "all") -> None:
-    """Replace only the content of a file: a link stays one, and a file keeps its mode. `mode` is for a new
-    file."""
+    """Replace only the content of a file: a link stays one, and a file keeps its mode.
+
+    `mode` is for a new file.
+    """
     path = path.resolve()
     with replacing(path, sync=sync) as file:
         if sys.platform != "win32":

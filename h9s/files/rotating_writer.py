@@ -24,8 +24,10 @@ _STOP_SECONDS = 1.0
 
 
 class RotatingWriter:
-    """A queue of lines that a thread writes to a file. One thread may call `append`, between `start` and
-    `stop`."""
+    """A queue of lines that a thread writes to a file.
+
+    One thread may call `append`, between `start` and `stop`.
+    """
 
     def __init__(
         self,

@@ -15,8 +15,10 @@ class Exposition:
     """The answer to one scrape."""
 
     def __init__(self, *, at: float | None = None) -> None:
-        """Begin an empty answer. `at` is the time stamp of all samples in seconds since 1970, or None for no
-        stamp."""
+        """Begin an empty answer.
+
+        `at` is the time stamp of all samples in seconds since 1970, or None for no stamp.
+        """
         self._end = "\n" if at is None else f" {int(at * 1000)}\n"
         self._families: dict[str, bytearray] = {}
 

@@ -75,8 +75,11 @@ GCCollector(registry=REGISTRY)
 
 
 class PerComponent(Collector, Generic[M]):
-    """A metric of code that several components use. Where they share a process, each has its own values,
-    so that Prometheus does not collect the same ones from several ports."""
+    """A metric of code that several components use.
+
+    Where they share a process, each has its own values, so that Prometheus does not collect the same ones
+    from several ports.
+    """
 
     def __init__(self, cls: type[M], *arguments: Any, **options: Any) -> None:
         """Register a metric of the class `cls`. The other arguments are passed to that class."""
@@ -275,8 +278,10 @@ def _problem(loop: asyncio.AbstractEventLoop, check: Check) -> str:
 
 
 def _report(path: str, problems: dict[str, str], *, verbose: bool) -> tuple[str, str]:
-    """Return the status and text of a health check as Kubernetes has them. The status of a failure is
-    etcd's."""
+    """Return the status and text of a health check as Kubernetes has them.
+
+    The status of a failure is etcd's.
+    """
     failed = any(problems.values())
     if not failed and not verbose:
         return "200 OK", "ok"
@@ -316,8 +321,10 @@ async def measure_turns(
     processor_seconds: Callable[[], float] = thread_seconds,
     observe: Callable[[float], None] = _observe_turn,
 ) -> NoReturn:
-    """Observe the long turns of the running loop until cancelled. They are measured in processor time:
-    otherwise a turn that waits for a processor would look long."""
+    """Observe the long turns of the running loop until cancelled.
+
+    They are measured in processor time: otherwise a turn that waits for a processor would look long.
+    """
     used, interval = processor_seconds(), INTERVAL_SECONDS
     busy_at = clock.monotonic()
     while True:

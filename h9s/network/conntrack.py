@@ -55,8 +55,10 @@ class Conntrack:
     def flows(
         self, protocol: int, port: int = 0, destination: str = "", *, only_unanswered: bool = False
     ) -> list[Flow]:
-        """Return the flows to a port and a destination address. Port 0 and address "" mean any. Raises
-        OSError."""
+        """Return the flows to a port and a destination address.
+
+        Port 0 and address "" mean any. Raises OSError.
+        """
         flags = _BY_PROTOCOL
         proto = attribute(_PROTO_NUMBER, bytes([protocol]))
         if port:

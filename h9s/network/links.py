@@ -174,8 +174,10 @@ class Links:
         self.attach_to_bridge(name, bridge=0)
 
     def attach_to_bridge(self, name: str, bridge: int) -> None:
-        """Add a device to the bridge, in hairpin mode. If `bridge` is 0, the device is in its bridge
-        already."""
+        """Add a device to the bridge, in hairpin mode.
+
+        If `bridge` is 0, the device is in its bridge already.
+        """
         with _step(f"attach {name} to its bridge"):
             index = socket.if_nametoindex(name)
             if bridge:
@@ -380,8 +382,10 @@ def _route(message: Any) -> KernelRoute:
 
 
 def _own_address(message: Any) -> str:
-    """Return the device's own address. On a point-to-point link, IFA_ADDRESS is the address of the other
-    end."""
+    """Return the device's own address.
+
+    On a point-to-point link, IFA_ADDRESS is the address of the other end.
+    """
     return str(message.get("IFA_LOCAL") or message.get("IFA_ADDRESS"))
 
 

@@ -41,8 +41,10 @@ def ensure_local(address: str) -> None:
 
 
 def remove_local(address: str) -> None:
-    """Remove an address that `ensure_local` has added, if it is there. The call blocks shortly. Raises
-    OSError."""
+    """Remove an address that `ensure_local` has added, if it is there.
+
+    The call blocks shortly. Raises OSError.
+    """
     if address and not ipaddress.ip_address(address).is_loopback:
         _change("del", address, harmless=(errno.EADDRNOTAVAIL, errno.ENODEV))
 

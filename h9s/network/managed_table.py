@@ -33,8 +33,10 @@ _RETRY_SECONDS = 2.0
 
 
 class ManagedTable:
-    """An nftables table of the family `ip`, in the network namespace of the thread that creates this. It
-    needs root."""
+    """An nftables table of the family `ip`, in the network namespace of the thread that creates this.
+
+    It needs root.
+    """
 
     def __init__(
         self,
@@ -69,9 +71,11 @@ class ManagedTable:
         self.restores = 0
 
     async def change(self, take: Callable[[], str | Batch | None]) -> None:
-        """Execute the commands that `take` returns; `whole` must include their effect from then on. They
-        are in effect on return. With None, the whole table is replaced. Raises NftablesError; the next call
-        then does what is missing."""
+        """Execute the commands that `take` returns; `whole` must include their effect from then on.
+
+        They are in effect on return. With None, the whole table is replaced. Raises NftablesError; the next
+        call then does what is missing.
+        """
         try:
             async with self._lock:
                 change = take()
@@ -90,8 +94,10 @@ class ManagedTable:
             self._judge()
 
     async def ask(self, question: Callable[[Nftables], T]) -> T:
-        """Run `question` in the thread for calls to the kernel, in order with the table's changes. Raises
-        what it does."""
+        """Run `question` in the thread for calls to the kernel, in order with the table's changes.
+
+        Raises what it does.
+        """
         run = partial(question, self._nftables)
         return await asyncio.get_running_loop().run_in_executor(self._executor, run)
 

@@ -55,8 +55,11 @@ def attributes(payload: bytes) -> dict[int, bytes]:
 
 
 def messages(data: bytes) -> Iterator[Message]:
-    """Yield the messages in a datagram. An error raises OSError with the kernel's errno. The end of a list
-    and an acknowledgement are messages of type 3."""
+    """Yield the messages in a datagram.
+
+    An error raises OSError with the kernel's errno. The end of a list and an acknowledgement are messages of
+    type 3.
+    """
     offset = 0
     while offset + _HEADER.size <= len(data):
         length, kind, _, sequence, port_id = _HEADER.unpack_from(data, offset)
@@ -150,8 +153,10 @@ _NETLINK_GENERIC, _CONTROLLER, _GET_FAMILY, _FAMILY_NAME = 16, 0x10, 3, 2
 
 
 def has_generic_family(name: str) -> bool:
-    """Return whether the kernel has this family of generic netlink. It loads the family's module if there is
-    one."""
+    """Return whether the kernel has this family of generic netlink.
+
+    It loads the family's module if there is one.
+    """
     body = bytes([_GET_FAMILY, 1, 0, 0]) + attribute(_FAMILY_NAME, name.encode() + b"\0")
     try:
         exchange([Request(_CONTROLLER, 0, body)], protocol=_NETLINK_GENERIC)

@@ -71,8 +71,10 @@ def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> boo
 
 
 class NetlinkWatch:
-    """A watch that calls `on_change` on the event loop. It works in the network namespace of the thread that
-    creates it."""
+    """A watch that calls `on_change` on the event loop.
+
+    It works in the network namespace of the thread that creates it.
+    """
 
     def __init__(self, watch_filter: WatchFilter) -> None:
         self._filter = watch_filter

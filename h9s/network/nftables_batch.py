@@ -80,8 +80,10 @@ class Batch:
         self._add(_NEW_RULE, _CREATE | _APPEND, rule)
 
     def add_elements(self, name: str, elements: Iterable[tuple[str, str]]) -> None:
-        """Add elements. Keys are written as in `nft` ("10.0.0.1 . tcp . 80"), each with its verdict, "" in
-        sets."""
+        """Add elements.
+
+        Keys are written as in `nft` ("10.0.0.1 . tcp . 80"), each with its verdict, "" in sets.
+        """
         encoded = [_element(key_bytes(key), _verdict(verdict)) for key, verdict in elements]
         self._elements(_NEW_ELEMENTS, _CREATE, attribute(2, _text(name)), encoded)
 

@@ -42,6 +42,8 @@ def _link(pod_ip: str) -> Path:
 
 @cache
 def _network() -> int:
-    """Return the id of this network namespace. Clusters in different ones may share /run, and have the same
-    addresses."""
+    """Return the id of this network namespace.
+
+    Clusters in different ones may share /run, and have the same addresses.
+    """
     return os.stat("/proc/self/ns/net").st_ino

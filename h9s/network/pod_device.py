@@ -44,8 +44,10 @@ def configure(
 def _requests(
     index: int, address: IPv4Interface, gateway: IPv4Address, gateway_hardware_address: str
 ) -> list[Request]:
-    """Return the requests that configure the device, in their order. Each type has its own attribute
-    numbers."""
+    """Return the requests that configure the device, in their order.
+
+    Each type has its own attribute numbers.
+    """
     family, own, there = socket.AF_INET, address.ip.packed, gateway.packed
     link = LINK.pack(socket.AF_UNSPEC, 0, index, UP, UP)
     given = (

@@ -74,8 +74,10 @@ def set_mtu(name: str, mtu: int) -> None:
 
 
 def running_index(name: str) -> int | None:
-    """Return the index of a device whose two ends are up; None until then. Raises OSError, with ENODEV if
-    there is no such device."""
+    """Return the index of a device whose two ends are up; None until then.
+
+    Raises OSError, with ENODEV if there is no such device.
+    """
     named = attribute(_NAME, _text(name)) + attribute(_MASK, _number(_WITHOUT_STATISTICS))
     (link, *_) = exchange([Request(GET_LINK, 0, LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0) + named)])
     if attributes(link.payload[_ATTRIBUTES_AT:]).get(_OPERSTATE) != bytes([_IS_UP]):

@@ -69,8 +69,10 @@ class WireGuardDevice(Protocol):
 
 
 def unavailable_reason() -> str:
-    """Return why this machine cannot use WireGuard, and what to do; "" if it can. Loads the kernel's
-    module."""
+    """Return why this machine cannot use WireGuard, and what to do; "" if it can.
+
+    Loads the kernel's module.
+    """
     if netlink.has_generic_family("wireguard") or _program() is not None:
         return ""
     return f"the kernel has no WireGuard: install the package {_PROGRAM}"
@@ -167,8 +169,10 @@ def _kernel_peer(entry: Any) -> WireGuardPeer:
 
 
 class _ProgramDevice:
-    """A device of `wireguard-go`. Its cross-platform protocol has lines of `name=value`, with keys in
-    hexadecimal."""
+    """A device of `wireguard-go`.
+
+    Its cross-platform protocol has lines of `name=value`, with keys in hexadecimal.
+    """
 
     def __init__(self, name: str) -> None:
         self._name = name

@@ -35,8 +35,10 @@ def resync_of(record: ReplicatedVolume) -> CopyReport | None:
 
 
 def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] | None = None) -> str:
-    """Return the state of a copy, such as `Stale, resync 40%, 2m left`. `ready` has the ready nodes, if they
-    are known."""
+    """Return the state of a copy, such as `Stale, resync 40%, 2m left`.
+
+    `ready` has the ready nodes, if they are known.
+    """
     words = ["Failed" if copy.failure else copy.state]
     if record.status.restored:
         words = ["Unknown"]

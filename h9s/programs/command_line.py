@@ -15,8 +15,10 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def goes_on_despite(question: str, *, yes: bool) -> bool:
-    """Ask a person at a terminal whether to go on. Scripts go on, because they were written before there was
-    a question."""
+    """Ask a person at a terminal whether to go on.
+
+    Scripts go on, because they were written before there was a question.
+    """
     return yes or not _is_at_terminal() or click.confirm(question, err=True)
 
 

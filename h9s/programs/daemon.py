@@ -67,8 +67,10 @@ class Daemon:
 
 
 class DaemonCommand(click.Command):
-    """A command whose function returns a `Daemon`, which can then also share a process with others. It
-    returns None if there is nothing left to do."""
+    """A command whose function returns a `Daemon`, which can then also share a process with others.
+
+    It returns None if there is nothing left to do.
+    """
 
     def invoke(self, ctx: click.Context) -> None:
         """Run the daemon alone in this process."""
@@ -294,8 +296,9 @@ def _switch_seconds() -> float:
 
 
 def renice(nice: int, *, autogroup: Path = Path("/proc/self/autogroup")) -> None:
-    """Claim less processor time than others where there is too little for all: `nice` is from 0 to 19. A
-    higher value that the process was started with stays. Call it before there are threads: each has a value
+    """Claim less processor time than others where there is too little for all: `nice` is from 0 to 19.
+
+    A higher value that the process was started with stays. Call it before there are threads: each has a value
     of its own.
 
     Linux often shares processor time out among sessions first (sched(7), "The autogroup feature"). Then the

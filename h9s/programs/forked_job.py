@@ -29,8 +29,9 @@ _OUT_OF_MEMORY = 3
 
 
 def run_forked(work: Callable[[], R], *, seconds: float, memory_bytes: int, result_bytes: int) -> R:
-    """Return the result of `work`, or raise its H9sError. What else it changes in memory is lost, and it must
-    use neither gRPC nor other threads. This thread waits.
+    """Return the result of `work`, or raise its H9sError.
+
+    What else it changes in memory is lost, and it must use neither gRPC nor other threads. This thread waits.
 
     Raises WorkerLimitError after `seconds` of processor time, if it needs about `memory_bytes` more than this
     process has, or if its result is larger than `result_bytes`. Raises OverloadedError if it hardly gets on,

@@ -43,16 +43,21 @@ def prepare_for_forks() -> None:
 
 
 def trim_regularly(loop: asyncio.AbstractEventLoop) -> None:
-    """Return free pages to the system until the process has grown large for the first time. Without this,
-    it keeps all the memory that it needed at its busiest."""
+    """Return free pages to the system until the process has grown large for the first time.
+
+    Without this, it keeps all the memory that it needed at its busiest.
+    """
     if _IS_GNU and resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < _LARGEST_TRIMMED_KIB:
         _LIBC.malloc_trim(0)
         loop.call_later(_TRIM_SECONDS, trim_regularly, loop)
 
 
 def collect_regularly(loop: asyncio.AbstractEventLoop) -> None:
-    """Free reference cycles of any age. Python counts allocations to decide when it looks at old objects,
-    and a daemon of a small cluster may never reach that count."""
+    """Free reference cycles of any age.
+
+    Python counts allocations to decide when it looks at old objects, and a daemon of a small cluster may
+    never reach that count.
+    """
     blocks_at_start = sys.getallocatedblocks()
 
     def collect(waited: float) -> None:

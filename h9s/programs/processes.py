@@ -80,8 +80,9 @@ def record_of(pid: int) -> ProcessRecord | None:
 def start_detached(
     command: Sequence[str], *, log: Path, environment: Mapping[str, str] | None = None
 ) -> ProcessRecord:
-    """Start a process in its own session, with its output appended to `log`. `command[0]` is a path;
-    `environment` defaults to this process's.
+    """Start a process in its own session, with its output appended to `log`.
+
+    `command[0]` is a path; `environment` defaults to this process's.
 
     Raises OSError if the program cannot be executed.
     """

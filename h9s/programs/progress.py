@@ -26,8 +26,10 @@ class Step:
 
 
 class Progress:
-    """A printer of steps. On a terminal, the line of the current step is rewritten; in a log, every change is
-    a line."""
+    """A printer of steps.
+
+    On a terminal, the line of the current step is rewritten; in a log, every change is a line.
+    """
 
     def __init__(self, out: TextIO | None = None, *, clock: Clock | None = None) -> None:
         self._out = out or sys.stdout

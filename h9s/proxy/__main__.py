@@ -226,8 +226,10 @@ def _clean_up(label: str, data_dir: Path) -> None:
 
 @contextmanager
 def _exclusive(label: str) -> Iterator[None]:
-    """Prevent a second proxy of the same cluster in this network namespace. Raises UsageError if there is
-    one."""
+    """Prevent a second proxy of the same cluster in this network namespace.
+
+    Raises UsageError if there is one.
+    """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as lock:
         try:
             lock.bind(f"\0{COMPONENT}-{label}")

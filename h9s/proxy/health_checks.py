@@ -102,8 +102,10 @@ class HealthChecks:
 
 
 def _listener(address: str, port: int) -> socket.socket:
-    """Return a socket for the address, which another machine may have now if several share it. Raises
-    OSError."""
+    """Return a socket for the address, which another machine may have now if several share it.
+
+    Raises OSError.
+    """
     listener = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -63,8 +63,10 @@ class LocalApi:
         rng: random.Random,
         timings: Timings = Timings(),
     ) -> None:
-        """Prepare the listener. `own` are this machine's gateways, which are asked first while they are
-        listed, and else last."""
+        """Prepare the listener.
+
+        `own` are this machine's gateways, which are asked first while they are listed, and else last.
+        """
         self._address = (LOCAL_API_HOST, port)
         self._own = own
         self._rng = rng

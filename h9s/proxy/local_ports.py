@@ -73,8 +73,10 @@ def _is_listening(key: FrontendKey) -> bool:
 
 
 def has_listener(lines: Iterable[str], key: FrontendKey) -> bool:
-    """Return whether one of the kernel's socket lists has a listener at this address and port. Reads no more
-    than needed: with many connections the kernel takes long to produce the rest."""
+    """Return whether one of the kernel's socket lists has a listener at this address and port.
+
+    Reads no more than needed: with many connections the kernel takes long to produce the rest.
+    """
     address = f"{int.from_bytes(socket.inet_aton(key.address), sys.byteorder):08X}"
     for line in islice(lines, 1, None):
         _, own, _, state, _ = line.split(maxsplit=4)

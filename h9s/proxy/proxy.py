@@ -151,8 +151,10 @@ class Proxy:
         return self.informers.of(services_pb2.EndpointSlice).revision if self.informers.has_synced else 0
 
     def _report(self, revision: int) -> None:
-        """Report that all changes up to `revision` are applied. Newer ones, which arrived meanwhile, are
-        not."""
+        """Report that all changes up to `revision` are applied.
+
+        Newer ones, which arrived meanwhile, are not.
+        """
         if revision:
             self._reporter.applied(revision)
             metrics.APPLIED_REVISION.set(revision)

@@ -129,8 +129,10 @@ class Changes:
             self.lines.append(f"{path}.{field.name}: " + ("replaced" if was == now else f"{was} -> {now}"))
 
     def _warn_of_deleted_lines(self, given: dict[str, Any]) -> None:
-        """Warn about lines that were deleted from the printed document. The user may expect that to remove
-        the settings."""
+        """Warn about lines that were deleted from the printed document.
+
+        The user may expect that to remove the settings.
+        """
         missing: list[str] = []
         for section in document.sections(self._found):
             for row in section.rows:

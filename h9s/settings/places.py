@@ -32,8 +32,10 @@ def places_to_read(group: type[Group]) -> list[Place]:
 
 
 def read(group: type[Group], objects: Sequence[Any]) -> dict[str, Group]:
-    """Return the values in force: by the objects' names if the place `is_plural`, else under "". A group
-    that is off has none. Raises InvalidError if its object is wrong."""
+    """Return the values in force: by the objects' names if the place `is_plural`, else under "".
+
+    A group that is off has none. Raises InvalidError if its object is wrong.
+    """
     place = group.place
     match place.layout:
         case "typed" if place.is_plural:
@@ -70,7 +72,9 @@ def from_message(group: type[Group], message: Any) -> Group:
 
 def write(values: Group, changed: Sequence[Field], objects: list[Any], name: str = "") -> None:
     """Put the changed values into the objects, in place, and append the group's object if it is missing.
-    `name` is a key of what `read` returns. Raises InvalidError."""
+
+    `name` is a key of what `read` returns. Raises InvalidError.
+    """
     place = values.place
     if place.layout == "default class":
         _set_default_class(place, objects, values[changed[0]])

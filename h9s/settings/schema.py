@@ -18,8 +18,11 @@ _MAX_VALUE_BYTES = 256 * 1024
 
 
 class Type(NamedTuple):
-    """How a value is written. `parse` reads text and raises ValueError, `store` gives the text that is
-    stored, and `show` gives the value for a document."""
+    """How a value is written.
+
+    `parse` reads text and raises ValueError, `store` gives the text that is stored, and `show` gives the
+    value for a document.
+    """
 
     name: str
     parse: Callable[[str], Any] = str

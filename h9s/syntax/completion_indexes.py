@@ -19,8 +19,10 @@ _PART = re.compile(r"([0-9]{1,10})(?:-([0-9]{1,10}))?")
 
 @dataclass(frozen=True)
 class Indexes:
-    """A set of indexes. `ranges` has the first and last index of each run, ascending, with gaps between the
-    runs."""
+    """A set of indexes.
+
+    `ranges` has the first and last index of each run, ascending, with gaps between the runs.
+    """
 
     ranges: tuple[tuple[int, int], ...] = ()
 

@@ -20,8 +20,10 @@ _REFERENCE = re.compile(
 
 
 def is_reference(image: str) -> bool:
-    """Return whether the text is a valid image name. Others must not be sent: the engine would read them as
-    part of a path."""
+    """Return whether the text is a valid image name.
+
+    Others must not be sent: the engine would read them as part of a path.
+    """
     return len(image) <= MAX_NAME_LENGTH and _REFERENCE.fullmatch(image) is not None
 
 

@@ -45,8 +45,10 @@ def joined(stem: str, ending: str, *, limit: int = MAX_LABEL) -> str:
 
 
 def generated_name_prefix(stem: str) -> str:
-    """Return the generateName for objects that belong to the one named `stem`. With the random suffix it is a
-    DNS label, if the stem is one."""
+    """Return the generateName for objects that belong to the one named `stem`.
+
+    With the random suffix it is a DNS label, if the stem is one.
+    """
     return joined(stem, "", limit=LONGEST_PREFIX)
 
 
@@ -114,8 +116,10 @@ def label_key_problem(text: str) -> str:
 
 
 def label_value_problem(text: str) -> str:
-    """Return why the text is not a label's value, or "" if it is. A value is empty, or like a key without a
-    prefix."""
+    """Return why the text is not a label's value, or "" if it is.
+
+    A value is empty, or like a key without a prefix.
+    """
     if not text or (len(text) <= MAX_LABEL and _QUALIFIED_NAME.fullmatch(text)):
         return ""
     return (

@@ -46,8 +46,10 @@ class FakeObjects:
         return api_pb2.GetResponse(object=stored, revision=self.revision)
 
     def list(self, request: api_pb2.ListRequest) -> api_pb2.ListResponse:
-        """Answer a List, with `continue_token`. But later pages have the current objects, not those of the
-        first page."""
+        """Answer a List, with `continue_token`.
+
+        But later pages have the current objects, not those of the first page.
+        """
         found = [
             stored
             for _, stored in sorted(self.objects.items(), key=lambda item: item[0])
@@ -198,8 +200,10 @@ def _check_preconditions(operation: api_pb2.Operation, key: Key, stored: api_pb2
 
 
 def _merged(operation: api_pb2.Operation, sent: ApiObject, current: ApiObject) -> ApiObject:
-    """Return the object that an update stores. UPDATE keeps the stored status, UPDATE_STATUS everything else,
-    and both keep the uid."""
+    """Return the object that an update stores.
+
+    UPDATE keeps the stored status, UPDATE_STATUS everything else, and both keep the uid.
+    """
     if operation.verb == api_pb2.Operation.UPDATE_STATUS:
         base, status_of = current, sent
     else:

@@ -20,8 +20,10 @@ class NetworkNamespace:
     """A network namespace with its `lo` up. `close` removes it with everything in it."""
 
     def __init__(self, name: str) -> None:
-        """Create the namespace. `name` must be unique on this machine; one that a crash has left is
-        replaced."""
+        """Create the namespace.
+
+        `name` must be unique on this machine; one that a crash has left is replaced.
+        """
         self.name = name
         if self.path.exists():
             self.close()
@@ -34,13 +36,17 @@ class NetworkNamespace:
         return Path("/run/netns") / self.name
 
     def run(self, *command: str, text: str | None = None) -> str:
-        """Run a command in the namespace, and return its output. Raises AssertionError with its message if it
-        fails."""
+        """Run a command in the namespace, and return its output.
+
+        Raises AssertionError with its message if it fails.
+        """
         return _run("ip", "netns", "exec", self.name, *command, text=text)
 
     def call(self, function: Callable[[], T]) -> T:
-        """Run a function on a thread in the namespace. The sockets and threads that it makes are in there
-        too."""
+        """Run a function on a thread in the namespace.
+
+        The sockets and threads that it makes are in there too.
+        """
         results: list[T] = []
         errors: list[BaseException] = []
 

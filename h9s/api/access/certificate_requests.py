@@ -24,8 +24,10 @@ _CLIENT_USAGES = ("client auth", "digital signature", "key encipherment")
 
 
 def is_ours(request: CertificateSigningRequest) -> bool:
-    """Return whether h9s has to answer the request. No other program may use the names of Kubernetes'
-    signers."""
+    """Return whether h9s has to answer the request.
+
+    No other program may use the names of Kubernetes' signers.
+    """
     return request.spec.signer_name.startswith("kubernetes.io/")
 
 

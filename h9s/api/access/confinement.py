@@ -11,8 +11,10 @@ INGRESS_HOSTS = "h9s.io/ingress-hosts"
 
 
 def is_confined(namespace: meta_pb2.ObjectMeta) -> bool:
-    """Return whether the namespace is confined. An invalid label, which an earlier version may have stored,
-    confines it too."""
+    """Return whether the namespace is confined.
+
+    An invalid label, which an earlier version may have stored, confines it too.
+    """
     return namespace.labels.get(CONFINED, "false") != "false"
 
 

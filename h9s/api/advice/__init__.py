@@ -25,8 +25,10 @@ _MAX_LENGTH = 512
 
 
 def advice_for(new: ApiObject, old: ApiObject | None) -> list[str]:
-    """Return the first warnings that `new` deserves and `old` did not. An object that a controller has made
-    gets no warnings."""
+    """Return the first warnings that `new` deserves and `old` did not.
+
+    An object that a controller has made gets no warnings.
+    """
     if controller_of(new) is not None:
         return []
     found = _first_warnings(new)

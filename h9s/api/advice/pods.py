@@ -16,8 +16,10 @@ _LOST = "and an apply may keep only one of them"
 
 
 def pod_spec_advice(spec: core_pb2.PodSpec, path: str) -> tuple[str, ...]:
-    """Return the first warnings about a pod spec. They are cached, because many objects have the same
-    spec."""
+    """Return the first warnings about a pod spec.
+
+    They are cached, because many objects have the same spec.
+    """
     return _of_serialized(spec.SerializeToString(deterministic=True), path)
 
 

@@ -43,8 +43,10 @@ def _report_of(node: Node) -> MachineReport | None:
 
 
 def certificates_in(text: str) -> str:
-    """Return the certificates of a PEM file, without its keys and comments. Raises ValueError if there are
-    none, too many, or damaged ones."""
+    """Return the certificates of a PEM file, without its keys and comments.
+
+    Raises ValueError if there are none, too many, or damaged ones.
+    """
     # Imported here, since it takes long and few clusters have an ACME authority of their own.
     from cryptography import x509
 

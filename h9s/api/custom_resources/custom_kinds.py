@@ -85,8 +85,10 @@ def content_of(obj: CustomObject) -> dict[str, Any]:
 
 
 def set_content(obj: CustomObject, document: dict[str, Any]) -> None:
-    """Set the content, in place, to all fields of a document but apiVersion, kind and metadata. Raises
-    InvalidError for what JSON cannot hold."""
+    """Set the content, in place, to all fields of a document but apiVersion, kind and metadata.
+
+    Raises InvalidError for what JSON cannot hold.
+    """
     content = {key: value for key, value in document.items() if key not in ("apiVersion", "kind", "metadata")}
     try:
         obj.content = orjson.dumps(content, option=orjson.OPT_SORT_KEYS)

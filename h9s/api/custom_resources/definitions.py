@@ -30,8 +30,10 @@ def set_defaults(definition: CustomResourceDefinition) -> None:
 
 
 def set_status(definition: CustomResourceDefinition, now: Timestamp) -> None:
-    """Bring the status up to date, in place. A definition is established as soon as it is stored, since one
-    whose names are taken is refused."""
+    """Bring the status up to date, in place.
+
+    A definition is established as soon as it is stored, since one whose names are taken is refused.
+    """
     status = definition.status
     status.accepted_names.CopyFrom(definition.spec.names)
     for version in definition.spec.versions:
@@ -73,8 +75,10 @@ def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition
 
 
 def check_schemas(definition: bytes, old: bytes = b"") -> list[FieldError]:
-    """Call `schema_errors` in a worker process. Only the worker loads CEL, which would hold up the event
-    loop."""
+    """Call `schema_errors` in a worker process.
+
+    Only the worker loads CEL, which would hold up the event loop.
+    """
     from h9s.api.custom_resources.schema_validation import schema_errors
 
     return schema_errors(definition, old)

@@ -63,8 +63,10 @@ _ANNOTATIONS = ("$comment", "$schema", "deprecated", "examples", "readOnly", "wr
 
 
 def keyword_errors(node: Any, path: str) -> Iterator[FieldError]:
-    """Yield the errors in the keywords of a schema and of those below it. A keyword that is null counts as
-    absent."""
+    """Yield the errors in the keywords of a schema and of those below it.
+
+    A keyword that is null counts as absent.
+    """
     if not isinstance(node, dict):
         yield _wrong_type(path, node, ("object",))
         return

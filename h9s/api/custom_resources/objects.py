@@ -80,8 +80,10 @@ def _cheap_size(schema: Schema) -> int:
 
 
 def normalize(version: bytes, content: bytes) -> Normalized:
-    """Prune and default the content of an object. Raises InvalidError if it is no JSON object, or nested
-    too deeply."""
+    """Prune and default the content of an object.
+
+    Raises InvalidError if it is no JSON object, or nested too deeply.
+    """
     schema = schema_of(CustomResourceDefinitionVersion.FromString(version))
     fields = content_of(CustomObject(kind="object", content=content))
     refuse_too_deep(fields)

@@ -57,8 +57,10 @@ def _prune_metadata(metadata: dict[str, Any], location: Location, pruned: list[L
 
 
 def with_defaults(value: Any, schema: Schema) -> Any:
-    """Return the value, changed in place, with the defaults of missing fields. A null that the schema does
-    not allow counts as missing. Raises InvalidError if the defaults add too much."""
+    """Return the value, changed in place, with the defaults of missing fields.
+
+    A null that the schema does not allow counts as missing. Raises InvalidError if the defaults add too much.
+    """
     return _Defaulter().complete(value, schema)
 
 

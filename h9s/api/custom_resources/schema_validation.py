@@ -52,8 +52,10 @@ class _Place(NamedTuple):
 
 
 def schema_errors(definition: bytes, old: bytes = b"") -> list[FieldError]:
-    """Return the first errors of the schemas and selectable fields of a serialized definition. An expression
-    that is over budget in `old`, the stored one, may stay so."""
+    """Return the first errors of the schemas and selectable fields of a serialized definition.
+
+    An expression that is over budget in `old`, the stored one, may stay so.
+    """
     versions = CustomResourceDefinition.FromString(definition).spec.versions
     tolerated = cache(partial(_stored_over_budget, old))
     field_errors = (
@@ -71,8 +73,10 @@ def _first(field_errors: _FieldErrors) -> list[FieldError]:
 def _version_errors(
     version: CustomResourceDefinitionVersion, version_path: str, tolerated: Callable[[], set[str]]
 ) -> list[FieldError]:
-    """Return the errors of the first check that a version's schema fails. Each check relies on those before
-    it."""
+    """Return the errors of the first check that a version's schema fails.
+
+    Each check relies on those before it.
+    """
     path = f"{version_path}.schema.openAPIV3Schema"
     try:
         node = orjson.loads(version.schema.open_api_v3_schema.raw or b"{}")

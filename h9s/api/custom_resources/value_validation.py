@@ -53,8 +53,10 @@ def _is_duplicate(error: FieldError) -> bool:
 
 
 def old_items(items: list[Any], schema: Schema, old: Any) -> list[Any]:
-    """Return for each item what it was before, or None. Only the items of a list of type map can be
-    recognized."""
+    """Return for each item what it was before, or None.
+
+    Only the items of a list of type map can be recognized.
+    """
     if not schema.list_keys or not isinstance(old, list):
         return [None] * len(items)
     by_key = {schema.item_key(item): item for item in old}

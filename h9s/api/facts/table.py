@@ -32,8 +32,10 @@ _STORED_VERSIONS = ("v1", "meta", "autoscaling/v2")
 
 
 class Field(NamedTuple):
-    """One field of a Kubernetes type. `shape` is LIST, MAP or "", and `type` is a scalar or one of
-    `types()`."""
+    """One field of a Kubernetes type.
+
+    `shape` is LIST, MAP or "", and `type` is a scalar or one of `types()`.
+    """
 
     number: int
     name: str

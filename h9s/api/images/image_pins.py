@@ -59,8 +59,10 @@ def containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
 
 
 def workload_of(pod: core_pb2.Pod) -> Workload | None:
-    """Return the workload whose pin the pod has. Single pods and Jobs have one only if they keep their
-    version."""
+    """Return the workload whose pin the pod has.
+
+    Single pods and Jobs have one only if they keep their version.
+    """
     metadata, owner = pod.metadata, eventual_controller_of(pod)
     kind, name = ("Pod", metadata.name) if owner is None else (owner.kind, owner.name)
     if kind in ("Pod", "Job") and not keeps_version(pod):
@@ -150,8 +152,10 @@ def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
 
 
 def is_for(entry: PinnedImage, container: core_pb2.Container) -> bool:
-    """Return whether the entry is for the container. Containers that follow a tag share no entry with those
-    that do not."""
+    """Return whether the entry is for the container.
+
+    Containers that follow a tag share no entry with those that do not.
+    """
     follows = container.image_pull_policy == ALWAYS
     return entry.image == container.image and (entry.pull_policy == ALWAYS) == follows
 

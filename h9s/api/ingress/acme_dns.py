@@ -77,8 +77,10 @@ class DnsSettings:
 
 
 def settings_in(secret: config_pb2.Secret) -> DnsSettings:
-    """Read the settings in the Secret. `auth-token` means the same as `auth_token`, and values are
-    stripped."""
+    """Read the settings in the Secret.
+
+    `auth-token` means the same as `auth_token`, and values are stripped.
+    """
     entries = {
         name.replace("-", "_"): value.decode(errors="replace").strip() for name, value in secret.data.items()
     }
@@ -118,8 +120,10 @@ def check_provider(provider: str, options: Mapping[str, str]) -> None:
 
 
 def options_of(provider: str, given: Iterable[str] = ()) -> dict[str, Any]:
-    """Return the entries that a provider takes, with their defaults. Raises DnsError, also if others are
-    given."""
+    """Return the entries that a provider takes, with their defaults.
+
+    Raises DnsError, also if others are given.
+    """
     from lexicon._private.discovery import find_providers, load_provider_module
 
     installed = {name: is_there for name, is_there in find_providers().items() if name not in _EXCLUDED}

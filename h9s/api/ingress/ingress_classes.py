@@ -49,8 +49,10 @@ def is_ours(ingress: Ingress, classes: Iterable[IngressClass], nodes: Iterable[N
 
 
 def serves(node: Node) -> bool:
-    """Return whether howbe-ingress works on the node. Its condition stays as it was while the node is not
-    ready."""
+    """Return whether howbe-ingress works on the node.
+
+    Its condition stays as it was while the node is not ready.
+    """
     return all(conditions.is_true(node.status.conditions, each) for each in (READY, INGRESS_CONTROLLER_READY))
 
 

@@ -180,8 +180,10 @@ class Kind:
 
     @cached_property
     def built_in_name(self) -> str:
-        """The CamelCase name, for rules that go by name. It is "" for a custom kind, which may be called
-        Service or Job too."""
+        """The CamelCase name, for rules that go by name.
+
+        It is "" for a custom kind, which may be called Service or Job too.
+        """
         return "" if self.is_custom else self.kind
 
     @property

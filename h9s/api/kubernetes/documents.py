@@ -44,8 +44,10 @@ def to_document(message: ApiObject, api_version: str) -> Document:
 
 
 def item_text(message: ApiObject, api_version: str) -> bytes:
-    """Return the JSON of `to_document`, without kind and apiVersion. It is faster for objects that resemble
-    others."""
+    """Return the JSON of `to_document`, without kind and apiVersion.
+
+    It is faster for objects that resemble others.
+    """
     is_stored_version = api_version == kind_of(message).api_version
     document = _fields(message, _SHARING_WRITER) if is_stored_version else to_document(message, api_version)
     document.pop("kind", None)
@@ -78,8 +80,10 @@ def user_document(user: UserInfo) -> dict[str, Any]:
 
 
 def from_document(document: Document, kind: Kind) -> Decoded:
-    """Return the object of a document in any served version. Raises InvalidError for values of the wrong type
-    and for fields that h9s refuses, and TooLargeError."""
+    """Return the object of a document in any served version.
+
+    Raises InvalidError for values of the wrong type and for fields that h9s refuses, and TooLargeError.
+    """
     message, reader = _read(document, kind)
     as_sent = events.path_from_core if document.get("apiVersion") == events.API_VERSION else str
     if field_errors := [
@@ -189,8 +193,10 @@ def _rewrite_template(spec: Any) -> None:
 
 
 def _add_zero_utilization(autoscaler: Document) -> None:
-    """Write a measured utilization of 0 into the document. It is stored as none, which clients show as
-    unknown."""
+    """Write a measured utilization of 0 into the document.
+
+    It is stored as none, which clients show as unknown.
+    """
     for source in ("resource", "containerResource"):
         targets = [metric[source] for metric in autoscaler["spec"].get("metrics", ()) if source in metric]
         names = {each["name"] for each in targets if "averageUtilization" in each["target"]}

@@ -96,8 +96,10 @@ class KubernetesWriter(Writer):
 
 
 class SharingWriter(KubernetesWriter):
-    """A writer that writes the parts which replicas have in common only once, as text. Only orjson takes its
-    results."""
+    """A writer that writes the parts which replicas have in common only once, as text.
+
+    Only orjson takes its results.
+    """
 
     def value_converter(self, field: FieldDescriptor) -> Convert | None:
         convert, part = super().value_converter(field), field.message_type
@@ -121,8 +123,10 @@ def _text(convert: Callable[[bytes], Any], stored: bytes) -> orjson.Fragment:
 
 
 def compact_json(value: Any) -> bytes:
-    """Return JSON text that is fit to be kept. It is a copy of the exact size, since orjson's result keeps
-    the whole of its buffer."""
+    """Return JSON text that is fit to be kept.
+
+    It is a copy of the exact size, since orjson's result keeps the whole of its buffer.
+    """
     return bytes(memoryview(orjson.dumps(value)))
 
 
@@ -132,8 +136,10 @@ MAX_PARTS = 100_000
 
 
 class KubernetesReader(Reader):
-    """A reader of what Kubernetes' clients send. Unknown fields are not errors: the request decides about
-    them."""
+    """A reader of what Kubernetes' clients send.
+
+    Unknown fields are not errors: the request decides about them.
+    """
 
     def __init__(self, *, is_limited: bool = True) -> None:
         """Make a reader. If `is_limited` is set, it raises TooLargeError beyond MAX_PARTS."""
@@ -188,8 +194,10 @@ class KubernetesReader(Reader):
 
 
 def _quantity(text: str) -> str:
-    """Return a quantity in its canonical form. Go clients send it back so, which must not look like a
-    change."""
+    """Return a quantity in its canonical form.
+
+    Go clients send it back so, which must not look like a change.
+    """
     try:
         return quantity.canonical(text)
     except InvalidError:

@@ -12,8 +12,10 @@ _LAST_SECOND = 253402300799
 
 @lru_cache(maxsize=4096)
 def format_time(seconds: int) -> str:
-    """Format a time as `2024-05-01T10:00:00Z`. A time outside the years 1 to 9999 becomes the nearest one
-    inside."""
+    """Format a time as `2024-05-01T10:00:00Z`.
+
+    A time outside the years 1 to 9999 becomes the nearest one inside.
+    """
     moment = EPOCH + timedelta(seconds=min(max(seconds, _FIRST_SECOND), _LAST_SECOND))
     return moment.isoformat().replace("+00:00", "Z")
 

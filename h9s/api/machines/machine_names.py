@@ -18,8 +18,11 @@ _REFUSED = "refusedMachine"
 
 
 class Claimant(NamedTuple):
-    """A machine that uses a name. Only apiservers see the random `nonce`, so an error that they merely pass
-    on from a node or a webhook cannot pass for a refusal."""
+    """A machine that uses a name.
+
+    Only apiservers see the random `nonce`, so an error that they merely pass on from a node or a webhook
+    cannot pass for a refusal.
+    """
 
     name: str
     address: str

@@ -24,8 +24,10 @@ def object_rule(kind: Kind) -> Rule:
 
 
 def read_object(kind: Kind, document: Document) -> ApiObject:
-    """Return the object of a document. Raises InvalidError; for a custom object, only for errors of its
-    metadata."""
+    """Return the object of a document.
+
+    Raises InvalidError; for a custom object, only for errors of its metadata.
+    """
     if not kind.is_custom:
         return from_dict(document)
     obj = CustomObject(plural=kind.plural)
@@ -45,8 +47,10 @@ def stored_document(obj: ApiObject, kind: Kind) -> Document:
 
 
 def declared_content(config: ApiObject, kind: Kind) -> Document:
-    """Return the content of a custom object; none for a built-in one. Raises InvalidError if it has fields
-    that would be pruned, or is nested too deeply."""
+    """Return the content of a custom object; none for a built-in one.
+
+    Raises InvalidError if it has fields that would be pruned, or is nested too deeply.
+    """
     if not isinstance(config, CustomObject):
         return {}
     content = content_of(config)

@@ -47,8 +47,10 @@ Managers: TypeAlias = dict[Manager, Entry]
 
 
 def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) -> Managers:
-    """Return the managers of an object with these values. As in Kubernetes, there are none if an entry is
-    invalid."""
+    """Return the managers of an object with these values.
+
+    As in Kubernetes, there are none if an entry is invalid.
+    """
     managers: Managers = {}
     for each in entries:
         if each.operation not in (APPLY, UPDATE) or each.fields_type != _FIELDS_TYPE or not each.api_version:

@@ -132,8 +132,10 @@ def apply_document(
 
 
 def _selector_entries(values: Values, kind: Kind) -> set[Path]:
-    """Return the paths that the entries of selectors would have. To field managers, a selector is one
-    value."""
+    """Return the paths that the entries of selectors would have.
+
+    To field managers, a selector is one value.
+    """
     if kind.is_custom:
         return set()
     step = "f:selector" if kind.kind == "Service" else "f:nodeSelector"
@@ -188,8 +190,10 @@ def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:
 
 
 def was_applied(message: ApiObject, manager: str) -> bool:
-    """Return whether this manager has applied the object. The last-applied annotation counts for howbectl's
-    own."""
+    """Return whether this manager has applied the object.
+
+    The last-applied annotation counts for howbectl's own.
+    """
     metadata = message.metadata
     return (manager == DEFAULT_MANAGER and LAST_APPLIED in metadata.annotations) or any(
         (entry.manager, entry.operation, entry.subresource) == (manager, APPLY, "")

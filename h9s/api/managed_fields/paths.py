@@ -31,8 +31,11 @@ class Duplicates(list[Any]):
 
 
 def flatten(document: Document, rule: Rule) -> Values:
-    """Return the value at every path of a document. Except in the content of a custom object, it skips
-    unknown fields, empty lists and values of the wrong shape."""
+    """Return the value at every path of a document.
+
+    Except in the content of a custom object, it skips unknown fields, empty lists and values of the wrong
+    shape.
+    """
     values: Values = {}
     _flatten(document, rule, (), values)
     del values[()]

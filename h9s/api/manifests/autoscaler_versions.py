@@ -14,8 +14,10 @@ Document = dict[str, Any]
 
 
 class _Side(NamedTuple):
-    """The wanted or the measured side of an autoscaler. Both have the same structure under different
-    names."""
+    """The wanted or the measured side of an autoscaler.
+
+    Both have the same structure under different names.
+    """
 
     part: str
     metrics: str
@@ -154,8 +156,10 @@ def _from_annotation(document: Document, annotation: str, part: str, name: str, 
 
 
 def _uncapitalized(value: Document) -> Document:
-    """Return a behavior with its keys uncapitalized. Kubernetes writes them with capitals, and reads both
-    forms."""
+    """Return a behavior with its keys uncapitalized.
+
+    Kubernetes writes them with capitals, and reads both forms.
+    """
     return {key[:1].lower() + key[1:]: item for key, item in value.items()}
 
 

@@ -74,8 +74,10 @@ def load(
 def read_documents(
     documents: Iterable[Any], *, unknown: list[UnknownKind], custom: Sequence[Kind] = ()
 ) -> tuple[list[Loaded], list[ReadError]]:
-    """Read the values of `yaml_text.documents` as `load` does. Return the objects without an error, and all
-    errors."""
+    """Read the values of `yaml_text.documents` as `load` does.
+
+    Return the objects without an error, and all errors.
+    """
     reading = _Reading("", unknown, custom)
     for document in documents:
         if document is not None:

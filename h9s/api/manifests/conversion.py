@@ -72,8 +72,10 @@ def _waits_for_deletion(spec: Document) -> None:
 
 
 def _budget(spec: Document) -> None:
-    """Convert the selector of a disruption budget. An empty one used to choose no pods, as a missing one does
-    today."""
+    """Convert the selector of a disruption budget.
+
+    An empty one used to choose no pods, as a missing one does today.
+    """
     selector = spec.get("selector")
     if isinstance(selector, dict) and not any(selector.values()):
         del spec["selector"]

@@ -220,8 +220,10 @@ class Reader:
     def fill_custom_object(
         self, message: extensions_pb2.CustomObject, value: Any, path: str, line: int
     ) -> None:
-        """Fill a custom object. Only its metadata is checked here, because the apiserver checks the
-        schema."""
+        """Fill a custom object.
+
+        Only its metadata is checked here, because the apiserver checks the schema.
+        """
         if not isinstance(value, dict):
             self.field_error(path, line, f"expected an object, got {_described(value)}")
             return

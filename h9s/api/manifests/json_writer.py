@@ -121,8 +121,11 @@ def plain(struct: Struct) -> dict[str, Any]:
 
 
 def embedded_object(raw: bytes, loads: Callable[[bytes], Any]) -> dict[str, Any]:
-    """Return the JSON object in a field of bytes. Anything else counts as empty: a gRPC client can store any
-    bytes, and one such object must not make all lists fail."""
+    """Return the JSON object in a field of bytes.
+
+    Anything else counts as empty: a gRPC client can store any bytes, and one such object must not make all
+    lists fail.
+    """
     try:
         value = loads(raw)
     except (ValueError, RecursionError):

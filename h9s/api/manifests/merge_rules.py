@@ -85,8 +85,10 @@ def item_rule(rule: Rule) -> Rule:
 
 
 def custom_object_rule(schema: Schema | None) -> Rule:
-    """Return the rule for a whole custom object. Only this rule has both a schema and a message, that of
-    metadata."""
+    """Return the rule for a whole custom object.
+
+    Only this rule has both a schema and a message, that of metadata.
+    """
     return Rule(Shape.STRUCT, ObjectMeta.DESCRIPTOR, schema=schema or _UNDESCRIBED)
 
 

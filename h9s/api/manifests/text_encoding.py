@@ -20,8 +20,10 @@ _BYTE_ORDER_MARKS = (
 
 
 def decode(data: bytes, source: str) -> str:
-    """Decode a text file: UTF-8, or the encoding of its byte-order mark. `source` names the file in
-    errors. Raises InvalidError."""
+    """Decode a text file: UTF-8, or the encoding of its byte-order mark.
+
+    `source` names the file in errors. Raises InvalidError.
+    """
     encoding = next((name for mark, name in _BYTE_ORDER_MARKS if data.startswith(mark)), "utf-8")
     if encoding == "utf-8" and _UTF_16_START.match(data):
         raise InvalidError(f"{source} looks like UTF-16 without a byte-order mark: save it as UTF-8")

@@ -190,8 +190,10 @@ def _keep_node_ports(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpe
 
 
 def _drop_other_type(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec) -> None:
-    """Clear the unchanged fields that only the former type has. Changed ones stay, so that validation reports
-    them."""
+    """Clear the unchanged fields that only the former type has.
+
+    Changed ones stay, so that validation reports them.
+    """
     if new.type == "ExternalName" and old.type != "ExternalName":
         if new.cluster_ip == old.cluster_ip:
             new.ClearField("cluster_ip")

@@ -17,9 +17,11 @@ TUNNEL_PREFIX = "h9w-"
 
 
 def addresses_of(node: core_pb2.Node) -> list[str]:
-    """Return the addresses ("host:port") of the node's howbelet, to be tried in this order. With WireGuard,
-    the first one leads through the tunnel, which also reaches a node behind NAT; a server that runs no pods
-    has no tunnel. Raises UnavailableError if the node has not reported any."""
+    """Return the addresses ("host:port") of the node's howbelet, to be tried in this order.
+
+    With WireGuard, the first one leads through the tunnel, which also reaches a node behind NAT; a server
+    that runs no pods has no tunnel. Raises UnavailableError if the node has not reported any.
+    """
     port = node.status.daemon_endpoints.kubelet_endpoint.port
     own = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
     if not own or not port:

@@ -147,8 +147,10 @@ class _Merger:
 def _ordered(
     items: list[Any], wanted: dict[Hashable, int], before: dict[Hashable, int], key: _KeyOf
 ) -> list[Any]:
-    """Sort the items that the patch names as `wanted`. Each other item stays ahead of the named ones that it
-    was ahead of `before`, as far as that is possible."""
+    """Sort the items that the patch names as `wanted`.
+
+    Each other item stays ahead of the named ones that it was ahead of `before`, as far as that is possible.
+    """
     named = sorted((item for item in items if key(item) in wanted), key=lambda item: wanted[key(item)])
     others = deque(item for item in items if key(item) not in wanted)
     result = []

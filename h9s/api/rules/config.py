@@ -239,8 +239,10 @@ def _senseless_limits(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors
 
 
 def _limits_of(item: config_pb2.LimitRangeItem) -> tuple[tuple[str, Mapping[str, str]], ...]:
-    """Return the item's quantities, each with the name of its field. The first four are in ascending
-    order."""
+    """Return the item's quantities, each with the name of its field.
+
+    The first four are in ascending order.
+    """
     return (
         ("min", item.min),
         ("defaultRequest", item.default_request),

@@ -62,8 +62,10 @@ def container_errors(container: core_pb2.Container, path: str, volumes: Collecti
 
 
 def init_container_errors(container: core_pb2.Container, path: str) -> FieldErrors:
-    """Return the errors that only init containers can have. Sidecars (restartPolicy Always) have the rules of
-    other containers."""
+    """Return the errors that only init containers can have.
+
+    Sidecars (restartPolicy Always) have the rules of other containers.
+    """
     if container.restart_policy == "Always":
         return []
     return [

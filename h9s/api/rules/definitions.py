@@ -71,8 +71,10 @@ def update_errors(
 
 @rules.status
 def status_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldErrors:
-    """Check that the spec has every version in which objects may be stored. As in Kubernetes, conditions may
-    be anything."""
+    """Check that the spec has every version in which objects may be stored.
+
+    As in Kubernetes, conditions may be anything.
+    """
     stored = definition.status.stored_versions
     if too_many := _too_many("status.storedVersions", len(stored)):
         return too_many

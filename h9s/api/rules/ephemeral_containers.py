@@ -36,8 +36,10 @@ def absent(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
 
 
 def update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
-    """Return the errors of the ephemeral containers in an update. Their order may change, because a patch can
-    insert one."""
+    """Return the errors of the ephemeral containers in an update.
+
+    Their order may change, because a patch can insert one.
+    """
     errors: FieldErrors = []
     for container in old.ephemeral_containers:
         if container not in new.ephemeral_containers:

@@ -12,8 +12,10 @@ from h9s.syntax.image_names import short_name
 
 @rules.spec
 def spec_errors(image: images_pb2.LoadedImage) -> FieldErrors:
-    """Return the errors of a LoadedImage. Its name follows from the image's, so that no two are for the same
-    image."""
+    """Return the errors of a LoadedImage.
+
+    Its name follows from the image's, so that no two are for the same image.
+    """
     spec = image.spec
     errors = check.error("spec.image", loaded_images.name_problem(spec.image))
     if not errors and spec.image != short_name(spec.image):

@@ -63,8 +63,10 @@ def endpoint_slice_errors(slice_: services_pb2.EndpointSlice) -> FieldErrors:
 
 
 def _endpoint_address_errors(path: str, text: str) -> FieldErrors:
-    """Check an endpoint's address. Unlike in Kubernetes it may be loopback, which pods that are plain
-    processes have."""
+    """Check an endpoint's address.
+
+    Unlike in Kubernetes it may be loopback, which pods that are plain processes have.
+    """
     if errors := check.ip_address(path, text):
         return errors
     address = ipaddress.ip_address(text)

@@ -14,8 +14,10 @@ _HUGE_PAGES = "hugepages-"
 
 
 def set_defaults(spec: core_pb2.PodSpec) -> None:
-    """Complete the resources of a pod, in place. A pod with limits requests what its containers do, or else
-    its limit. The containers have their defaults."""
+    """Complete the resources of a pod, in place.
+
+    A pod with limits requests what its containers do, or else its limit. The containers have their defaults.
+    """
     if not pods.has_own_resources(spec) or _has_invalid_amounts(spec):
         return
     own = spec.resources
@@ -124,8 +126,10 @@ def _is_supported(name: str) -> bool:
 
 
 def _has_invalid_amounts(spec: core_pb2.PodSpec) -> bool:
-    """Return whether invalid quantities keep the resources from being added up. The rules for containers
-    report those."""
+    """Return whether invalid quantities keep the resources from being added up.
+
+    The rules for containers report those.
+    """
     return any(
         check.amounts("", each.resources.requests) or check.amounts("", each.resources.limits)
         for each in (*spec.init_containers, *spec.containers)
@@ -133,8 +137,10 @@ def _has_invalid_amounts(spec: core_pb2.PodSpec) -> bool:
 
 
 def resize_errors(new: core_pb2.Pod, old: core_pb2.Pod) -> FieldErrors:
-    """Return why the containers of `old` cannot get the resources of `new`. What was invalid before may stay
-    so."""
+    """Return why the containers of `old` cannot get the resources of `new`.
+
+    What was invalid before may stay so.
+    """
     errors_of = rules_of(core_pb2.Pod).spec
     known = errors_of(old)
     return _obstacles(new, old) or [error for error in errors_of(new) if error not in known]

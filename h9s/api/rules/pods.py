@@ -74,8 +74,10 @@ def _complete_pod_spec(serialized: bytes) -> bytes:
 
 @rules.spec
 def _pod_spec_errors(pod: core_pb2.Pod) -> FieldErrors:
-    """Return the errors in a pod's spec. They are cached without the node's name, because replicas differ
-    only in that."""
+    """Return the errors in a pod's spec.
+
+    They are cached without the node's name, because replicas differ only in that.
+    """
     spec = core_pb2.PodSpec()
     spec.CopyFrom(pod.spec)
     errors = check.subdomain("spec.nodeName", spec.node_name)
@@ -118,8 +120,10 @@ def pod_template_errors(pod_template: core_pb2.PodTemplate) -> FieldErrors:
 
 
 def pod_spec_errors(spec: core_pb2.PodSpec, path: str, *, claims: Collection[str] = ()) -> FieldErrors:
-    """Return the errors in the spec of a pod or template. `claims` names the volumes that a StatefulSet
-    adds."""
+    """Return the errors in the spec of a pod or template.
+
+    `claims` names the volumes that a StatefulSet adds.
+    """
     errors = check.enum(f"{path}.restartPolicy", spec.restart_policy, RESTART_POLICIES)
     if spec.HasField("active_deadline_seconds"):
         deadline = spec.active_deadline_seconds

@@ -18,8 +18,10 @@ def snapshot_errors(snapshot: ClaimSnapshot) -> FieldErrors:
 
 @rules.defaults
 def restore_defaults(restore: ClaimRestore) -> None:
-    """Set the mode of a restore, in place. A move also gets its flag, which is all that earlier versions
-    read."""
+    """Set the mode of a restore, in place.
+
+    A move also gets its flag, which is all that earlier versions read.
+    """
     restore.spec.move |= restore.spec.mode == snapshots.MOVE
     restore.spec.mode = restore.spec.mode or snapshots.mode_of(restore)
 
@@ -58,6 +60,8 @@ def status_errors(obj: ClaimSnapshot | ClaimRestore) -> FieldErrors:
 
 @rules.update
 def update_errors(new: ClaimSnapshot | ClaimRestore, old: ClaimSnapshot | ClaimRestore) -> FieldErrors:
-    """Refuse changes of the spec. Its mode is exempt: it follows from the rest, and is added to an object
-    that has none."""
+    """Refuse changes of the spec.
+
+    Its mode is exempt: it follows from the rest, and is added to an object that has none.
+    """
     return [each for each in check.unchanged(new.spec, old.spec, "spec") if each.path != "spec.mode"]

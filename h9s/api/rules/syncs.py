@@ -41,8 +41,10 @@ def sync_errors(sync: Sync) -> check.FieldErrors:
 
 @rules.update
 def sync_update_errors(new: Sync, old: Sync) -> check.FieldErrors:
-    """Refuse a change of the account. The status says what may be pruned, so it must not come under other
-    rights."""
+    """Refuse a change of the account.
+
+    The status says what may be pruned, so it must not come under other rights.
+    """
     is_same = new.spec.service_account == old.spec.service_account
     return (
         []

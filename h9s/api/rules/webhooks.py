@@ -81,8 +81,10 @@ def _name_problem(name: str) -> str:
 
 
 def client_config_errors(config: webhooks_pb2.WebhookClientConfig, path: str) -> FieldErrors:
-    """Return the errors in a webhook's URL or Service. The caBundle may be anything, because installers fill
-    it in later."""
+    """Return the errors in a webhook's URL or Service.
+
+    The caBundle may be anything, because installers fill it in later.
+    """
     if bool(config.url) == config.HasField("service"):
         return check.error(path, "required: exactly one of url and service", FieldCode.REQUIRED)
     if config.url:
@@ -96,8 +98,10 @@ def client_config_errors(config: webhooks_pb2.WebhookClientConfig, path: str) ->
 
 
 def _url_problem(text: str) -> str:
-    """Return what is wrong with a webhook's URL, or "". The answer does not quote the URL, which may have a
-    password."""
+    """Return what is wrong with a webhook's URL, or "".
+
+    The answer does not quote the URL, which may have a password.
+    """
     if not _PRINTABLE_ASCII.fullmatch(text):
         return "must be ASCII without spaces and control characters"
     try:

@@ -26,8 +26,10 @@ def keep_merged(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
 
 
 def merged_values(selector: meta_pb2.LabelSelector, operator: str, keys: Sequence[str]) -> dict[str, str]:
-    """Return the values that were merged into the selector for these keys. Earlier versions of h9s merged
-    nothing."""
+    """Return the values that were merged into the selector for these keys.
+
+    Earlier versions of h9s merged nothing.
+    """
     wanted = set(keys)
     return {
         each.key: each.values[0]

@@ -184,8 +184,10 @@ def _is_compute(resource: str) -> bool:
 
 
 def _is_leaving(pod: core_pb2.Pod) -> bool:
-    """Return whether the pod is on its way out. An eviction writes its condition before it deletes the
-    pod."""
+    """Return whether the pod is on its way out.
+
+    An eviction writes its condition before it deletes the pod.
+    """
     return not pods.is_active(pod) or conditions.is_true(pod.status.conditions, "DisruptionTarget")
 
 

@@ -58,8 +58,10 @@ _NO_DATA = re.compile(r"/(?:dev|proc|sys|(?:var/)?run(?!/media(?:/|$))|etc/local
 
 
 def may_hold_data(host_path: str) -> bool:
-    """Return whether a host path may hold data. People mount some paths without `:ro`, although nothing is
-    kept there."""
+    """Return whether a host path may hold data.
+
+    People mount some paths without `:ro`, although nothing is kept there.
+    """
     return bool(host_path) and not _NO_DATA.match(host_path)
 
 
@@ -95,6 +97,8 @@ def volume_of_claim(spec: core_pb2.PodSpec, claim: str) -> str:
 
 
 def mount_paths(container: core_pb2.Container) -> set[str]:
-    """Return the paths at which the container has volumes. As in Docker, only a volume at the same path
-    replaces a VOLUME."""
+    """Return the paths at which the container has volumes.
+
+    As in Docker, only a volume at the same path replaces a VOLUME.
+    """
     return {posixpath.normpath(posixpath.join("/", each.mount_path)) for each in container.volume_mounts}

@@ -44,8 +44,10 @@ def stopped(workload: M) -> M:
 
 
 def started(obj: M) -> M:
-    """Return the object as it was before it was stopped. If it has no valid record of its replicas, it gets
-    one."""
+    """Return the object as it was before it was stopped.
+
+    If it has no valid record of its replicas, it gets one.
+    """
     if not is_stopped(obj):
         return obj
     result = copy.deepcopy(obj)

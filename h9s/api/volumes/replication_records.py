@@ -60,8 +60,10 @@ def next_epoch(record: ReplicatedVolume) -> ReplicatedVolume:
 
 
 def with_link(record: ReplicatedVolume, link: str) -> ReplicatedVolume:
-    """Open or close the link. The peer opens it, and only a primary that is proven and disconnected may close
-    it."""
+    """Open or close the link.
+
+    The peer opens it, and only a primary that is proven and disconnected may close it.
+    """
     changed = next_epoch(record)
     changed.status.link = link
     return _with_peer_met(changed) if link == OPEN else changed
@@ -74,8 +76,10 @@ def _with_peer_met(record: ReplicatedVolume) -> ReplicatedVolume:
 
 
 def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedVolume:
-    """Record that the node has made its copy's files. The first copy is current, because nothing was written
-    yet."""
+    """Record that the node has made its copy's files.
+
+    The first copy is current, because nothing was written yet.
+    """
     changed = next_epoch(record)
     own = _copy(changed, node)
     own.public_key = public_key
@@ -112,8 +116,10 @@ def failed(record: ReplicatedVolume, node: str, why: str, now: Timestamp) -> Rep
 
 
 def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume | None:
-    """Record that the node's disk is older than it once was. Return None if that changes nothing, as for a
-    last copy."""
+    """Record that the node's disk is older than it once was.
+
+    Return None if that changes nothing, as for a last copy.
+    """
     changed = next_epoch(record)
     # A retired copy may be recalled.
     everything = (*changed.status.copies, *changed.status.retired)
@@ -184,8 +190,9 @@ def without_retired(record: ReplicatedVolume, gone: VolumeCopy) -> ReplicatedVol
 
 
 def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
-    """Record that a person gives up all writes that the copy on this node lacks. The copy may be a retired
-    one.
+    """Record that a person gives up all writes that the copy on this node lacks.
+
+    The copy may be a retired one.
 
     Raises RefusedError if the node has no copy that ever had the data.
     """

@@ -84,8 +84,10 @@ _AnyOrder = TypeVar("_AnyOrder", bound=Order)
 
 
 def mode_of(restore: ClaimRestore) -> str:
-    """Return the only valid value of `spec.mode`. Use this instead of the field, which an apiserver of an
-    earlier version neither sets nor checks."""
+    """Return the only valid value of `spec.mode`.
+
+    Use this instead of the field, which an apiserver of an earlier version neither sets nor checks.
+    """
     spec = restore.spec
     if spec.backup_restore_uid:
         return FROM_BACKUP
@@ -127,8 +129,10 @@ def with_phase(obj: _AnyOrder, phase: str, message: str = "") -> _AnyOrder:
 
 
 def advanced(obj: S, phase: str = "") -> S:
-    """Return a copy in this phase, or in the usual next one. Raises RefusedError if the table has no such
-    step."""
+    """Return a copy in this phase, or in the usual next one.
+
+    Raises RefusedError if the table has no such step.
+    """
     following: tuple[str, ...] = transitions_of(obj).get(obj.status.phase, ())
     if not following or phase not in ("", *following):
         raise RefusedError(f"phase {obj.status.phase or 'Pending'} does not lead to {phase or 'another one'}")
@@ -164,8 +168,10 @@ def nodes_of(snapshot: ClaimSnapshot) -> list[str]:
 
 
 def snapshot_name_of(restore: ClaimRestore) -> str:
-    """Return the name of the snapshot that is restored. A claim is copied by way of a snapshot that the
-    restore owns."""
+    """Return the name of the snapshot that is restored.
+
+    A claim is copied by way of a snapshot that the restore owns.
+    """
     return restore.spec.snapshot_name or f"copy-{restore.metadata.uid}"
 
 

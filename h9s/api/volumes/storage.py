@@ -79,8 +79,10 @@ def needed_bytes(claim: volumes_pb2.PersistentVolumeClaim) -> int:
 
 
 def room_for(size_bytes: int, files: int) -> int:
-    """Return the size of an ext4 that takes so much data with room to spare. A file wastes up to a block, and
-    there is an inode for each 16 KiB."""
+    """Return the size of an ext4 that takes so much data with room to spare.
+
+    A file wastes up to a block, and there is an inode for each 16 KiB.
+    """
     return max(size_bytes + files * 4096, files * 16384) * 5 // 4 + (16 << 20)
 
 

@@ -13,8 +13,10 @@ from h9s.api.volumes import host_folders, storage
 
 
 def has_one_pod(workload: ApiObject) -> bool:
-    """Return whether the workload runs at most one pod at a time. Several pods are not tied to one machine's
-    folder."""
+    """Return whether the workload runs at most one pod at a time.
+
+    Several pods are not tied to one machine's folder.
+    """
     if isinstance(workload, Job):
         return workload.spec.parallelism <= 1
     return (

@@ -106,8 +106,10 @@ def host_name(text: str) -> str:
 
 
 def name_server(text: str) -> str:
-    """Parse the IP address of a name server. The pod's machine asks it, so it must not lead to that machine's
-    loopback."""
+    """Parse the IP address of a name server.
+
+    The pod's machine asks it, so it must not lead to that machine's loopback.
+    """
     address = ipaddress.ip_address(text)
     address = getattr(address, "ipv4_mapped", None) or address
     if address.is_loopback or address.is_unspecified or address.is_multicast or "%" in text:

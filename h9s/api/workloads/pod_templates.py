@@ -90,14 +90,18 @@ HASH_LABEL = "controller.kubernetes.io/hash"
 
 
 def revision_data(template: core_pb2.PodTemplateSpec) -> Struct:
-    """Return the data of a revision that keeps the template. Equal templates give equal data. The result is
-    shared and must not be changed."""
+    """Return the data of a revision that keeps the template.
+
+    Equal templates give equal data. The result is shared and must not be changed.
+    """
     return _data(template.SerializeToString(deterministic=True))
 
 
 def template_of_revision(revision: apps_pb2.ControllerRevision) -> core_pb2.PodTemplateSpec:
-    """Return the template that the revision keeps; shared, must not be changed. Raises InvalidError if it
-    keeps none."""
+    """Return the template that the revision keeps; shared, must not be changed.
+
+    Raises InvalidError if it keeps none.
+    """
     return _template(revision.data.SerializeToString(deterministic=True))
 
 

@@ -30,8 +30,10 @@ def owners_of(pod: core_pb2.Pod) -> list[str]:
 
 
 def newest(logs: Sequence[SavedLog], *, omitted: int = 0) -> FindSavedLogsResponse:
-    """Return an answer with as many of the newest logs as it may have. `omitted` counts the logs that were
-    left out before."""
+    """Return an answer with as many of the newest logs as it may have.
+
+    `omitted` counts the logs that were left out before.
+    """
     ordered = sorted(logs, key=lambda each: (each.ended_ms, each.attempt))
     return FindSavedLogsResponse(logs=ordered[-MOST_FOUND:], omitted=omitted + len(ordered[:-MOST_FOUND]))
 

@@ -19,8 +19,11 @@ class Access:
         self._calls = calls
 
     async def identify(self) -> access_pb2.UserInfo:
-        """Return who this client is for the apiservers. Raises UnauthenticatedError, and ForbiddenError if
-        the client is delegated for a REST request that its user may not make."""
+        """Return who this client is for the apiservers.
+
+        Raises UnauthenticatedError, and ForbiddenError if the client is delegated for a REST request that its
+        user may not make.
+        """
         return await self._calls.call_any(methods.IDENTIFY, access_pb2.IdentifyRequest())
 
     async def issue_certificate(
@@ -36,8 +39,10 @@ class Access:
         return await self._calls.call_any(methods.ISSUE_CERTIFICATE, request)
 
     async def issue_front_proxy_certificate(self, request_pem: bytes) -> access_pb2.IssueCertificateResponse:
-        """Return the certificate that the services of APIServices trust to name users. Only gateways may
-        ask."""
+        """Return the certificate that the services of APIServices trust to name users.
+
+        Only gateways may ask.
+        """
         request = access_pb2.IssueFrontProxyCertificateRequest(certificate_signing_request_pem=request_pem)
         return await self._calls.call_any(methods.ISSUE_FRONT_PROXY_CERTIFICATE, request)
 
@@ -88,8 +93,10 @@ class Access:
     async def review_access(
         self, access: access_pb2.RequestInfo, *, user: access_pb2.UserInfo | None = None, local: bool = False
     ) -> access_pb2.ReviewAccessResponse:
-        """Return whether this client, or `user`, may make a request. With `local`, ask as a
-        LocalSubjectAccessReview does."""
+        """Return whether this client, or `user`, may make a request.
+
+        With `local`, ask as a LocalSubjectAccessReview does.
+        """
         request = access_pb2.ReviewAccessRequest(access=access, user=user, local=local)
         return await self._calls.call_any(methods.REVIEW_ACCESS, request)
 
@@ -101,7 +108,9 @@ class Access:
     async def discover(
         self, with_schemas: Iterable[str] = ()
     ) -> Sequence[extensions_pb2.CustomResourceDefinition]:
-        """Return the definitions of all custom kinds. Only those named in `with_schemas` have their schemas.
-        The call needs no permission."""
+        """Return the definitions of all custom kinds.
+
+        Only those named in `with_schemas` have their schemas. The call needs no permission.
+        """
         request = access_pb2.DiscoverRequest(with_schemas=with_schemas)
         return (await self._calls.call_any(methods.DISCOVER, request)).definitions

@@ -124,8 +124,10 @@ async def read_certificates(client: Client, servers: Sequence[str], *, timeout: 
 
 
 async def renew_admin_certificate(client: Client, path: Path) -> Certificate:
-    """Renew the certificate in the configuration at `path`, which must be the one in use. Raises
-    UsageError."""
+    """Renew the certificate in the configuration at `path`, which must be the one in use.
+
+    Raises UsageError.
+    """
     from h9s.config import ClientConfig
 
     config = ClientConfig.load(path)

@@ -51,8 +51,10 @@ class CertificateRenewal:
         on_change: Callable[[ClientConfig], object] = lambda _: None,
         timings: RenewalTimings = RenewalTimings(),
     ) -> None:
-        """Prepare the renewal. `on_change` gets the new configuration after every change of the certificate
-        or the CAs."""
+        """Prepare the renewal.
+
+        `on_change` gets the new configuration after every change of the certificate or the CAs.
+        """
         self._path = path
         self._client = client
         self._others = others

@@ -37,8 +37,10 @@ def _key_of_custom(obj: CustomObject) -> Key:
 
 
 def _metadata_of(obj: CustomObject) -> CustomObject:
-    """Return a new message with only the metadata that the cache keeps. Clearing fields would not free their
-    memory."""
+    """Return a new message with only the metadata that the cache keeps.
+
+    Clearing fields would not free their memory.
+    """
     copy = CustomObject(api_version=obj.api_version, kind=obj.kind, plural=obj.plural, metadata=obj.metadata)
     copy.metadata.ClearField("managed_fields")
     copy.metadata.ClearField("annotations")

@@ -76,8 +76,10 @@ class ObjectWatches:
     """An ObjectReader with one watch for each object that has users. It reads nothing before `run`."""
 
     def __init__(self, client: Client, *, node_name: str, on_change: Callable[[str], None]) -> None:
-        """Prepare the watches. `on_change` is called with each user of an object that was changed, created or
-        deleted."""
+        """Prepare the watches.
+
+        `on_change` is called with each user of an object that was changed, created or deleted.
+        """
         self._client = client
         self._node_name = node_name
         self._on_change = on_change

@@ -48,8 +48,10 @@ class CheckpointFile(Checkpoint[list[ApiObject]]):
         return b"".join(_HEADER.pack(len(content), zlib.crc32(content)) + content for content in contents)
 
     def decode(self, data: bytes) -> list[ApiObject]:
-        """Return the objects up to the first damaged record. The first list from the apiservers brings the
-        rest."""
+        """Return the objects up to the first damaged record.
+
+        The first list from the apiservers brings the rest.
+        """
         found, offset = [], 0
         try:
             while offset < len(data):
@@ -110,8 +112,10 @@ class SharedInformers:
         self._unsaved.set()
 
     async def run(self) -> NoReturn:
-        """Keep all objects current until cancelled, however long the apiservers are unavailable. Raises
-        errors that a retry would not fix (ForbiddenError)."""
+        """Keep all objects current until cancelled, however long the apiservers are unavailable.
+
+        Raises errors that a retry would not fix (ForbiddenError).
+        """
         async with asyncio.TaskGroup() as group:
             for cls, informer in self._informers.items():
                 group.create_task(informer.run(), name=f"informer {cls.__name__}")

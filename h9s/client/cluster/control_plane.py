@@ -76,8 +76,10 @@ class MemberDiscovery:
             store_members(config, addresses)
 
     async def close(self) -> None:
-        """Stop asking for the members. Even a short-lived client stores the address of a leader that it did
-        not know before."""
+        """Stop asking for the members.
+
+        Even a short-lived client stores the address of a leader that it did not know before.
+        """
         self._is_closed = True
         known = self._calls.servers.known
         if not {*known} <= {*self._members, *self._config().servers}:
@@ -141,8 +143,10 @@ def _header(config: ClientConfig) -> str:
 
 
 def store_members(config: ClientConfig, addresses: Sequence[str]) -> None:
-    """Store the addresses for `load_members`, if that is possible. Other processes with the same
-    configuration may do so at the same time."""
+    """Store the addresses for `load_members`, if that is possible.
+
+    Other processes with the same configuration may do so at the same time.
+    """
     if config.path is None:
         return
     try:
@@ -169,8 +173,10 @@ class Members:
     async def add(
         self, replica_id: str, *, api_address: str, peer_address: str, promote: bool = False
     ) -> Sequence[cluster_pb2.Replica]:
-        """Add a replica that was prepared with `init --join` as a learner. With `promote` it becomes a voter
-        once it has caught up. Returns all members."""
+        """Add a replica that was prepared with `init --join` as a learner.
+
+        With `promote` it becomes a voter once it has caught up. Returns all members.
+        """
         request = cluster_pb2.AddReplicaRequest(
             id=replica_id, api_address=api_address, peer_address=peer_address, promote=promote
         )
@@ -199,14 +205,18 @@ class Members:
         await self._calls.call_leader(methods.TRANSFER_LEADERSHIP, request)
 
     async def announce(self, replica_id: str, peer_address: str, *, server: str, timeout: float) -> None:
-        """Tell the replica at `server` where it can reach a member. The call needs no leader, and is made
-        once."""
+        """Tell the replica at `server` where it can reach a member.
+
+        The call needs no leader, and is made once.
+        """
         request = cluster_pb2.AnnounceReplicaRequest(id=replica_id, peer_address=peer_address)
         await self._calls.transport.unary(server, methods.ANNOUNCE_REPLICA, request, timeout=timeout)
 
     async def authorize_kill(self, replica_id: str, *, server: str, dry_run: bool, timeout: float) -> None:
-        """Raise ForbiddenError unless this client may kill that replica's process. The replica at `server` is
-        asked once, and records the kill in its audit log, except in a dry run."""
+        """Raise ForbiddenError unless this client may kill that replica's process.
+
+        The replica at `server` is asked once, and records the kill in its audit log, except in a dry run.
+        """
         request = cluster_pb2.AuthorizeKillRequest(id=replica_id, dry_run=dry_run)
         await self._calls.transport.unary(server, methods.AUTHORIZE_KILL, request, timeout=timeout)
 

@@ -254,8 +254,10 @@ class GrpcTransport:
         return channel is not None and channel.get_state() is grpc.ChannelConnectivity.READY
 
     def use(self, config: ClientConfig) -> None:
-        """Use this certificate and trust these CAs from the next call on. Calls in progress continue, unless
-        they are with another generation."""
+        """Use this certificate and trust these CAs from the next call on.
+
+        Calls in progress continue, unless they are with another generation.
+        """
         seconds = _DRAIN_SECONDS if config.generation == self._config.generation else 0.0
         self._config = config
         for commits in self._commit_streams.values():

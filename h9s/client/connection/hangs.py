@@ -87,8 +87,10 @@ class HangDetector:
     def __init__(
         self, ask: Callable[[str], Awaitable[object]], *, servers: Callable[[], Sequence[str]] = tuple
     ) -> None:
-        """Make a detector. `ask` calls a server's event loop, and may raise H9sError. `servers` are where
-        calls can move."""
+        """Make a detector.
+
+        `ask` calls a server's event loop, and may raise H9sError. `servers` are where calls can move.
+        """
         self._ask = ask
         self._servers = servers
         self._heard_at: dict[str, float] = {}

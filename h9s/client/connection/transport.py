@@ -48,8 +48,10 @@ class Method(Generic[Q, R]):
 
 
 def _rpc(request: type[Q], response: type[R], *, name: str = "") -> Method[Q, R]:
-    """Return the procedure that the request's proto file declares for it. `name` chooses if there are
-    several."""
+    """Return the procedure that the request's proto file declares for it.
+
+    `name` chooses if there are several.
+    """
     services = request.DESCRIPTOR.file.services_by_name.values()
     declared = (each for service in services for each in service.methods if name in ("", each.name))
     (found,) = (each for each in declared if each.input_type == request.DESCRIPTOR)

@@ -19,8 +19,11 @@ logger = logging.getLogger(__name__)
 
 
 def load_checked(path: str | os.PathLike[str]) -> ClientConfig:
-    """Read a client configuration. Raises UsageError also if certificate, key and CA are damaged or do not
-    match. An expired certificate is no error: the clock may be wrong, or the certificate may be renewed."""
+    """Read a client configuration.
+
+    Raises UsageError also if certificate, key and CA are damaged or do not match. An expired certificate is
+    no error: the clock may be wrong, or the certificate may be renewed.
+    """
     config = ClientConfig.load(path)
     if not config.ca:
         return config
@@ -39,8 +42,10 @@ def load_checked(path: str | os.PathLike[str]) -> ClientConfig:
 
 
 def with_generation(config: ClientConfig) -> ClientConfig:
-    """Return the configuration, bound to the generation in its certificate. People's certificates work in
-    all."""
+    """Return the configuration, bound to the generation in its certificate.
+
+    People's certificates work in all.
+    """
     return replace(config, generation=generations.of_certificate(config.certificate))
 
 
@@ -71,8 +76,10 @@ def cluster_label(configured: str, *, ca: bytes, data_dir: Path) -> str:
 
 
 def _write(file: Path, text: str) -> None:
-    """Write the file, and only log a failure. It is needed only once the CA is replaced, so a full disk is no
-    reason to stop."""
+    """Write the file, and only log a failure.
+
+    It is needed only once the CA is replaced, so a full disk is no reason to stop.
+    """
     try:
         with replacing(file, sync="nothing", mode=ORDINARY, is_shared=True) as new:
             new.write(text.encode("ascii"))

@@ -51,8 +51,10 @@ class ControlLoops(Protocol):
 def elected_daemon(
     component: str, start: Callable[[Client], ControlLoops], *, client_config: str, identity: str, nice: int
 ) -> Daemon:
-    """Return a daemon that runs what `start` makes of its client. The other arguments are the values of this
-    module's options."""
+    """Return a daemon that runs what `start` makes of its client.
+
+    The other arguments are the values of this module's options.
+    """
     try:
         config = load_checked(client_config)
     except H9sError as error:

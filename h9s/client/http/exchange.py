@@ -43,8 +43,10 @@ class Exchange:
             await self.stream.write(data)
 
     async def read_head(self, *, is_final: bool = True) -> h11.Response | h11.InformationalResponse:
-        """Return the final response, or the one that switches protocols. Without `is_final`, return the next
-        response."""
+        """Return the final response, or the one that switches protocols.
+
+        Without `is_final`, return the next response.
+        """
         while True:
             event = await self._next_event()
             assert isinstance(event, h11.Response | h11.InformationalResponse), "h11 lets no other come first"
@@ -62,8 +64,10 @@ class Exchange:
         return b"".join(parts)
 
     async def read_all(self, most_bytes: float = math.inf) -> bytes:
-        """Return the whole body. If it is longer than `most_bytes`, return only a beginning that is longer
-        too."""
+        """Return the whole body.
+
+        If it is longer than `most_bytes`, return only a beginning that is longer too.
+        """
         body = bytearray()
         while len(body) <= most_bytes and (data := await self.read_body()):
             body += data

@@ -13,8 +13,10 @@ from h9s.pki import UNREADABLE
 
 
 def has_issued(authority: bytes, certificate: bytes, *, now: datetime) -> bool:
-    """Return whether the authority has signed the certificate, and may vouch for any server now. Both are in
-    DER."""
+    """Return whether the authority has signed the certificate, and may vouch for any server now.
+
+    Both are in DER.
+    """
     try:
         issuer, issued = map(x509.load_der_x509_certificate, (authority, certificate))
         issued.verify_directly_issued_by(issuer)

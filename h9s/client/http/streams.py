@@ -52,8 +52,10 @@ class Connection(ByteStream, Protocol):
 
 
 class CallWriter(Generic[Q]):
-    """A writer that lets several tasks write to one call. A failure is left to the call's reader, which
-    learns the cause."""
+    """A writer that lets several tasks write to one call.
+
+    A failure is left to the call's reader, which learns the cause.
+    """
 
     def __init__(self, call: Duplex[Q, Any]) -> None:
         self._call = call
@@ -77,8 +79,10 @@ class PodConnection:
     async def accepted(
         cls, call: Duplex[api_pb2.PortForwardRequest, api_pb2.PortForwardResponse]
     ) -> PodConnection:
-        """Return the connection of a call whose start was sent, once the pod has accepted it. Otherwise
-        cancels the call and raises H9sError."""
+        """Return the connection of a call whose start was sent, once the pod has accepted it.
+
+        Otherwise cancels the call and raises H9sError.
+        """
         connection = cls(call)
         try:
             # The first answer has no data: it says that the pod has accepted.
@@ -120,8 +124,10 @@ class SocketConnection:
 
     @classmethod
     async def open(cls, host: str, port: int) -> SocketConnection:
-        """Connect to the first address of the host that accepts, without a timeout. Raises
-        UnavailableError."""
+        """Connect to the first address of the host that accepts, without a timeout.
+
+        Raises UnavailableError.
+        """
         cause = "it has no address"
         for address in await _addresses_of(host):
             try:
@@ -160,8 +166,10 @@ async def _addresses_of(host: str) -> list[str]:
 
 
 def _look_up(host: str) -> list[str] | Exception:
-    """Return the addresses of a host, or the error. It is not raised, because nobody may wait for it any
-    more."""
+    """Return the addresses of a host, or the error.
+
+    It is not raised, because nobody may wait for it any more.
+    """
     try:
         return [str(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]
     except (OSError, UnicodeError) as error:

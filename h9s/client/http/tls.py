@@ -22,8 +22,10 @@ _SELF_SIGNED = 18
 
 
 class TlsClient:
-    """The TLS settings of a client. It trusts the certificates of a bundle (PEM), or else the machine's
-    authorities."""
+    """The TLS settings of a client.
+
+    It trusts the certificates of a bundle (PEM), or else the machine's authorities.
+    """
 
     def __init__(
         self, ca_bundle: bytes, *, verify: bool = True, credential: tuple[bytes, bytes] | None = None
@@ -118,8 +120,10 @@ def _unchecked_context() -> ssl.SSLContext:
 
 
 class TlsStream:
-    """A TLS client's ByteStream inside another. Without a context, the server's certificate is not checked.
-    Raises H9sError."""
+    """A TLS client's ByteStream inside another.
+
+    Without a context, the server's certificate is not checked. Raises H9sError.
+    """
 
     def __init__(
         self, stream: ByteStream, context: ssl.SSLContext | None = None, server_name: str | None = None

@@ -34,8 +34,10 @@ NONCE_BYTES = 32
 
 @dataclass(frozen=True)
 class JoinTokens:
-    """A cluster's join tokens. Nobody joins with an empty one. The token for servers lets workers join
-    too."""
+    """A cluster's join tokens.
+
+    Nobody joins with an empty one. The token for servers lets workers join too.
+    """
 
     server: str = field(default="", repr=False)
     worker: str = field(default="", repr=False)
@@ -76,8 +78,10 @@ def is_equal(given: str, expected: str) -> bool:
 
 
 def derive_key(token: str, *, cluster_id: str) -> bytes:
-    """Return the key that proves knowledge of the token. This takes 32 MiB of memory and some 0.1 s, on
-    purpose."""
+    """Return the key that proves knowledge of the token.
+
+    This takes 32 MiB of memory and some 0.1 s, on purpose.
+    """
     return hashlib.scrypt(
         token.encode(), salt=cluster_id.encode(), n=1 << 15, r=8, p=1, maxmem=64 << 20, dklen=32
     )

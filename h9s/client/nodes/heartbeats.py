@@ -37,9 +37,10 @@ class HeartbeatStreams:
     async def hold(
         self, node_name: str, *, is_healthy: Callable[[], bool], on_accepted: Callable[[], None]
     ) -> None:
-        """Send heartbeats until `is_healthy` returns False, or until cancelled. The last message tells the
-        replica which: a howbelet that is stopped leaves its pods running. `on_accepted` is called once a
-        replica has accepted the stream.
+        """Send heartbeats until `is_healthy` returns False, or until cancelled.
+
+        The last message tells the replica which: a howbelet that is stopped leaves its pods running.
+        `on_accepted` is called once a replica has accepted the stream.
 
         Raises NotFoundError if there is no such Node, UnsupportedError if the apiserver is too old, and the
         error that ended the stream, also if the replica hangs; the next call uses another replica.

@@ -10,8 +10,10 @@ from h9s.client.connection.calls import Calls, watch
 
 
 class StoredObjects:
-    """The reads of undecoded objects. Retries and errors are those of `Client.get`, `Client.list` and
-    `Client.watch`."""
+    """The reads of undecoded objects.
+
+    Retries and errors are those of `Client.get`, `Client.list` and `Client.watch`.
+    """
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -25,6 +27,8 @@ class StoredObjects:
         return await self._calls.call_any(methods.LIST, request)
 
     def watch(self, request: api_pb2.WatchRequest) -> AsyncGenerator[api_pb2.WatchResponse, None]:
-        """Yield the changes after `request.after_revision`. The first response comes as soon as a replica has
-        accepted the watch."""
+        """Yield the changes after `request.after_revision`.
+
+        The first response comes as soon as a replica has accepted the watch.
+        """
         return watch(self._calls, request, confirm=True)

@@ -54,8 +54,10 @@ class BorrowedVolumes:
         self._borrowed = 0
 
     def of(self, name: str) -> Holdings:
-        """Return the volumes that a service has. For one mount path, a later lender wins, and the service's
-        own entry wins over all."""
+        """Return the volumes that a service has.
+
+        For one mount path, a later lender wins, and the service's own entry wins over all.
+        """
         if name in self._held:
             return self._held[name]
         keys, found = self._stack.entry("services", name), Holdings()

@@ -157,8 +157,10 @@ def _privileges(service: Service) -> None:
 
 
 def _may_escalate(security: Model) -> bool:
-    """Return whether the container can gain privileges anyway. The API refuses to forbid that for such
-    containers."""
+    """Return whether the container can gain privileges anyway.
+
+    The API refuses to forbid that for such containers.
+    """
     return "privileged" in security or "SYS_ADMIN" in security.get("capabilities", {}).get("add", ())
 
 

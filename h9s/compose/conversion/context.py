@@ -77,8 +77,10 @@ class Stack:
         return {STACK_LABEL: self.name} | ({SERVICE_LABEL: label_value(service)} if service else {})
 
     def add(self, kind: str, name: str, body: Model, origin: Keys, metadata: Model | None = None) -> None:
-        """Add an object of a kind such as `apps/v1/Deployment`. Raises InvalidError if another one has its
-        name."""
+        """Add an object of a kind such as `apps/v1/Deployment`.
+
+        Raises InvalidError if another one has its name.
+        """
         api_version, _, kind = kind.rpartition("/")
         first = self.manifests.get((kind, name), (None, origin))[1]
         if first.path[:2] != origin.path[:2]:
@@ -95,8 +97,11 @@ class Stack:
     def add_files(
         self, kind: str, stem: str, files: Mapping[str, bytes], origin: Keys, metadata: Model | None = None
     ) -> str:
-        """Add a ConfigMap or Secret and return its name. The name changes with the content: so a change
-        replaces the pods as an update does, and the old pods keep the old content."""
+        """Add a ConfigMap or Secret and return its name.
+
+        The name changes with the content: so a change replaces the pods as an update does, and the old pods
+        keep the old content.
+        """
         body: Model = {"immutable": True}
         for key, given in files.items():
             content = SOURCE.get().reveal(given) if kind == "Secret" else given
@@ -161,8 +166,10 @@ class Service:
 
     @property
     def is_for_swarm(self) -> bool:
-        """Whether the service has Swarm's own keys. Where Swarm and Compose differ, other services act as
-        under Compose."""
+        """Whether the service has Swarm's own keys.
+
+        Where Swarm and Compose differ, other services act as under Compose.
+        """
         return any(key in self.deploy for key in _SWARM_KEYS)
 
     @property

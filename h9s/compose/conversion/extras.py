@@ -46,8 +46,10 @@ def convert_devices(service: Service) -> None:
 
 
 def convert_name_servers(service: Service) -> None:
-    """Convert the key `dns`. A server that pods cannot reach is left out, or they could resolve no outside
-    names."""
+    """Convert the key `dns`.
+
+    A server that pods cannot reach is left out, or they could resolve no outside names.
+    """
     keys, stack = service.keys, service.stack
     fixed = {
         network.get("ipv4_address"): name

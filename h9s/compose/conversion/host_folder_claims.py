@@ -149,8 +149,10 @@ class Folders:
         return str(path) in self._deployed.host_paths
 
     def tree(self, path: Path) -> files.Tree | None:
-        """Return the result of `files.read_tree` for a path. It is read once, however many services mount
-        it."""
+        """Return the result of `files.read_tree` for a path.
+
+        It is read once, however many services mount it.
+        """
         if path not in self._trees:
             self._trees[path] = files.read_tree(path, [each.path for each in self.below(path)])
         return self._trees[path]

@@ -179,8 +179,10 @@ class Keys:
         return self._places.error(self._path_of(key), message)
 
     def note(self, key: str, message: str, *, about: str = "", harmless: bool = False) -> None:
-        """Take the key, and warn that it works otherwise than in Docker. Equal messages share a line, so
-        what differs from case to case, such as a path, belongs in `about`."""
+        """Take the key, and warn that it works otherwise than in Docker.
+
+        Equal messages share a line, so what differs from case to case, such as a path, belongs in `about`.
+        """
         self._taken.add(key)
         self._notes.append(Note(self._path_of(key), message, message, about, harmless))
 

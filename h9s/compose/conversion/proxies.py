@@ -17,8 +17,10 @@ from h9s.compose.project import Project
 
 
 def mark_proxies(services: Mapping[str, Service]) -> None:
-    """Mark the services whose ports lead to a proxy. Any reader of the view that publishes the ports of the
-    web counts as one."""
+    """Mark the services whose ports lead to a proxy.
+
+    Any reader of the view that publishes the ports of the web counts as one.
+    """
     for name, service in services.items():
         routing, host = service.stack.routing, host_of(service, services)
         host.is_proxied |= service.is_proxied

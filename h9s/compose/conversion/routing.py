@@ -53,8 +53,10 @@ class Routing:
 
 
 def choose_routing(project: Project, around: FindProxiesResponse) -> Routing:
-    """Decide who routes by the project's labels. Raises InvalidError for options that contradict each other
-    or the project."""
+    """Decide who routes by the project's labels.
+
+    Raises InvalidError for options that contradict each other or the project.
+    """
     options = copy.deepcopy(around.options)
     readers = _readers(project, options.docker_socket)
     wants_view = options.docker_socket.startswith("cluster")

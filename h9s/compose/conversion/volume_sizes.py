@@ -15,8 +15,10 @@ _SMALLEST_BYTES = 1 << 20
 
 
 def stated_sizes(services: Iterable[Service]) -> dict[str, str]:
-    """Return for each claim the largest size that its named volume or any of its mounts states. Raises
-    InvalidError."""
+    """Return for each claim the largest size that its named volume or any of its mounts states.
+
+    Raises InvalidError.
+    """
     found: dict[str, str] = {}
     for service in services:
         claims = _claims_by_path(service)

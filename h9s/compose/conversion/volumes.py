@@ -100,8 +100,10 @@ def unnamed_volume(service: Service, claim: str) -> Model:
 
 
 def keep_together(services: Sequence[Service]) -> None:
-    """Put services on one machine whose volumes must meet there. If `a` and `b` had their volumes created on
-    two machines, a service that mounts both could run nowhere."""
+    """Put services on one machine whose volumes must meet there.
+
+    If `a` and `b` had their volumes created on two machines, a service that mounts both could run nowhere.
+    """
     groups: list[set[str]] = []
     for service in services:
         joined = [group for group in groups if group & service.local_volumes]

@@ -45,16 +45,20 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
 
 
 def is_task(service: Service, awaited: set[str]) -> bool:
-    """Return whether the service becomes a Job. `awaited` has the conditions for which other services wait on
-    it."""
+    """Return whether the service becomes a Job.
+
+    `awaited` has the conditions for which other services wait on it.
+    """
     keys, mode = service.keys, service.deploy.choice("mode", _MODES)
     is_one_off = _restart(service)[0] == "none" and not (keys.peek("ports") or has_health_check(keys))
     return mode.endswith("-job") or stack_labels.COMPLETED in awaited or (mode == "replicated" and is_one_off)
 
 
 def add_workload(service: Service, awaited: set[str]) -> None:
-    """Add the service's Deployment, DaemonSet or Job. `awaited` has the conditions for which other services
-    wait on it."""
+    """Add the service's Deployment, DaemonSet or Job.
+
+    `awaited` has the conditions for which other services wait on it.
+    """
     keys, deploy = service.keys, service.deploy
     mode = deploy.choice("mode", _MODES)
     restart, attempts = _restart(service)

@@ -19,8 +19,11 @@ _MAX_DEPTH = 20
 def interpolate(
     text: str, variables: Mapping[str, str], on_unset: Callable[[str], None], depth: int = 0
 ) -> str:
-    """Return the text with the values of its variables. One that is unset and has no default is empty, and is
-    passed to `on_unset`. Raises InvalidError for `${NAME:?why}` and for a malformed reference."""
+    """Return the text with the values of its variables.
+
+    One that is unset and has no default is empty, and is passed to `on_unset`. Raises InvalidError for
+    `${NAME:?why}` and for a malformed reference.
+    """
     if depth > _MAX_DEPTH:
         raise InvalidError("variables are nested too deeply")
     parts = []

@@ -43,8 +43,10 @@ class _NamedFile(str):
 
 
 def default_files(directory: Path, environment: Mapping[str, str]) -> list[str]:
-    """Return the files that Compose reads in a folder if none is named. Raises InvalidError if there is
-    none."""
+    """Return the files that Compose reads in a folder if none is named.
+
+    Raises InvalidError if there is none.
+    """
     variables = _variables(environment, (), directory, [])
     if named := variables.get("COMPOSE_FILE"):
         first, *others = (
@@ -73,8 +75,11 @@ def read_project(
     name: str = "",
     stdin: bytes = b"",
 ) -> Project:
-    """Merge the files in their order; "-" stands for `stdin`. Variables come from `environment`, then from
-    `env_files` or else the `.env` beside the first file. Raises InvalidError."""
+    """Merge the files in their order; "-" stands for `stdin`.
+
+    Variables come from `environment`, then from `env_files` or else the `.env` beside the first file. Raises
+    InvalidError.
+    """
     directory = Path(os.path.abspath(files[0])).parent
     warnings: list[str] = []
     env_files = env_files or [*filter(None, environment.get("COMPOSE_ENV_FILES", "").split(","))]
@@ -308,8 +313,10 @@ class _Loader:
         variables: Mapping[str, str],
         chain: tuple[tuple[str, str], ...],
     ) -> Model:
-        """Return the service on top of the one that it extends. `chain` has the file and name of each service
-        that extends it."""
+        """Return the service on top of the one that it extends.
+
+        `chain` has the file and name of each service that extends it.
+        """
         service: Model = dict(document.model["services"][name])
         if (extends := service.pop("extends", None)) is None:
             return service
@@ -342,8 +349,10 @@ class _Loader:
     def _include(
         self, document: Document, directory: Path, variables: Mapping[str, str], chain: tuple[str, ...]
     ) -> None:
-        """Add the projects that the document includes to its model. Its own entries go on top of theirs,
-        and those of an earlier include on top of a later one's."""
+        """Add the projects that the document includes to its model.
+
+        Its own entries go on top of theirs, and those of an earlier include on top of a later one's.
+        """
         included: Model = {}
         for index, entry in enumerate(document.model.pop("include", ())):
             if len(chain) > _MAX_INCLUDES:

@@ -14,8 +14,10 @@ _REFUSAL = (
 
 
 def rewrite_pasted(model: Model, variables: dict[str, str], places: Places) -> list[str]:
-    """Rewrite a pasted model as `LongSyntax.rewrite` does. Raises InvalidError for every key that would have
-    a file read."""
+    """Rewrite a pasted model as `LongSyntax.rewrite` does.
+
+    Raises InvalidError for every key that would have a file read.
+    """
     warnings = _WithoutHome(Path("/"), variables, places).rewrite(model)
     refuse([places.describe(path, _REFUSAL) for path in _needing_files(model)])
     return warnings

@@ -41,8 +41,10 @@ def specification() -> Model:
 
 
 def check(model: Model, places: Places) -> None:
-    """Raise InvalidError with the problems of a file. What Compose accepts beyond the schema is mended in
-    place."""
+    """Raise InvalidError with the problems of a file.
+
+    What Compose accepts beyond the schema is mended in place.
+    """
     mendable, problems = list[ValidationError](), list[str]()
     for error in (cause for each in _validator().iter_errors(model) for cause in _causes(each)):
         if _is_mendable(error):
@@ -123,8 +125,10 @@ def _unknown_keys(_validator: Any, allowed: Any, value: Any, schema: Model) -> I
 
 
 def _causes(error: ValidationError) -> Iterator[ValidationError]:
-    """Yield the causes of an error. If a value may have several forms, these are the problems in the form
-    that it has."""
+    """Yield the causes of an error.
+
+    If a value may have several forms, these are the problems in the form that it has.
+    """
     wrong_forms = {e.schema_path[0] for e in error.context or () if e.validator == "type" and not e.path}
     inner = [e for e in error.context or () if e.schema_path[0] not in wrong_forms]
     if not inner:

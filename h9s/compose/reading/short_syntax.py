@@ -37,8 +37,10 @@ def port_range(text: str) -> range:
 
 
 def ports(entry: Any) -> list[Model]:
-    """Return the long form of `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`. A range becomes one entry for each
-    port."""
+    """Return the long form of `[ADDRESS:][PUBLISHED:]TARGET[/PROTOCOL]`.
+
+    A range becomes one entry for each port.
+    """
     if isinstance(entry, dict):
         if "target" not in entry:
             raise ValueError("a port needs a target")
@@ -93,8 +95,10 @@ def device(text: str) -> Model:
 
 
 def command(value: Any, warn: Callable[[str], None]) -> Any:
-    """Return the words of a command. Unlike in a shell, a backslash escapes any character outside single
-    quotes."""
+    """Return the words of a command.
+
+    Unlike in a shell, a backslash escapes any character outside single quotes.
+    """
     if not isinstance(value, str):
         return value
     if (start := _BEFORE_OPERATOR.match(value)) and (operator := start["operator"]):

@@ -60,8 +60,10 @@ def _cell_function(json_path: str, column_type: str) -> Callable[[CustomObject],
 
 @lru_cache(maxsize=1)
 def _document(serialized: bytes) -> dict[str, Any]:
-    """Return the document of a serialized custom object. It is cached, because the cells of a row share
-    it."""
+    """Return the document of a serialized custom object.
+
+    It is cached, because the cells of a row share it.
+    """
     from h9s.api.manifests.codec import to_dict
 
     obj = CustomObject.FromString(serialized)

@@ -66,8 +66,10 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
 
 
 def worker_rows(nodes: Sequence[core_pb2.Node], pods: Sequence[core_pb2.Pod], now: float) -> list[list[str]]:
-    """Return the table of workers, header first. CPU and MEMORY show how much of the node the pods
-    request."""
+    """Return the table of workers, header first.
+
+    CPU and MEMORY show how much of the node the pods request.
+    """
     return [_WORKER_HEADER, *(_row(node, _pods_on(node, pods), now) for node in nodes)]
 
 

@@ -81,8 +81,10 @@ def pod_ready(pod: core_pb2.Pod) -> str:
 
 
 def pod_restarts(pod: core_pb2.Pod) -> Cell:
-    """Return the RESTARTS column, with the time since the last restart. While the pod is initialized, its
-    init containers count, later only sidecars and containers."""
+    """Return the RESTARTS column, with the time since the last restart.
+
+    While the pod is initialized, its init containers count, later only sidecars and containers.
+    """
     is_prepared = conditions.is_true(pod.status.conditions, "Initialized")
     every = [*pod.status.init_container_statuses, *pod.status.container_statuses]
     counted = _running_statuses(pod) if is_prepared else every

@@ -47,8 +47,10 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
 
 
 def columns_of(kind: Kind, program: Program) -> tuple[Column, ...]:
-    """Return the columns that a program shows for a kind, in order, the wide ones too. A custom kind needs
-    its definition for its own columns."""
+    """Return the columns that a program shows for a kind, in order, the wide ones too.
+
+    A custom kind needs its definition for its own columns.
+    """
     if kind.is_custom:
         return custom_resources.printer_columns(kind) or (NAME, AGE)
     return _built_in_columns(kind, program)

@@ -67,8 +67,10 @@ class ClusterDns:
         exchange: Exchange | None = None,
         add_address: Callable[[str], None] = ensure_local,
     ) -> None:
-        """Prepare the server for the `nodes` on this machine. `add_address` gives the machine an address that
-        it lacks."""
+        """Prepare the server for the `nodes` on this machine.
+
+        `add_address` gives the machine an address that it lacks.
+        """
         self._forwards_all_ports = True
         self._clock = clock
         self._port = port
@@ -100,8 +102,10 @@ class ClusterDns:
         self.address: tuple[str, int] | None = None
 
     def service_changed(self, old: services_pb2.Service | None, new: services_pb2.Service | None) -> None:
-        """Note that a Service was created, changed or deleted. This is a handler for
-        `Informer.add_handler`."""
+        """Note that a Service was created, changed or deleted.
+
+        This is a handler for `Informer.add_handler`.
+        """
         self.shared.service_changed(old, new)
         if new is not None:
             key = new.metadata.namespace, new.metadata.name

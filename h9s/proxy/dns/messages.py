@@ -83,8 +83,11 @@ def record_set(name: Name, kind: RdataType, ttl: int, records: Iterable[Rdata]) 
 
 
 def to_wire(reply: Message, *, limit: int) -> bytes:
-    """Return the response in at most `limit` bytes, with the records in random order. If they do not fit, it
-    is marked as truncated but has as many as possible: some programs never retry over TCP."""
+    """Return the response in at most `limit` bytes, with the records in random order.
+
+    If they do not fit, it is marked as truncated but has as many as possible: some programs never retry over
+    TCP.
+    """
     # Do not serialize records that cannot fit: a Service may have thousands of endpoints.
     most = limit // _MIN_RECORD_BYTES
     if sum(map(len, reply.answer)) <= most:

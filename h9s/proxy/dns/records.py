@@ -81,8 +81,10 @@ def service_records(service: services_pb2.Service, *, domain: Name) -> Records:
 def slice_records(
     service: services_pb2.Service, endpoint_slice: services_pb2.EndpointSlice, *, domain: Name
 ) -> Records:
-    """Return the records for the endpoints in one slice. A large Service has many slices, which change one at
-    a time."""
+    """Return the records for the endpoints in one slice.
+
+    A large Service has many slices, which change one at a time.
+    """
     found = _Collector()
     is_headless = service.spec.cluster_ip == _HEADLESS
     has_names = service.spec.type != "ExternalName" and (is_headless or _cluster_addresses(service))
@@ -140,8 +142,10 @@ def dashed(address: str) -> str:
 
 
 def _aliases(service: services_pb2.Service, name: Name) -> list[Name]:
-    """Return the Service's further names. They are below its namespace, so it cannot take those of
-    another."""
+    """Return the Service's further names.
+
+    They are below its namespace, so it cannot take those of another.
+    """
     found = (_try_below(name.parent(), *alias.split(".")) for alias in stack_labels.aliases(service))
     return [each for each in found if each is not None]
 

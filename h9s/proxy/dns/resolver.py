@@ -43,8 +43,10 @@ class Resolver:
         own_upstream: Callable[[str], Upstream | None] = lambda _: None,
         shared: SharedNames | None = None,
     ) -> None:
-        """Make a resolver. `own_upstream` returns what takes the place of `upstream` for the client with an
-        address."""
+        """Make a resolver.
+
+        `own_upstream` returns what takes the place of `upstream` for the client with an address.
+        """
         self._upstream_of: Callable[[str], Upstream] = lambda client: own_upstream(client) or upstream
         #: The cluster's records; may be replaced.
         self.zone = zone
@@ -90,8 +92,10 @@ class Resolver:
         )
 
     def _answer_bare(self, query: Message, client: str, found: LookupResult) -> Message | None:
-        """Return the response if a stack has the name, alone or below a namespace. `found` is what the zone
-        says."""
+        """Return the response if a stack has the name, alone or below a namespace.
+
+        `found` is what the zone says.
+        """
         question = query.question[0]
         bare, namespace = self.zone.searched(question.name)
         # The root is a label too.
@@ -195,8 +199,10 @@ def _forwarded(query: Message, answer: Answer) -> Message:
 
 
 def _appended(reply: Message, answer: Answer) -> Message:
-    """Add an upstream answer for the name that a Service's CNAME points to. The response is no longer
-    authoritative."""
+    """Add an upstream answer for the name that a Service's CNAME points to.
+
+    The response is no longer authoritative.
+    """
     reply.flags &= ~dns.flags.AA
     reply.set_rcode(answer.rcode)
     reply.answer.extend(answer.answer)

@@ -163,8 +163,10 @@ class SharedNames:
         return not (self._confined.get(member.namespace, True) or self._is_copy(member) or is_original)
 
     def _is_copy(self, member: _Member) -> bool:
-        """Return whether the service belongs to a restored copy. Those of an earlier version are known only
-        by their policy."""
+        """Return whether the service belongs to a restored copy.
+
+        Those of an earlier version are known only by their policy.
+        """
         isolated = self._isolated.get(member.namespace, {}).values()
         return not {"", member.stack}.isdisjoint(isolated) or any(
             backups.COPY_OF in each.metadata.annotations for each in self._services.get(member, {}).values()

@@ -84,8 +84,10 @@ def parse_server(text: str) -> Server:
 
 
 def parse_resolv_conf(resolv_conf: str, *, exclude: Iterable[str] = ()) -> list[Server]:
-    """Return the name servers in a resolv.conf. `exclude` is this server's own address, which would make a
-    loop."""
+    """Return the name servers in a resolv.conf.
+
+    `exclude` is this server's own address, which would make a loop.
+    """
     excluded = set(exclude)
     found = []
     for line in resolv_conf.splitlines():

@@ -164,8 +164,10 @@ class Zone:
         return [kinds for owner, kinds in there.items() if owner[1:2] == service] or there.values()
 
     def _pod(self, name: Name, kind: RdataType) -> LookupResult:
-        """Look up a name such as `10-244-1-7.default.pod.cluster.local`. It resolves to that address, even if
-        no pod has it."""
+        """Look up a name such as `10-244-1-7.default.pod.cluster.local`.
+
+        It resolves to that address, even if no pod has it.
+        """
         labels = name.relativize(self._pods).labels
         if len(labels) == 1:
             # The zone does not know which namespaces exist.
@@ -230,8 +232,10 @@ def _undashed(label: str) -> Rdata | None:
 
 
 def _reverse_domains(text: str) -> list[_Key]:
-    """Return the reverse domains of an address range. They consist of whole bytes, so there may be up to
-    128."""
+    """Return the reverse domains of an address range.
+
+    They consist of whole bytes, so there may be up to 128.
+    """
     try:
         network = ipaddress.ip_network(text, strict=False)
     except ValueError:

@@ -51,8 +51,10 @@ def table_name(cluster: str) -> str:
 
 
 def clean_up(table: str) -> None:
-    """Remove the table, the client tunnel and the route for the Services. Raises NftablesError, LinkError,
-    OSError."""
+    """Remove the table, the client tunnel and the route for the Services.
+
+    Raises NftablesError, LinkError, OSError.
+    """
     client_tunnel.reconcile(table, Machine())
     with closing(Nftables()) as nftables:
         for service_range in _service_ranges(nftables, table):
@@ -106,8 +108,10 @@ def _prepare(machine: Machine) -> None:
 
 
 class NftablesBackend:
-    """A Backend with rules in the kernel. It needs root, and uses the network namespace of the thread that
-    creates it."""
+    """A Backend with rules in the kernel.
+
+    It needs root, and uses the network namespace of the thread that creates it.
+    """
 
     mode = "nftables"
 
@@ -181,8 +185,10 @@ class NftablesBackend:
         return transaction.change if paths == self._desired.machine.client_paths else None
 
     async def _update_tunnel(self, machine: Machine) -> None:
-        """Bring the client tunnel up to date. A failure is only reported, because the other Services must not
-        wait for it."""
+        """Bring the client tunnel up to date.
+
+        A failure is only reported, because the other Services must not wait for it.
+        """
         try:
             devices = await self._kept.ask(lambda _: client_tunnel.reconcile(self._kept.table, machine))
         except (LinkError, OSError) as error:
@@ -262,8 +268,10 @@ class NftablesBackend:
     async def _clean_up(
         self, stale: list[StaleFlows], old_affinities: dict[str, set[str]], services: set[tuple[str, str]]
     ) -> None:
-        """Delete UDP flows and session affinity to removed endpoints. A failure is only logged: it delays the
-        affected clients, but must not prevent further changes."""
+        """Delete UDP flows and session affinity to removed endpoints.
+
+        A failure is only logged: it delays the affected clients, but must not prevent further changes.
+        """
         now = self._desired.affinity_targets(services)
         shrunk = {
             name: now[name] for name, targets in old_affinities.items() if name in now and targets - now[name]

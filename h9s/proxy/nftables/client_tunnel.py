@@ -23,8 +23,10 @@ _ANYWHERE = IPv4Network("0.0.0.0/0")
 
 
 def reconcile(table: str, machine: Machine) -> set[int]:
-    """Create, correct or remove the tunnel of the cluster with this nftables table. Returns the index of its
-    device, if there is one. Raises LinkError, OSError."""
+    """Create, correct or remove the tunnel of the cluster with this nftables table.
+
+    Returns the index of its device, if there is one. Raises LinkError, OSError.
+    """
     paths = machine.client_paths
     with Links() as kernel:
         if paths is None or paths.own_end is None or not paths.peers:

@@ -61,8 +61,10 @@ class DesiredTable:
         return transaction
 
     def full_ruleset(self, affinities: Mapping[str, AffinityMap]) -> str:
-        """Return the commands that create the whole table. `affinities` has the session affinity to keep, by
-        the name of the map."""
+        """Return the commands that create the whole table.
+
+        `affinities` has the session affinity to keep, by the name of the map.
+        """
         transaction = Transaction(self.table)
         transaction.machine(Machine(), self.machine)
         for chains in self._chains.values():

@@ -80,8 +80,10 @@ def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
 
 
 def affinity_targets(service: ServiceKey, rules: ServiceRules) -> dict[str, set[str]]:
-    """Return the valid endpoints in each session affinity map, in the syntax of nft. Without endpoints, there
-    is no map."""
+    """Return the valid endpoints in each session affinity map, in the syntax of nft.
+
+    Without endpoints, there is no map.
+    """
     found: dict[str, set[str]] = {}
     for frontend in rules.frontends:
         if frontend.affinity_seconds:

@@ -73,8 +73,10 @@ class PolicyEnforcement:
         clock: Clock,
         open_table: Callable[[str, Callable[[], str]], Table] = ManagedTable,
     ) -> None:
-        """Prepare the enforcement for the `nodes` on this machine. `open_table` takes the arguments of
-        ManagedTable."""
+        """Prepare the enforcement for the `nodes` on this machine.
+
+        `open_table` takes the arguments of ManagedTable.
+        """
         self._client = client
         self._nodes = frozenset(nodes)
         self._table = table
@@ -90,8 +92,10 @@ class PolicyEnforcement:
         self.ready = asyncio.Event()
 
     async def run(self, mode: Awaitable[str]) -> NoReturn:
-        """Run until cancelled. `mode` is how this proxy forwards Services. Raises errors that a retry would
-        not fix."""
+        """Run until cancelled.
+
+        `mode` is how this proxy forwards Services. Raises errors that a retry would not fix.
+        """
         work = self._enforce if await mode == ENFORCING_MODE else self._report_unenforced
         self.informers.of(networking_pb2.NetworkPolicy).add_handler(self._on_policy)
         self.informers.of(core_pb2.Namespace).add_handler(self._on_namespace)

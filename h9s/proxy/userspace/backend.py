@@ -62,8 +62,10 @@ class UserspaceBackend:
         self._lock = asyncio.Lock()
 
     async def apply(self, changes: Changes) -> None:
-        """Apply the rules. A listener that cannot be opened is no BackendError: the other Services must not
-        wait for it."""
+        """Apply the rules.
+
+        A listener that cannot be opened is no BackendError: the other Services must not wait for it.
+        """
         async with self._lock:
             affected = set(changes.services)
             if changes.machine is not None:

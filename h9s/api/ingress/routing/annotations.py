@@ -50,8 +50,10 @@ class BasicAuth(NamedTuple):
 
 
 class Cookie(NamedTuple):
-    """The cookie that keeps a client with one pod. An empty `path` means that of the rule. Times are in
-    seconds."""
+    """The cookie that keeps a client with one pod.
+
+    An empty `path` means that of the rule. Times are in seconds.
+    """
 
     name: str
     path: str

@@ -384,8 +384,10 @@ def _routed_service(
 
 
 def match_of(host: str, path: str, path_type: str) -> Match:
-    """Return the requests that an Ingress's path matches. A path of type ImplementationSpecific is a prefix,
-    which may end in `*`."""
+    """Return the requests that an Ingress's path matches.
+
+    A path of type ImplementationSpecific is a prefix, which may end in `*`.
+    """
     text = quote(path, safe=_PATH_CHARACTERS)
     if path_type == "Exact":
         return Match(host.lower(), text, exact=True)

@@ -160,9 +160,11 @@ def _annotations(route: _Route) -> dict[str, str]:
 
 
 def _path(route: _Route, *, rewrites: bool) -> tuple[str, str]:
-    """Return the path and its type. Traefik's prefix `/admin` also has `/admin.php`, as only a regular
-    expression does. Of these the longest as written wins, so all are written alike if one has a group for a
-    rewrite."""
+    """Return the path and its type.
+
+    Traefik's prefix `/admin` also has `/admin.php`, as only a regular expression does. Of these the longest
+    as written wins, so all are written alike if one has a group for a rewrite.
+    """
     path, is_whole = route.match.path, route.match.is_whole_path
     if "rewrite-target" in _annotations(route):
         start = route.stripped.rstrip("/")

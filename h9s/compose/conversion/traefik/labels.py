@@ -31,8 +31,10 @@ def repeated_labels(service: Model) -> set[str]:
 
 
 def named(labels: Mapping[str, str], section: str, *, protocol: str = "http") -> Named:
-    """Return the options of each entry of a section, by the entry's name. The sections are routers, services
-    and middlewares."""
+    """Return the options of each entry of a section, by the entry's name.
+
+    The sections are routers, services and middlewares.
+    """
     found: Named = {}
     for key, value in below(labels, f"{protocol}.{section}.").items():
         name, _, option = key.partition(".")

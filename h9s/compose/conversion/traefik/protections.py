@@ -54,8 +54,10 @@ class Definitions:
     """The labels of a project's services that Traefik reads."""
 
     def __init__(self, project: Project, stack: str, labels: Named, harmless: Collection[str]) -> None:
-        """Read the labels, which are given by Compose service. `harmless` is what `--harmless-middlewares`
-        names."""
+        """Read the labels, which are given by Compose service.
+
+        `harmless` is what `--harmless-middlewares` names.
+        """
         self._harmless = harmless
         #: By Compose service: the labels that it has twice, with different values.
         self.repeated = {name: repeated_labels(project.services[name]) for name in labels}

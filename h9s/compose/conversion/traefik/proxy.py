@@ -39,8 +39,10 @@ _LONGEST_WAIT = 300
 
 
 class EntryPoint(NamedTuple):
-    """An entry point of Traefik. If it `is_public`, everybody who reaches the machine reaches it, like an
-    Ingress."""
+    """An entry point of Traefik.
+
+    If it `is_public`, everybody who reaches the machine reaches it, like an Ingress.
+    """
 
     is_public: bool
     has_tls: bool
@@ -89,8 +91,10 @@ class Proxy:
 
     @property
     def tcp_ports(self) -> list[int]:
-        """The TCP ports of Traefik's entry points. The list is empty if its configuration is not in the
-        project."""
+        """The TCP ports of Traefik's entry points.
+
+        The list is empty if its configuration is not in the project.
+        """
         addresses = [self.options.get(f"entrypoints.{it}.address", "") for it in self.known_entry_points]
         if self.providers and not addresses:
             return [80]
@@ -191,8 +195,10 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
 
 
 def _merged(options: Mapping[str, str], more: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Merge two sets of options. A later value replaces an earlier one, but lists of middlewares add up, so
-    that none gets lost."""
+    """Merge two sets of options.
+
+    A later value replaces an earlier one, but lists of middlewares add up, so that none gets lost.
+    """
     merged = dict(options)
     for key, value in more:
         if key.endswith(".middlewares"):

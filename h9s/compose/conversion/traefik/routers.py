@@ -25,8 +25,10 @@ _NOOP = "its service noop@internal keeps requests from the application"
 
 @dataclass(eq=False)
 class Router:
-    """A router of Traefik. `origin` is the service with the labels, and `backend` the service and port that
-    get the requests."""
+    """A router of Traefik.
+
+    `origin` is the service with the labels, and `backend` the service and port that get the requests.
+    """
 
     name: str
     origin: Keys
@@ -141,8 +143,10 @@ def _protect_https(routers: Sequence[Router], labels: Named) -> None:
 
 
 def entry_point_protections(project: Project, routing: Routing) -> list[EntryPointGuard]:
-    """Return what the entry points of the stack's Traefik ask of the routers of other stacks. Passwords are
-    not handed on, so those routers close."""
+    """Return what the entry points of the stack's Traefik ask of the routers of other stacks.
+
+    Passwords are not handed on, so those routers close.
+    """
     proxy, found = routing.own, []
     middlewares = _middlewares(project, _enabled_labels(project, proxy))
     defaults = [
