@@ -238,6 +238,9 @@ def areas_of(path: str, tests: Collection[str]) -> set[str] | None:
     while waiting:
         waiting += (new := _importers("tests", "tests").get(waiting.pop(), set()) - users)
         users |= new
+    if is_within(path, "tests/builders"):
+        # No test lies beside them, so they would count as serving every test.
+        users = {user for user in users if not is_within(user, "tests/builders")}
     files = {test.removeprefix("tests/") for user in users for test in _served_by(user, tests)}
     return {step.name for step in _ALL if any(runs_file(step, file) for file in files)}
 

@@ -121,6 +121,34 @@ def test_a_module_in_a_shared_folder_touches_the_area_of_its_subject(path, area)
     assert area in names(touched_areas([f"h9s/{path}"], TESTS))
 
 
+def features():
+    """Return each row of the architecture's table of features: its name, its paths and its areas."""
+    section = (ROOT / "docs/architecture.md").read_text().partition("## Features")[2].partition("\n## ")[0]
+    rows = []
+    for line in section.splitlines():
+        if line.startswith("| ") and not line.startswith("| feature"):
+            name, _, shared, code, areas = line.strip("| ").split("|")
+            paths = re.findall(r"`([\w/.]+)`", shared + code)
+            rows.append(pytest.param(paths, re.findall(r"`(\S+)`", areas), id=name.strip()))
+    return rows
+
+
+@pytest.mark.parametrize(("paths", "areas"), features())
+def test_each_file_of_a_feature_touches_the_first_area_that_the_architecture_names(paths, areas, files):
+    assert set(areas) <= set(STEPS)
+    for path in paths:
+        modules = [file for file in files if is_within(file, f"h9s/{path}") and file.endswith(".py")]
+        assert modules, path
+        assert [module for module in modules if areas[0] not in areas_of(module, TESTS)] == []
+
+
+def test_every_subject_of_the_api_is_in_the_table_of_features():
+    for_every_kind = "advice custom_resources facts kinds kubernetes managed_fields manifests patch rules"
+    folders = {path.parent.name for path in (ROOT / "h9s/api").glob("*/__init__.py")}
+    listed = {path.split("/")[1] for row in features() for path in row.values[0] if path.startswith("api/")}
+    assert folders - set(for_every_kind.split()) == listed
+
+
 def test_subjects_and_importers_name_only_what_exists(files):
     modules = " ".join(path for path in files if path.startswith("h9s/"))
     assert [word for word in " ".join(AREAS_OF_SUBJECT).split() if word not in modules] == []
@@ -140,6 +168,12 @@ def test_subjects_and_importers_name_only_what_exists(files):
 )
 def test_a_helper_touches_the_areas_of_its_users_in_other_folders(path, user):
     assert user in names(touched_areas([path], TESTS))
+
+
+def test_a_module_of_builders_touches_only_the_areas_of_its_users():
+    touched = names(touched_areas(["tests/builders/ingress.py"], TESTS))
+    assert "ingress" in touched
+    assert "drbd" not in touched
 
 
 def test_a_page_touches_the_areas_of_the_tests_that_read_it():
