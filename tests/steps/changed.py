@@ -188,6 +188,7 @@ AREAS_OF: Mapping[str, str] = {
 AREAS_OF_SUBJECT: Mapping[str, str] = {
     "acme ingress routing front_proxy": "ingress",
     "backup snapshot restore restored": "backups",
+    "access auth": "access",
     "client_address": "network firewalls",
     "cluster_network load_balancer virtual_ip path_probe": "network",
     "docker_view": "access own-proxy",
