@@ -1,4 +1,9 @@
-"""Chooses the nodes and storage classes that get the data of a restore. Pure."""
+"""Chooses the nodes and storage classes that get the data of a restore. Pure.
+
+The invariant: data that pods use together goes to one node, on which those pods could run. As far as the
+nodes allow, what was on one node stays together and what was apart stays apart, so that the pods' affinities
+hold again. A choice that an earlier attempt has made is never changed.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +18,7 @@ from h9s._pb.cluster_backups_pb2 import (
     BackupRestoreSpec,
     RestoreStep,
 )
-from h9s._pb.core_pb2 import Node
+from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api.backups import backups, restore_steps
@@ -35,12 +40,13 @@ from h9s.placement.volume_matching import node_affinity_terms
 
 @dataclass
 class Delivery:
-    """A part, and the node that gets it. `order`: if it becomes a claim's new volume."""
+    """A part of a backup, and the node that gets it."""
 
     part: BackupPart
     node: str = ""
+    #: The ClaimRestore through which the part becomes a claim's new volume. A folder has none.
     order: ClaimRestore | None = None
-    #: The claim that exists under the order's name, if there is one.
+    #: The claim that exists under the part's name, if there is one.
     claim_uid: str = ""
 
     @property
@@ -50,7 +56,7 @@ class Delivery:
 
     @property
     def path(self) -> PurePosixPath:
-        """Of a host path or an NFS export."""
+        """The path of the host path or the NFS export that the part goes into."""
         source = self.part.source
         return PurePosixPath(source.nfs.path or source.host_path.path or source.local.path)
 
@@ -59,7 +65,8 @@ class Delivery:
         node."""
         part, folder = self.part, host_folders.folder_of(claim)
         if (
-            not (self.is_host_path and host_folders.is_tie(claim))
+            not self.is_host_path
+            or not host_folders.is_tie(claim)
             or claim.metadata.namespace != part.namespace
         ):
             return False
@@ -68,8 +75,10 @@ class Delivery:
 
 
 def queues_of(deliveries: Iterable[Delivery]) -> list[list[Delivery]]:
-    """One for each node and NFS server. A folder comes before those inside it, which would make it look
-    filled."""
+    """Return a queue of deliveries for each node and each NFS server.
+
+    A folder comes before those inside it, which would make it look filled.
+    """
     queues: dict[str, list[Delivery]] = {}
     for each in sorted(deliveries, key=lambda each: len(each.path.parts)):
         queues.setdefault(each.part.source.nfs.server or each.node, []).append(each)
@@ -83,9 +92,10 @@ def require_class(spec: BackupRestoreSpec, present: Present) -> None:
 
 
 class Placement:
-    """Gives nodes and classes to the deliveries of one restore, in place.
+    """The choice of nodes and classes for the deliveries of one restore, which it changes in place.
 
-    `deliveries` has them by the namespaces and names of their parts."""
+    `deliveries` has them by the namespaces and names of their parts.
+    """
 
     def __init__(
         self,
@@ -119,59 +129,82 @@ class Placement:
         return [placed for group in ordered if (placed := self._place(group))]
 
     def _place(self, group: Group) -> list[Delivery]:
-        """Return what was on one node stays together, and what was apart stays apart, as far as the nodes
-        allow. So the pods' affinities hold again."""
-        keys = [(part.namespace, part.name) for part in group.parts]
-        deliveries = [self._deliveries[key] for key in keys if key in self._deliveries]
+        """Give the deliveries of a group their node, and return them, or none if no node can take them."""
+        deliveries = [self._deliveries[key] for key in _keys_of(group) if key in self._deliveries]
         if not deliveries:
             return []
-        if earlier := next((each.node for each in deliveries if each.node), ""):
-            # An earlier attempt has placed them. Their ClaimRestores know what a lost node means for them.
-            self._homes[group.parts[0].node_name] = earlier
+        old_node = group.parts[0].node_name
+
+        # An earlier attempt has placed them. Their ClaimRestores know what a lost node means for them.
+        earlier = next((each.node for each in deliveries if each.node), "")
+        if earlier:
+            self._homes[old_node] = earlier
             for each in deliveries:
                 self._assign(each, each.node or earlier)
             return deliveries
-        obstacles = {
-            name: self._obstacle(node, group) or self._rival_on(name, deliveries)
-            for name, node in self._present.nodes.items()
-        }
-        settled = self._settled_on(group)
-        if (wanted := self._spec.node_name) and (self._spec.namespace or not settled):
-            obstacles = {wanted: obstacles.get(wanted, "there is no such node")}
-        able = [name for name, why in obstacles.items() if not why]
-        if not able:
-            causes = "; ".join(f"{name}: {why}" for name, why in list(obstacles.items())[:3])
-            self.missing.append(
-                f"no node can take {backups.part_name(group.parts[0])} ({causes or 'there is none'})"
-            )
-            self.unplaced += group.parts
+
+        # Find the nodes that can take them, and choose the best.
+        obstacles = self._obstacles(group, deliveries)
+        possible = [name for name, why in obstacles.items() if not why]
+        if not possible:
+            self._note_unplaced(group, obstacles)
             return []
-        old, load = group.parts[0].node_name, Counter(self._homes.values())
-        fixed = {*settled, *(self._places.get(key) for key in keys)}
-
-        def rank(name: str) -> tuple[object, ...]:
-            fallbacks = sum(
-                self._class_on(name, each.order) != each.order.spec.storage_class_name
-                for each in deliveries
-                if each.order
-            )
-            home = self._homes.get(old) or self._successors.get(old, old)
-            return name not in fixed, fallbacks, name != home, load[name], name
-
-        node = self._homes[old] = min(able, key=rank)
+        node = self._best_node(possible, group, deliveries)
+        self._homes[old_node] = node
         for each in deliveries:
             self._assign(each, node)
         return deliveries
 
+    def _obstacles(self, group: Group, deliveries: Sequence[Delivery]) -> dict[str, str]:
+        """Return for each node that comes into question why it cannot take the group, or "" if it can."""
+        obstacles = {
+            name: self._obstacle(node, group) or self._rival_on(name, deliveries)
+            for name, node in self._present.nodes.items()
+        }
+        # The user's node is the only choice, except for the folders of a whole cluster that pods use already.
+        wanted = self._spec.node_name
+        if wanted and (self._spec.namespace or not self._settled_on(group)):
+            return {wanted: obstacles.get(wanted, "there is no such node")}
+        return obstacles
+
+    def _note_unplaced(self, group: Group, obstacles: Mapping[str, str]) -> None:
+        causes = "; ".join(f"{name}: {why}" for name, why in list(obstacles.items())[:3])
+        part = backups.part_name(group.parts[0])
+        self.missing.append(f"no node can take {part} ({causes or 'there is none'})")
+        self.unplaced += group.parts
+
+    def _best_node(self, possible: Sequence[str], group: Group, deliveries: Sequence[Delivery]) -> str:
+        """Return the best of the nodes that can take the group. Each wish only breaks ties of those above."""
+        in_use = {*self._settled_on(group), *(self._places.get(key) for key in _keys_of(group))}
+        claim_restores = [each.order for each in deliveries if each.order]
+        old_node = group.parts[0].node_name
+        home = self._homes.get(old_node) or self._successors.get(old_node, old_node)
+        load = Counter(self._homes.values())
+
+        def cost(name: str) -> tuple[object, ...]:
+            other_classes = [
+                it for it in claim_restores if self._class_on(name, it) != it.spec.storage_class_name
+            ]
+            return (
+                name not in in_use,  # The node has the group's volumes or pods now.
+                len(other_classes),  # It can give the claims their classes.
+                name != home,  # It is the old node, or stands for it.
+                load[name],  # It has got the data of few other nodes.
+                name,
+            )
+
+        return min(possible, key=cost)
+
     def _settled_on(self, group: Group) -> set[str]:
-        """Return where pods use its host paths now. A second run must not fill the folder of another node."""
+        """Return the nodes on which pods use the group's host paths now. A second run must not fill the
+        folder of another node."""
         paths = {(part.namespace, part.source.host_path.path) for part in group.parts}
         if not any(path for _, path in paths):
             return set()
         uids = {pod.metadata.uid for pod in group.pods}
         users = [pod for pod in self._present.pods if pod.metadata.uid in uids]
         if not (users or self._spec.namespace):
-            # They have been replaced.
+            # The saved pods have been replaced, so their successors are found by the paths.
             users = [
                 pod
                 for pod in self._present.pods
@@ -181,51 +214,71 @@ class Placement:
         return {pod.spec.node_name for pod in users} - {""}
 
     def _rival_on(self, node: str, deliveries: Sequence[Delivery]) -> str:
-        """Two nodes had different files at the same path, and one node cannot have both."""
+        """Return why the node cannot take these folders beside those that it gets already, or "" if it can.
+
+        Two nodes may have had different files at the same path, and one node cannot have both.
+        """
         folders = [each for each in deliveries if each.is_host_path]
-        for other in self._deliveries.values() if folders and self._spec.existing != backups.KEEP else ():
-            if (
-                other.node == node
-                and other.is_host_path
-                and other.part.node_name != folders[0].part.node_name
-            ):
-                for each in folders:
-                    if each.path.is_relative_to(other.path) or other.path.is_relative_to(each.path):
-                        return (
-                            f"it gets the {other.path} of {other.part.node_name}, so another node must join"
-                        )
+        if not folders or self._spec.existing == backups.KEEP:
+            return ""
+        for other in self._deliveries.values():
+            if other.node != node or not other.is_host_path:
+                continue
+            is_of_other_node = other.part.node_name != folders[0].part.node_name
+            if is_of_other_node and any(_overlap(each.path, other.path) for each in folders):
+                return f"it gets the {other.path} of {other.part.node_name}, so another node must join"
         return ""
 
     def _obstacle(self, node: Node, group: Group) -> str:
-        name = node.metadata.name
-        if problem := node_problem(node, name):
+        """Return why the node cannot take the group, or "" if it can.
+
+        A node that the user has named only has to work. A cordon comes last, since it is the easiest to mend.
+        """
+        if problem := node_problem(node, node.metadata.name):
             return problem
         if self._spec.node_name:
             return ""
-        for part in () if self._spec.copy_to else group.parts:
-            tied = self._places.get((part.namespace, part.name)) if part.type == backups.FOLDER else None
-            if part.volume_name and tied in self._present.nodes and tied != name:
-                return f"the folder is on node {tied}; --node chooses another"
-            terms = node_affinity_terms(PersistentVolume(spec=part.source))
-            if terms is not None and not matches_any(terms, name, node.metadata.labels):
-                return "the volume's nodeAffinity excludes it"
+        # A copy gets new volumes, so the places of the original's do not matter.
+        if not self._spec.copy_to:
+            for part in group.parts:
+                if why := self._obstacle_for_part(node, part):
+                    return why
         for pod in group.pods:
-            new, owner, old = new_from_old(pod, existing_owners=()), controller_of(pod), pod.spec.node_name
-            if owner is not None and owner.kind == "DaemonSet":
-                is_local = not all(part.source.HasField("nfs") for part in group.parts)
-                if is_local and name != self._successors.get(old, old):
-                    return f"a DaemonSet's files need a node named {old}, or as many nodes as before"
-                # The pod's own affinity names the old node.
-                saved = self._state.find(DaemonSet, pod.metadata.namespace, owner.name) or DaemonSet()
-                new.spec.affinity.CopyFrom(saved.spec.template.spec.affinity)
-            wishes = requirements_of(new)
-            for reason in (
-                each for check in filters.STATIC_FILTERS for each in check(wishes, observed_node(node))
-            ):
-                return reason.detail
+            if why := self._obstacle_for_pod(node, pod, group):
+                return why
         return "it is cordoned" if node.spec.unschedulable else ""
 
+    def _obstacle_for_part(self, node: Node, part: BackupPart) -> str:
+        """Return why a part's folder cannot be on the node, or "" if it can."""
+        name = node.metadata.name
+        if part.type == backups.FOLDER and part.volume_name:
+            tied_to = self._places.get((part.namespace, part.name))
+            if tied_to in self._present.nodes and tied_to != name:
+                return f"the folder is on node {tied_to}; --node chooses another"
+        terms = node_affinity_terms(PersistentVolume(spec=part.source))
+        if terms is not None and not matches_any(terms, name, node.metadata.labels):
+            return "the volume's nodeAffinity excludes it"
+        return ""
+
+    def _obstacle_for_pod(self, node: Node, pod: Pod, group: Group) -> str:
+        """Return why the replacement of a saved pod could not run on the node, or "" if it could."""
+        new, owner = new_from_old(pod, existing_owners=()), controller_of(pod)
+        if owner is not None and owner.kind == "DaemonSet":
+            old_node = pod.spec.node_name
+            is_local = not all(part.source.HasField("nfs") for part in group.parts)
+            if is_local and node.metadata.name != self._successors.get(old_node, old_node):
+                return f"a DaemonSet's files need a node named {old_node}, or as many nodes as before"
+            # The pod's own affinity names the old node.
+            saved = self._state.find(DaemonSet, pod.metadata.namespace, owner.name) or DaemonSet()
+            new.spec.affinity.CopyFrom(saved.spec.template.spec.affinity)
+        requirements = requirements_of(new)
+        for check in filters.STATIC_FILTERS:
+            if reasons := list(check(requirements, observed_node(node))):
+                return reasons[0].detail
+        return ""
+
     def _assign(self, delivery: Delivery, node: str) -> None:
+        """Give the delivery its node and its class, and add its step to the plan."""
         delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)
         if order is None:
             text = f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}"
@@ -256,14 +309,24 @@ class Placement:
         )
 
     def _class_on(self, node: str, order: ClaimRestore) -> str:
-        """Return the one that is asked for, or else the default, or else a local one."""
+        """Return the class of a claim's new volume on this node: the one that is asked for, or else the
+        default, or else the local one."""
         default = storage.default_class(self._present.classes.values()) or StorageClass()
         offer, saved = replication.offer_of(self._present.nodes.get(node, Node())), order.status.backup
         lacks_drbd = offer.refusal or replication.refusal(saved.claim, size_bytes=saved.needed_bytes)
         for name in (order.spec.storage_class_name, default.metadata.name):
             provisioner = self._present.built_in_provisioner(name)
-            if self._spec.storage_class_name or (
-                provisioner and not (provisioner == replication.PROVISIONER and lacks_drbd)
-            ):
+            is_possible = provisioner and not (provisioner == replication.PROVISIONER and lacks_drbd)
+            # A class that the user has named is never exchanged.
+            if is_possible or self._spec.storage_class_name:
                 return name
         return storage.LOCAL_PATH_CLASS
+
+
+def _keys_of(group: Group) -> list[tuple[str, str]]:
+    return [(part.namespace, part.name) for part in group.parts]
+
+
+def _overlap(one: PurePosixPath, other: PurePosixPath) -> bool:
+    """Return whether two folders are the same, or one is inside the other."""
+    return one.is_relative_to(other) or other.is_relative_to(one)

@@ -1,10 +1,14 @@
-"""Which objects a restore of a namespace, a stack or a claim wants, and in which form. Pure."""
+"""Decides which objects a restore of a namespace, a stack or a claim wants, and in which form. Pure.
+
+`select` chooses the objects, and `renewed` gives each its form. The invariant for a copy (`--as`): it takes
+nothing from the original, and does not write to its data. An object that would is adapted or left out, and
+the plan says so.
+"""
 
 from __future__ import annotations
 
 import copy
 from collections.abc import Container, Iterator, Sequence
-from typing import Any
 
 from google.protobuf.message import Message
 
@@ -35,7 +39,7 @@ from h9s.stacks.ports import published_ports
 
 _TRANSIENT = frozenset({"Event", "Lease", "ClaimSnapshot", "ClaimRestore"})
 _HELM_NAMESPACE = "meta.helm.sh/release-namespace"
-#: These tie a claim to a volume that is not restored as it was.
+#: These annotations tie a claim to a volume that is not restored as it was.
 BINDING = (
     *(storage.BIND_COMPLETED, storage.BOUND_BY_CONTROLLER, storage.SELECTED_NODE),
     *(storage.RESTORED_VOLUME, storage.MOVED_TO_CLASS),
@@ -48,51 +52,69 @@ def select(
     remarks: list[RestoreStep],
     taken: Container[str] = (),
 ) -> list[ApiObject]:
-    """Return the objects that are asked for, and those of the cluster's own that they need, in the order in
-    which they can be created. `saved`: those of the namespace and the cluster's own. `taken`: the claims
-    whose files the backup has. Raises RefusedError."""
-    inside = [each for each in saved if each.metadata.namespace]
-    if spec.claim_name:
-        claims = (each for each in inside if isinstance(each, volumes_pb2.PersistentVolumeClaim))
-        inside = [each for each in claims if each.metadata.name == spec.claim_name]
-    elif spec.stack:
-        inside = [each for each in inside if stack_of(each) == spec.stack]
-        remarks += (
-            warning(
-                f"the stack uses claim {name!r}, which is not its own and is left out: restore that claim"
-                " separately"
-            )
-            for name in _external_claims(inside)
-        )
-    if not inside:
-        what = (
-            f"claim {spec.claim_name!r} in "
-            if spec.claim_name
-            else f"stack {spec.stack!r} in " * bool(spec.stack)
-        )
-        raise RefusedError(f"the backup has no {what}namespace {spec.namespace!r}")
-    selecting = {
-        each.metadata.name for each in inside if isinstance(each, services_pb2.Service) and each.spec.selector
-    }
+    """Return the objects to restore, in an order in which they can be created.
+
+    `saved` has the objects of the namespace and those without a namespace. `taken` has the names of the
+    claims whose files the backup has. Steps about what is left out are added to `remarks`. Raises
+    RefusedError if the backup has nothing of what is asked for.
+    """
+    # Begin with the objects that the user has asked for.
+    asked = _asked_for(saved, spec, remarks)
     if spec.copy_to:
-        folders = [
-            it
-            for it in inside
-            if isinstance(it, volumes_pb2.PersistentVolumeClaim) and it.metadata.name in taken
-        ]
-        inside = [_with_copied_folders(each, folders) for each in inside]
+        folders = [claim for claim in _claims_among(asked) if claim.metadata.name in taken]
+        asked = [_with_copied_folders(each, folders) for each in asked]
+
+    # Leave out what controllers create again, and what a copy must not have.
+    chosen = _without_unwanted(asked, spec, remarks)
+
+    # Add the objects without a namespace that these need.
+    names = {("Namespace", spec.namespace), *(name for each in asked for name in _references(each))}
+    kinds = {(kind_of(each).group, kind_of(each).kind) for each in chosen}
+    shared = [_with_network_list(each, saved) for each in saved if not each.metadata.namespace]
+    chosen += [each for each in shared if _is_needed(each, spec, names, kinds)]
+    return sorted(chosen, key=_creation_key)
+
+
+def _asked_for(
+    saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[RestoreStep]
+) -> list[ApiObject]:
+    """Return the claim, the stack's objects or all objects of the namespace. Raises RefusedError for none."""
+    found = [each for each in saved if each.metadata.namespace]
+    what = f"namespace {spec.namespace!r}"
+    if spec.claim_name:
+        found = [claim for claim in _claims_among(found) if claim.metadata.name == spec.claim_name]
+        what = f"claim {spec.claim_name!r} in {what}"
+    elif spec.stack:
+        found = [each for each in found if stack_of(each) == spec.stack]
+        what = f"stack {spec.stack!r} in {what}"
+        for name in _external_claims(found):
+            text = f"the stack uses claim {name!r}, which is not its own and is left out"
+            remarks.append(warning(f"{text}: restore that claim separately"))
+    if not found:
+        raise RefusedError(f"the backup has no {what}")
+    return found
+
+
+def _claims_among(saved: Sequence[ApiObject]) -> list[volumes_pb2.PersistentVolumeClaim]:
+    return [each for each in saved if isinstance(each, volumes_pb2.PersistentVolumeClaim)]
+
+
+def _without_unwanted(
+    asked: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[RestoreStep]
+) -> list[ApiObject]:
+    """Return the objects that have to be restored, and may be."""
+    selecting = {
+        each.metadata.name for each in asked if isinstance(each, services_pb2.Service) and each.spec.selector
+    }
     chosen = []
-    for each in inside:
+    for each in asked:
         if _comes_by_itself(each, selecting):
             continue
         if spec.copy_to and (why := _why_not_copied(each, is_isolated=isolation.is_isolated(spec))):
             remarks.append(step(LEAVE_OUT, f"leave out {object_name(each)}: {why}"))
         else:
             chosen.append(each)
-    names = {("Namespace", spec.namespace), *(name for each in inside for name in _references(each))}
-    kinds = {(kind_of(each).group, kind_of(each).kind) for each in chosen}
-    outside = (_with_network_list(each, saved) for each in saved if not each.metadata.namespace)
-    return sorted((*chosen, *(each for each in outside if _is_needed(each, spec, names, kinds))), key=_order)
+    return chosen
 
 
 def _with_network_list(obj: ApiObject, saved: Sequence[ApiObject]) -> ApiObject:
@@ -106,7 +128,8 @@ def _with_network_list(obj: ApiObject, saved: Sequence[ApiObject]) -> ApiObject:
 
 
 def _external_claims(members: Sequence[ApiObject]) -> list[str]:
-    own = {each.metadata.name for each in members if isinstance(each, volumes_pb2.PersistentVolumeClaim)}
+    """Return the names of the claims that a stack's workloads use, but that are not among its objects."""
+    own = {claim.metadata.name for claim in _claims_among(members)}
     specs = (spec for each in members if controller_of(each) is None for spec in _pod_specs(each))
     used = {volume.persistent_volume_claim.claim_name for spec in specs for volume in spec.volumes}
     return sorted(used - own - {""})
@@ -123,30 +146,36 @@ def _with_copied_folders(obj: ApiObject, claims: Sequence[volumes_pb2.Persistent
 
 
 def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:
-    """Or is of no use any more. What an operator has made is restored: it may hold passwords."""
+    """Return whether the cluster creates the object again, or it is of no use any more.
+
+    `selecting` has the names of the Services with a selector, whose Endpoints a controller keeps.
+    """
     kind, owner, name = kind_of(obj).built_in_name, controller_of(obj), obj.metadata.name
     if isinstance(obj, core_pb2.Pod):
         return owner is not None or not pods.is_active(obj) or is_helper(obj)
     if kind == "PersistentVolumeClaim":
+        # Only an ephemeral volume's claim is left out. Any other has data, whoever owns it.
         return owner is not None and owner.kind == "Pod"
-    service = (
-        name if kind in ("Service", "Endpoints") else obj.metadata.labels.get("kubernetes.io/service-name")
-    )
-    return (
-        kind in _TRANSIENT
-        or obj.metadata.HasField("deletion_timestamp")
-        or (
-            owner is not None
-            and kind != "Secret"
-            and not is_custom_group(owner.api_version.rpartition("/")[0])
-        )
-        or (kind == "Endpoints" and name in selecting)
-        or (kind, name) == ("ConfigMap", "kube-root-ca.crt")
-        or (obj.metadata.namespace, service) == ("default", "kubernetes")
-    )
+    if kind in _TRANSIENT or obj.metadata.HasField("deletion_timestamp"):
+        return True
+    # A Secret, and what an operator has made, may hold passwords that would come out differently.
+    if owner is not None and kind != "Secret" and not is_custom_group(owner.api_version.rpartition("/")[0]):
+        return True
+    return (kind == "Endpoints" and name in selecting) or _is_built_in(obj)
+
+
+def _is_built_in(obj: ApiObject) -> bool:
+    """Return whether the object is the cluster's certificate, or belongs to the Service of the API."""
+    kind, metadata = kind_of(obj).built_in_name, obj.metadata
+    if (kind, metadata.name) == ("ConfigMap", "kube-root-ca.crt"):
+        return True
+    is_named_like_service = kind in ("Service", "Endpoints")
+    service = metadata.name if is_named_like_service else metadata.labels.get("kubernetes.io/service-name")
+    return (metadata.namespace, service) == ("default", "kubernetes")
 
 
 def _why_not_copied(obj: ApiObject, *, is_isolated: bool) -> str:
+    """Return why a copy must not have the object, or "" if it may."""
     if isolation.is_policy(obj):
         return "it says what the original may reach"
     if kind_of(obj).built_in_name == "Ingress":
@@ -154,27 +183,44 @@ def _why_not_copied(obj: ApiObject, *, is_isolated: bool) -> str:
     if helm.is_record(obj):
         return "with it, Helm could change the original's objects"
     for spec in _pod_specs(obj):
-        if spec.host_network:
-            return "it would take the original's ports on the machines"
-        if stack_of(obj) and spec.service_account_name == docker_view.account_name(stack_of(obj)):
-            return "only the original may read the cluster's docker.sock"
-        if is_isolated and (path := isolation.socket_of(spec)):
-            return f"it could reach the original through {path}"
-        if is_isolated and (spec.host_pid or spec.host_ipc):
-            return "it could reach the original's processes on its machine"
-        mounts = (mount for each in (*spec.init_containers, *spec.containers) for mount in each.volume_mounts)
-        written = {mount.name for mount in mounts if not mount.read_only}
-        for volume in spec.volumes:
-            is_shared = may_hold_data(volume.host_path.path) or (
-                volume.HasField("nfs") and not volume.nfs.read_only
-            )
-            is_shared |= volume.HasField("csi") and not smb.share_of(volume).read_only
-            if is_shared and volume.name in written:
-                return f"it would write to the original's files in volume {volume.name!r}"
+        if why := _harm_of_pods(spec, stack_of(obj), is_isolated=is_isolated):
+            return why
     return ""
 
 
+def _harm_of_pods(spec: core_pb2.PodSpec, stack: str, *, is_isolated: bool) -> str:
+    """Return what copies of these pods could do to the original, or "" for nothing. Any one harm is
+    enough."""
+    if spec.host_network:
+        return "it would take the original's ports on the machines"
+    if stack and spec.service_account_name == docker_view.account_name(stack):
+        return "only the original may read the cluster's docker.sock"
+    if is_isolated and (path := isolation.socket_of(spec)):
+        return f"it could reach the original through {path}"
+    if is_isolated and (spec.host_pid or spec.host_ipc):
+        return "it could reach the original's processes on its machine"
+    written = _written_volumes(spec)
+    for volume in spec.volumes:
+        if volume.name in written and _is_shared_for_writing(volume):
+            return f"it would write to the original's files in volume {volume.name!r}"
+    return ""
+
+
+def _written_volumes(spec: core_pb2.PodSpec) -> set[str]:
+    """Return the names of the volumes that some container mounts for writing."""
+    containers = (*spec.init_containers, *spec.containers)
+    return {mount.name for each in containers for mount in each.volume_mounts if not mount.read_only}
+
+
+def _is_shared_for_writing(volume: volumes_pb2.Volume) -> bool:
+    """Return whether the volume has the same files in every namespace, and allows writes."""
+    is_writable_nfs = volume.HasField("nfs") and not volume.nfs.read_only
+    is_writable_smb = volume.HasField("csi") and not smb.share_of(volume).read_only
+    return may_hold_data(volume.host_path.path) or is_writable_nfs or is_writable_smb
+
+
 def _pod_specs(message: Message) -> Iterator[core_pb2.PodSpec]:
+    """Yield the spec of a pod, or that of a workload's pods."""
     if isinstance(message, core_pb2.PodSpec):
         yield message
     for field, value in message.ListFields():
@@ -183,14 +229,17 @@ def _pod_specs(message: Message) -> Iterator[core_pb2.PodSpec]:
 
 
 def _references(obj: ApiObject) -> Iterator[tuple[str, str]]:
-    """Kinds and names. Old ReplicaSets name the images of earlier rollouts."""
+    """Yield the kind and the name of each object without a namespace that this one may need."""
     if isinstance(obj, volumes_pb2.PersistentVolumeClaim):
         yield "PersistentVolume", obj.spec.volume_name
     if isinstance(obj, rbac_pb2.RoleBinding):
         yield obj.role_ref.kind, obj.role_ref.name
     if isinstance(obj, config_pb2.ServiceAccount) and stack_of(obj):
         yield "ClusterRoleBinding", docker_view.binding_name(obj.metadata.namespace, stack_of(obj))
-    for spec in () if kind_of(obj).built_in_name == "ReplicaSet" and controller_of(obj) else _pod_specs(obj):
+    if kind_of(obj).built_in_name == "ReplicaSet" and controller_of(obj):
+        # Its Deployment names what is needed now. An old ReplicaSet names the images of an earlier rollout.
+        return
+    for spec in _pod_specs(obj):
         yield from (("PriorityClass", spec.priority_class_name), ("RuntimeClass", spec.runtime_class_name))
         for container in (*spec.init_containers, *spec.containers):
             yield LoadedImage.__name__, loaded_images.object_name(container.image)
@@ -199,6 +248,11 @@ def _references(obj: ApiObject) -> Iterator[tuple[str, str]]:
 def _is_needed(
     obj: ApiObject, spec: BackupRestoreSpec, names: set[tuple[str, str]], kinds: set[tuple[str, str]]
 ) -> bool:
+    """Return whether an object without a namespace is restored too.
+
+    `names` has the references of the chosen objects, and `kinds` their groups and kinds.
+    """
+    # h9s makes its own volumes and those of host folders again, and a copy must not get the original's.
     if isinstance(obj, volumes_pb2.PersistentVolume) and (
         spec.copy_to or is_provisioned(obj) or host_folders.is_folder(obj)
     ):
@@ -212,8 +266,12 @@ def _is_needed(
     return is_of_release or (kind_of(obj).built_in_name, obj.metadata.name) in names
 
 
-def _order(obj: ApiObject) -> tuple[object, ...]:
-    """Webhooks have no server yet, and a quota has not counted yet. Operators find what they had made."""
+def _creation_key(obj: ApiObject) -> tuple[object, ...]:
+    """Return the key that sorts objects into an order in which they can be created.
+
+    Webhooks, APIServices and quotas come last, because they have no server yet or have not counted yet.
+    Custom objects come after built-in ones, so that operators find what they had made.
+    """
     kind = kind_of(obj)
     is_last = kind.group == ADMISSION_GROUP or kind.built_in_name in ("ResourceQuota", "APIService")
     return is_last, kind.is_custom, any(_pod_specs(obj)), creation_order(obj), kind.kind != "ServiceAccount"
@@ -247,7 +305,7 @@ def renewed(saved: M, spec: BackupRestoreSpec, remarks: list[RestoreStep]) -> M:
 
 
 def has_finished(obj: ApiObject) -> bool:
-    """Return whether it is a Job that has."""
+    """Return whether the object is a Job that has completed or failed."""
     ends = ("Complete", "Failed")
     return isinstance(obj, batch_pb2.Job) and any(
         conditions.is_true(obj.status.conditions, it) for it in ends
@@ -255,6 +313,22 @@ def has_finished(obj: ApiObject) -> bool:
 
 
 def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[RestoreStep]) -> None:
+    """Move the object into the copy's namespace, and take from it what belongs to the original, in place."""
+    _move_to_copy(new, spec)
+    for pod in _pod_specs(new):
+        for port in (port for container in pod.containers for port in container.ports if port.host_port):
+            remarks.append(step(ADAPT, f"do not publish port {port.host_port} of {object_name(new)}"))
+            port.ClearField("host_port")
+    if isinstance(new, networking_pb2.NetworkPolicy):
+        if isolation.is_isolated(spec) and isolation.narrow(new):
+            remarks.append(step(ADAPT, f"let {object_name(new)} allow connections only within the copy"))
+    elif isinstance(new, services_pb2.Service) and published_ports(new):
+        _unpublish(new)
+        remarks.append(step(ADAPT, f"do not publish {object_name(new)}: its ports belong to the original"))
+
+
+def _move_to_copy(new: ApiObject, spec: BackupRestoreSpec) -> None:
+    """Put the copy's namespace in place of the original's."""
     if isinstance(new, core_pb2.Namespace):
         new.metadata.name = spec.copy_to
         new.metadata.labels.pop("kubernetes.io/metadata.name", "")
@@ -265,33 +339,26 @@ def _make_copy(new: ApiObject, spec: BackupRestoreSpec, remarks: list[RestoreSte
             new.metadata.annotations[_HELM_NAMESPACE] = spec.copy_to
         if isinstance(new, services_pb2.Service) and stack_of(new):
             new.metadata.annotations[backups.COPY_OF] = spec.namespace
-    for port in (port for pod in _pod_specs(new) for each in pod.containers for port in each.ports):
-        if port.host_port:
-            remarks.append(step(ADAPT, f"do not publish port {port.host_port} of {object_name(new)}"))
-            port.ClearField("host_port")
-    if isinstance(new, networking_pb2.NetworkPolicy):
-        if isolation.is_isolated(spec) and isolation.narrow(new):
-            remarks.append(step(ADAPT, f"let {object_name(new)} allow connections only within the copy"))
-    elif isinstance(new, rbac_pb2.RoleBinding):
+    if isinstance(new, rbac_pb2.RoleBinding):
         for subject in new.subjects:
-            subject.namespace = spec.copy_to if subject.namespace == spec.namespace else subject.namespace
-    elif isinstance(new, services_pb2.Service) and published_ports(new):
-        give_up_addresses(new)
-        outside: Any = new.spec
-        for field in (
-            "external_ips",
-            "external_traffic_policy",
-            "allocate_load_balancer_node_ports",
-            "load_balancer_class",
-            "load_balancer_source_ranges",
-        ):
-            outside.ClearField(field)
-        new.spec.type = "ClusterIP"
-        remarks.append(step(ADAPT, f"do not publish {object_name(new)}: its ports belong to the original"))
+            if subject.namespace == spec.namespace:
+                subject.namespace = spec.copy_to
+
+
+def _unpublish(service: services_pb2.Service) -> None:
+    """Make the Service reachable only inside the cluster."""
+    give_up_addresses(service)
+    spec = service.spec
+    spec.ClearField("external_ips")
+    spec.ClearField("external_traffic_policy")
+    spec.ClearField("allocate_load_balancer_node_ports")
+    spec.ClearField("load_balancer_class")
+    spec.ClearField("load_balancer_source_ranges")
+    spec.type = "ClusterIP"
 
 
 def ties_of(new: ApiObject, spec: BackupRestoreSpec) -> Iterator[str]:
-    """Warnings about what connects a renewed object with the original, if it is a copy."""
+    """Yield warnings about what connects a renewed object with the original, if it is a copy."""
     if spec.copy_to and new.metadata.namespace:
         yield from isolation.ties(new, _pod_specs(new), spec.namespace)
 

@@ -1,4 +1,12 @@
-"""What a restore creates and replaces. `deliveries` chooses the nodes. Pure; raises RefusedError."""
+"""Decides what a restore creates, replaces and keeps. `deliveries` chooses the nodes. Pure.
+
+Two invariants protect the user's data:
+
+- A user's object, or a claim's data, is replaced only through `_may_replace`, which lists it in
+  `replaced`, so that the restore can be refused unless the user has asked for that.
+- No pod starts on an empty volume or folder in place of data that the backup should have had. Such data is
+  listed in `missing`.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +50,12 @@ _REVISION = "deployment.kubernetes.io/revision"
 
 
 class RestorePlan:
-    """`chosen`: saved objects; for a restore of all that is lost, the claims and LoadedImages."""
+    """Everything that one attempt of a restore will do. The constructor raises RefusedError if there can be
+    no plan.
+
+    `chosen` has the saved objects to restore. For a restore of all that is lost, those are the claims and the
+    LoadedImages.
+    """
 
     def __init__(
         self,
@@ -55,47 +68,58 @@ class RestorePlan:
         self._restore, self._spec, self._backup = restore, restore.spec, backup
         self._state, self._present = state, present
         self.steps: list[RestoreStep] = []
-        #: The data that would be replaced.
+        #: The names of the objects and data that would be replaced.
         self.replaced: list[str] = []
-        #: What cannot be restored, and why.
+        #: A sentence for each thing that cannot be restored.
         self.missing: list[str] = []
+        #: The parts that get no node.
         self.unplaced: list[BackupPart] = []
+        #: The namespace, if it has to be created.
         self.namespace: Namespace | None = None
-        #: Those that ClaimRestores will create.
+        #: The claims that ClaimRestores will create.
         self.new_claims: list[PersistentVolumeClaim] = []
-        #: Those of each object.
+        #: The operations of each object, in the order in which they are committed.
         self.writes: list[list[Operation]] = []
+        #: The images to load, by the digest of their archive.
         self.images: dict[str, list[LoadedImage]] = {}
         self._deliveries: dict[tuple[str, str], Delivery] = {}
         #: The claims of host folders that are created, once it is known where their files go.
         self._ties: list[PersistentVolumeClaim] = []
         self._places = present.nodes_of_claims(self._spec)
-        require_class(self._spec, present)
         self._warnings: list[str] = []
         #: The pods that are created with a `nodeName`, each with its item of `writes`.
         self._named_pods: list[tuple[Pod, list[Operation]]] = []
         #: The claims that get no volume from the restore, and have none, by name.
         self._unbound: dict[str, PersistentVolumeClaim] = {}
         self._deletions: list[list[Operation]] = []
+        require_class(self._spec, present)
+
+        # 1. Isolate a copy. Its policy is written before its workloads, so that no pod starts without it.
         if self._spec.copy_to and not self._spec.claim_name:
             self._isolate(chosen)
+
+        # 2. Decide about each Helm release as a whole, and then about each object.
         left_out = self._settle_helm_releases(chosen)
         restored_objects = [each for each in chosen if each.metadata.uid not in left_out]
         #: Helm's saved records, of the releases that are restored.
         self.helm_records = list(filter(helm.is_record, restored_objects))
         for saved in restored_objects:
             self._add(saved, present.objects.get(saved.metadata.uid))
-        # These come last, so that a release has records even if the restore fails between two commits.
+        # Deletions come last, so that a release has records even if the restore fails between two commits.
         self.writes += self._deletions
+
+        # 3. Add the folders that belong to no claim, and choose the nodes for all data.
         pods = state.of(Pod)
         self._add_folders(pods)
         placement = Placement(self._spec, state, present, self._deliveries)
         parts = (part for part in backup.status.parts if part.type != backups.IMAGE)
-        #: Those of each belong to the same pods.
+        #: The deliveries, grouped by the pods that use them together.
         self.groups = placement.place_all(groups_of(parts, pods))
         self.steps += placement.steps
         self.missing += placement.missing
         self.unplaced += placement.unplaced
+
+        # 4. Finish the objects that depend on those nodes.
         self._create_ties()
         self._check_named_nodes()
         self.steps += map(restore_steps.warning, [*self._warnings, *self._mixtures(pods)])
@@ -149,13 +173,14 @@ class RestorePlan:
         return left_out
 
     def _isolate(self, chosen: Sequence[ApiObject]) -> None:
-        """The copy's policy is the first of the writes, so that no pod starts without it."""
+        """Write or delete the policy that isolates a copy, and warn about what it cannot prevent."""
         spec, present = self._spec, self._present
         policy = isolation.policy_of(spec, present.api)
         current = next((it for it in present.policies if it.metadata.name == policy.metadata.name), None)
         self.steps.append(isolation.summary(spec))
         if not isolation.is_isolated(spec):
-            self.writes += [] if current is None else [[operations.delete(current)]]
+            if current is not None:
+                self.writes.append([operations.delete(current)])
             return
         if current is None:
             isolation.require_no_strangers(spec, chosen, present.pods)
@@ -167,27 +192,44 @@ class RestorePlan:
         self._warnings += isolation.gaps(present.nodes.values(), staying)
 
     def _mixtures(self, saved_pods: Sequence[Pod]) -> Iterator[str]:
-        """Name the data that stays as it is: that of the same pods, and the claims of a whole namespace."""
-        spec = self._spec
+        """Yield a warning for each namespace in which restored data would meet data that stays as it is."""
         for namespace in sorted({namespace for namespace, _ in self._deliveries}):
-            parts = (each.part for key, each in self._deliveries.items() if key[0] == namespace)
-            delivered = {place for part in parts for place in restored_data.places_of(part)}
-            users = [it for it in self._present.pods if it.metadata.namespace == (spec.copy_to or namespace)]
-            users += [it for it in saved_pods if it.metadata.namespace == namespace and not spec.copy_to]
-            kept = restored_data.beside(users, delivered)
-            claims = {restored_data.claim_place(name) for home, name in self._places if home == namespace}
-            kept = {it for it in kept if it in claims or not it.startswith(restored_data.claim_place(""))}
-            if spec.namespace and not (spec.stack or spec.claim_name):
-                kept |= claims - delivered
-            if kept:
-                yield f"in namespace {spec.copy_to or namespace}, {restored_data.mixture(kept)}"
+            if kept := self._data_that_stays(namespace, saved_pods):
+                yield f"in namespace {self._spec.copy_to or namespace}, {restored_data.mixture(kept)}"
+
+    def _data_that_stays(self, namespace: str, saved_pods: Sequence[Pod]) -> set[str]:
+        """Return the places of the data that belongs with what is restored, but is not restored itself."""
+        spec = self._spec
+        delivered: set[str] = set()
+        for (home, _), delivery in self._deliveries.items():
+            if home == namespace:
+                delivered.update(restored_data.places_of(delivery.part))
+        bound = {restored_data.claim_place(name) for home, name in self._places if home == namespace}
+
+        # Data belongs together if a pod uses it together, now or at the time of the backup.
+        users = [pod for pod in self._present.pods if pod.metadata.namespace == (spec.copy_to or namespace)]
+        if not spec.copy_to:
+            users += [pod for pod in saved_pods if pod.metadata.namespace == namespace]
+        kept = set()
+        for place in restored_data.beside(users, delivered):
+            # A claim without a volume has no data.
+            is_claim = place.startswith(restored_data.claim_place(""))
+            if not is_claim or place in bound:
+                kept.add(place)
+
+        # So do all claims, if the user has asked for the whole namespace.
+        if spec.namespace and not spec.stack and not spec.claim_name:
+            kept |= bound - delivered
+        return kept
 
     def _add(self, saved: ApiObject, current: ApiObject | None) -> None:
+        """Plan one saved object. `current` is the object that has its name now."""
         if current is not None and current.metadata.HasField("deletion_timestamp") and self._spec.namespace:
             raise RefusedError(f"{object_name(current)} is being deleted: wait until it is gone")
         new = objects.renewed(saved, self._spec, self.steps)
         self._warnings += objects.ties_of(new, self._spec)
         if current is None and not self._spec.namespace:
+            # A restore of all that is lost brings back data, and no object that was deleted.
             return
         if isinstance(saved, PersistentVolumeClaim):
             self._add_claim(
@@ -203,10 +245,12 @@ class RestorePlan:
             freed.spec.claim_ref.uid = ""
             self.writes.append([operations.update(freed)])
         elif new.metadata.namespace:
+            # An object without a namespace is shared with others, and so is never replaced.
             self._replace(new, current)
 
     def _create_ties(self) -> None:
-        """They come first, so that no pod starts without."""
+        """Create the claims of host folders on the nodes that get their files. They are written first, so
+        that no pod starts without them."""
         for claim in self._ties:
             for each in self._deliveries.values():
                 if each.node and each.fills(claim):
@@ -234,7 +278,7 @@ class RestorePlan:
             self._named_pods.append((new, writes))
 
     def _check_named_nodes(self) -> None:
-        """A pod keeps the node that its creator has named, unless it could not start there."""
+        """Remove the `nodeName` of each new pod that could not start on that node."""
         for pod, writes in self._named_pods:
             named = pod.spec.node_name
             if cause := self._why_not_on(named, pod):
@@ -273,6 +317,8 @@ class RestorePlan:
         return nodes - {""}
 
     def _replace(self, new: ApiObject, current: ApiObject) -> None:
+        """Give an object that exists its saved content, if that differs and may be replaced. It keeps its
+        addresses and its revision."""
         if isinstance(new, ImagePin) and new.spec.images == cast("ImagePin", current).spec.images:
             return
         if isinstance(new, Pod | Job) or (isinstance(new, Secret) and new.type == tokens.SECRET_TYPE):
@@ -282,7 +328,8 @@ class RestorePlan:
             new.spec.cluster_ip, new.spec.cluster_ips[:] = current.spec.cluster_ip, current.spec.cluster_ips
             ports = {(each.port, each.protocol): each.node_port for each in current.spec.ports}
             for port in new.spec.ports:
-                port.node_port = port.node_port and ports.get((port.port, port.protocol), 0)
+                if port.node_port:
+                    port.node_port = ports.get((port.port, port.protocol), 0)
         if _REVISION in current.metadata.annotations:
             new.metadata.annotations[_REVISION] = current.metadata.annotations[_REVISION]
         wanted = restored(current, new, kind_of(current))
@@ -293,7 +340,11 @@ class RestorePlan:
             self.writes.append([operations.update(wanted, uid=current.metadata.uid)])
 
     def _may_replace(self, name: str) -> bool:
-        """After a failover, the restore finds what it has made itself."""
+        """Return whether the plan replaces this thing, and note either outcome.
+
+        After a failover, a restore finds what it has made itself, and keeps that unless it was told to
+        replace.
+        """
         is_resumed = self._restore.status.phase == backups.RUNNING
         if self._spec.existing == backups.KEEP or (is_resumed and not self._spec.existing):
             self._say(KEEP, f"keep {name}")
@@ -302,6 +353,7 @@ class RestorePlan:
         return True
 
     def _add_image(self, new: LoadedImage, current: LoadedImage | None) -> None:
+        """Load an image that no node has. Another image of the same name is never replaced."""
         name = f"image {new.spec.image}"
         if current is not None and current.spec.archive != new.spec.archive:
             if current.spec.platforms != new.spec.platforms:
@@ -317,64 +369,115 @@ class RestorePlan:
     def _add_claim(
         self, saved: PersistentVolumeClaim, new: PersistentVolumeClaim, current: PersistentVolumeClaim | None
     ) -> None:
-        key, present = (saved.metadata.namespace, saved.metadata.name), self._present
-        part, old = (
-            backups.find_part(self._backup, *key),
-            self._state.find(PersistentVolume, "", saved.spec.volume_name),
-        )
-        volume = None if current is None else present.volumes.get(current.spec.volume_name)
-        is_adopted = current is not None and host_folders.is_adopted(current)
-        if old is not None and not (is_provisioned(old) or self._spec.copy_to or is_adopted):
-            if part is not None and part.snapshot:
-                self._deliveries[key] = Delivery(part)
-            elif self._spec.namespace:
-                lack = f"the files of {object_name(new)} ({part.problem if part else 'not covered'})"
-                if self._spec.claim_name:
-                    self.missing.append(f"the backup lacks {lack}")
-                elif part is not None and current is None:
-                    self._refuse_to_start_without(part)
-                self._say(LEAVE_OUT, f"leave out {lack}")
-            if current is None and host_folders.is_tie(saved):
-                new.spec.volume_name = ""
-                new.metadata.annotations[storage.SELECTED_NODE] = host_folders.node_of(saved)
-                self._ties.append(new)
-            elif current is None:
-                self._create(new, saved)
+        """Plan a claim and its data.
+
+        The data goes into a new volume if h9s had made the saved one, if the restore is a copy, which must
+        not touch the original's folder, or if the claim has moved into a volume of h9s since the backup.
+        Otherwise it goes back into its folder.
+        """
+        part = backups.find_part(self._backup, saved.metadata.namespace, saved.metadata.name)
+        saved_volume = self._state.find(PersistentVolume, "", saved.spec.volume_name)
+        was_folder = saved_volume is not None and not is_provisioned(saved_volume)
+        has_moved = current is not None and host_folders.is_adopted(current)
+        if was_folder and not self._spec.copy_to and not has_moved:
+            self._add_files_of_claim(saved, current, part)
+            if current is None:
+                self._create_claim_of_folder(saved, new)
+        else:
+            self._add_claim_with_new_volume(saved, new, current, part)
+
+    def _add_files_of_claim(
+        self, saved: PersistentVolumeClaim, current: PersistentVolumeClaim | None, part: BackupPart | None
+    ) -> None:
+        """Fill the folder of a claim, or say that the backup lacks its files."""
+        if part is not None and part.snapshot:
+            self._deliveries[saved.metadata.namespace, saved.metadata.name] = Delivery(part)
             return
+        if not self._spec.namespace:
+            # `_add_folders` reports what a whole cluster lacks.
+            return
+        lack = f"the files of {object_name(saved)} ({part.problem if part else 'not covered'})"
+        if self._spec.claim_name:
+            self.missing.append(f"the backup lacks {lack}")
+        elif part is not None and current is None:
+            self._refuse_to_start_without(part)
+        self._say(LEAVE_OUT, f"leave out {lack}")
+
+    def _create_claim_of_folder(self, saved: PersistentVolumeClaim, new: PersistentVolumeClaim) -> None:
+        """Create the claim as it was or, if it ties a stack to a host folder, once its node is known."""
+        if host_folders.is_tie(saved):
+            new.spec.volume_name = ""
+            new.metadata.annotations[storage.SELECTED_NODE] = host_folders.node_of(saved)
+            self._ties.append(new)
+        else:
+            self._create(new, saved)
+
+    def _add_claim_with_new_volume(
+        self,
+        saved: PersistentVolumeClaim,
+        new: PersistentVolumeClaim,
+        current: PersistentVolumeClaim | None,
+        part: BackupPart | None,
+    ) -> None:
+        """Plan a ClaimRestore for the claim, unless there is no data for it, or it keeps its own.
+
+        An earlier attempt's ClaimRestore counts before the claim's volume, which may be its result.
+        """
+        key = saved.metadata.namespace, saved.metadata.name
         new.spec.volume_name = ""
         new.spec.ClearField("selector")
-        name = "backup-" + hashlib.sha256(f"{self._restore.metadata.uid} {key}".encode()).hexdigest()[:16]
-        uid = "" if current is None else current.metadata.uid
+        volume = None if current is None else self._present.volumes.get(current.spec.volume_name)
+        claim_uid = "" if current is None else current.metadata.uid
+
+        # The backup has no data for it.
         if part is None or not part.snapshot:
             self._add_empty_claim(new, current, part, has_volume=volume is not None)
-        elif name in present.orders:
-            earlier = present.orders[name]
-            claim_uid = earlier.status.claim_uid or uid
+            return
+
+        # An earlier attempt has begun with it. All attempts derive the same name.
+        name = "backup-" + hashlib.sha256(f"{self._restore.metadata.uid} {key}".encode()).hexdigest()[:16]
+        earlier = self._present.orders.get(name)
+        if earlier is not None:
+            claim_uid = earlier.status.claim_uid or claim_uid
             self._deliveries[key] = Delivery(part, earlier.spec.node_name, earlier, claim_uid)
-        elif volume is None or (self._spec.namespace and self._may_replace(object_name(new))):
-            if volume is not None and not is_provisioned(volume):
+            return
+
+        # It has data, which only the restore of a namespace may replace.
+        if volume is not None:
+            if not self._spec.namespace or not self._may_replace(object_name(new)):
+                return
+            if not is_provisioned(volume):
                 raise RefusedError(
                     f"{object_name(new)} now has a volume that h9s has not made: delete the claim first"
                 )
-            order = ClaimRestore()
-            order.metadata.namespace, order.metadata.name = new.metadata.namespace, name
-            order.metadata.owner_references.append(new_controller_ref(self._restore))
-            order.spec.claim_name, order.spec.backup_restore_uid = key[1], self._restore.metadata.uid
-            order.spec.create_only = volume is None
-            order.spec.storage_class_name = (
-                self._spec.storage_class_name or storage.class_of(current or saved) or ""
-            )
-            record = self._state.find(ReplicatedVolume, "", saved.spec.volume_name)
-            order.status.backup.claim.CopyFrom(new)
-            order.status.backup.needed_bytes = (
-                record.spec.size_bytes
-                if record
-                else max(storage.room_for(part.size_bytes, part.files), requested_bytes(saved))
-            )
-            if old is not None and not self._spec.copy_to:
-                order.status.backup.reclaim_policy = old.spec.persistent_volume_reclaim_policy
-            self._deliveries[key] = Delivery(part, order=order, claim_uid=uid)
-            self.new_claims += [new] if current is None else []
+
+        claim_restore = self._new_claim_restore(name, saved, new, part)
+        claim_restore.spec.create_only = volume is None
+        class_name = self._spec.storage_class_name or storage.class_of(current or saved)
+        claim_restore.spec.storage_class_name = class_name or ""
+        self._deliveries[key] = Delivery(part, order=claim_restore, claim_uid=claim_uid)
+        if current is None:
+            self.new_claims.append(new)
+
+    def _new_claim_restore(
+        self, name: str, saved: PersistentVolumeClaim, new: PersistentVolumeClaim, part: BackupPart
+    ) -> ClaimRestore:
+        """Return a ClaimRestore with all that the backup says about the claim and its volume."""
+        made = ClaimRestore()
+        made.metadata.namespace, made.metadata.name = new.metadata.namespace, name
+        made.metadata.owner_references.append(new_controller_ref(self._restore))
+        made.spec.claim_name, made.spec.backup_restore_uid = saved.metadata.name, self._restore.metadata.uid
+        backup = made.status.backup
+        backup.claim.CopyFrom(new)
+        record = self._state.find(ReplicatedVolume, "", saved.spec.volume_name)
+        if record is not None:
+            backup.needed_bytes = record.spec.size_bytes
+        else:
+            backup.needed_bytes = max(storage.room_for(part.size_bytes, part.files), requested_bytes(saved))
+        saved_volume = self._state.find(PersistentVolume, "", saved.spec.volume_name)
+        if saved_volume is not None and not self._spec.copy_to:
+            backup.reclaim_policy = saved_volume.spec.persistent_volume_reclaim_policy
+        return made
 
     def _add_empty_claim(
         self,
@@ -384,13 +487,17 @@ class RestorePlan:
         *,
         has_volume: bool,
     ) -> None:
-        """A database must not start on an empty volume because its part has not arrived."""
+        """Plan a claim whose data the backup does not have.
+
+        It is created empty only if the backup never covered it. A database must not start on an empty volume
+        because its part has not arrived.
+        """
         is_lost = current is None or (bool(current.spec.volume_name) and not has_volume)
         if self._spec.claim_name or (part is not None and is_lost):
+            namespace = part.namespace if part else self._spec.namespace
+            why = f"at that time, {part.problem}" if part else "not covered"
             self.missing.append(
-                f"the backup lacks claim "
-                f"{part.namespace if part else self._spec.namespace}/{new.metadata.name} "
-                f"({f'at that time, {part.problem}' if part else 'not covered'}): "
+                f"the backup lacks claim {namespace}/{new.metadata.name} ({why}): "
                 "restore it from another backup with --claim, or create it anew"
             )
         elif current is None:
@@ -404,6 +511,7 @@ class RestorePlan:
             self._say(KEEP, f"keep {object_name(new)}: the backup does not have its data")
 
     def _add_folders(self, pods: Sequence[Pod]) -> None:
+        """Plan the folders that pods mount without a claim, and report those that a whole cluster lacks."""
         spec = self._spec
         members = [
             pod
@@ -411,21 +519,28 @@ class RestorePlan:
             if spec.namespace in ("", pod.metadata.namespace) and spec.stack in ("", stack_of(pod))
         ]
         for part in self._backup.status.parts:
+            # The name of such a part is that of its pod and its volume.
+            is_of_pod = "/" in part.name
             if not spec.namespace and is_awaited(part) and not part.snapshot:
                 cure = "use another backup, or delete its pods to let them start without"
                 self.missing.append(f"the backup lacks {backups.part_name(part)} ({part.problem}): {cure}")
                 self.unplaced.append(part)
-            elif "/" in part.name and not spec.claim_name and any(uses(pod, part) for pod in members):
-                if part.snapshot and part.source.ByteSize() and not spec.copy_to:
-                    self._deliveries[part.namespace, part.name] = Delivery(part)
-                else:
-                    why = part.problem or "`howbectl backup get` has its files"
-                    self._say(LEAVE_OUT, f"leave out {backups.part_name(part)}: {why}")
-                    if not (spec.copy_to or any(uses(pod, part) for pod in self._present.pods)):
-                        self._refuse_to_start_without(part)
+            elif is_of_pod and not spec.claim_name and any(uses(pod, part) for pod in members):
+                self._add_folder_of_pod(part)
+
+    def _add_folder_of_pod(self, part: BackupPart) -> None:
+        """Fill a pod's host path or NFS export. An emptyDir has no place to go, and neither has a copy."""
+        is_copy, has_place = bool(self._spec.copy_to), part.source.ByteSize() > 0
+        if part.snapshot and has_place and not is_copy:
+            self._deliveries[part.namespace, part.name] = Delivery(part)
+            return
+        why = part.problem or "`howbectl backup get` has its files"
+        self._say(LEAVE_OUT, f"leave out {backups.part_name(part)}: {why}")
+        if not is_copy and not any(uses(pod, part) for pod in self._present.pods):
+            self._refuse_to_start_without(part)
 
     def _refuse_to_start_without(self, part: BackupPart) -> None:
-        """Its pods would take an empty folder for their data."""
+        """Report a folder as missing, because its pods would take an empty one for their data."""
         if is_awaited(part) and self._spec.existing != backups.KEEP:
             self.missing.append(
                 f"the backup lacks {backups.part_name(part)} (at that time, {part.problem}): use another "
