@@ -1,4 +1,8 @@
-"""Looks after one target: opens it, mirrors its backups as objects, and makes, tries and removes them."""
+"""Looks after one target: opens it, mirrors its backups as objects, and makes, tries and removes them.
+
+The invariants: one backup is made at a time, with at most one trial restore beside it. Nothing is removed
+while either runs or a restore reads the target, and nothing that another cluster has stored is ever removed.
+"""
 
 from __future__ import annotations
 
@@ -33,14 +37,20 @@ from h9s.restic.repository import Repository, Snapshot
 
 logger = logging.getLogger(__name__)
 
-#: The pause between rounds, and the same while the target has a warning about a node.
+#: The pause between rounds: usually, and while the target has a warning about a node.
 _ROUND_SECONDS, _NODE_SECONDS = 20.0, 5.0
 #: How often the target is looked at and a failed cleanup is repeated; how often if it could not be opened.
 _CHECK_SECONDS, _RETRY_SECONDS = 3600.0, 300.0
+#: The name of the task that always runs. The other tasks are named by the uids of their backups.
+_HOLDERS = "holders"
 
 
 class Keeper:
-    """`owner`: see BackupTargetStatus. `is_rebuilding`: whether the cluster still waits for its volumes."""
+    """The coordinator's work for one target.
+
+    `owner` is this cluster's name on the target, as in BackupTargetStatus. `is_rebuilding` returns whether
+    the cluster still waits for its volumes.
+    """
 
     def __init__(
         self,
@@ -59,13 +69,13 @@ class Keeper:
         #: The name of the task that makes a backup.
         self._last_created = ""
         self._next_check, self._may_clean_again = 0.0, True
-        #: By name: the nodes that could not open the target, each with its `node_problem` at that time.
+        #: The names of the nodes that could not open the target, each with its `node_problem` at that time.
         self._failed_nodes: dict[str, str] = {}
 
     async def run(self) -> None:
         """Run until cancelled."""
         async with Tasks(self.woken) as tasks:
-            tasks.start("holders", self.target.record_holders)
+            tasks.start(_HOLDERS, self.target.record_holders)
             while True:
                 self.woken.clear()
                 try:
@@ -77,57 +87,83 @@ class Keeper:
                 await is_set_within(self.woken, max(due_in, 1) if -1 < due_in < pause else pause)
 
     async def _round(self, tasks: Tasks) -> None:
-        """One backup at a time, and beside it one trial."""
+        """Start whatever is due. A backup in the making, and a removal, keep the later steps waiting."""
         target, clock = self.target, self._client.clock
-        # Before the objects are read: a task that ends meanwhile would be started again.
+        # This is read before the objects, or a task that ends meanwhile would be started again.
         busy = tasks.running()
-        self._last_created = self._last_created if self._last_created in busy else ""
+        if self._last_created not in busy:
+            self._last_created = ""
+        is_creating = bool(self._last_created)
+
+        # Stop the work on backups that were deleted, or are to be removed.
         await target.refresh()
         found = await self._backups()
-        for key in busy - {"holders", *(each.metadata.uid for each in found if not each.spec.remove)}:
+        wanted = {each.metadata.uid for each in found if not each.spec.remove}
+        for key in busy - wanted - {_HOLDERS}:
             await tasks.stop(key)
-        waiting = [each for each in found if backups.is_unfinished(each) and not each.spec.remove]
-        is_creating = self._last_created in busy
-        phase = target.record.status.phase
-        if await self._has_failed_node_changed():
-            self._next_check = 0.0
-        is_doubtful = (
-            phase != backups.READY or self._failed_nodes or any(each.status.attempts for each in waiting)
-        )
-        if not phase or (
-            not is_creating and (clock.monotonic() >= self._next_check or (waiting and is_doubtful))
-        ):
+
+        # Bring the objects and the target's status up to date.
+        if await self._is_check_due(found, is_creating=is_creating):
             await self._check()
             found = await self._backups()
-            waiting = [each for each in found if backups.is_unfinished(each) and not each.spec.remove]
-        finished = [each for each in found if not (backups.is_unfinished(each) or each.spec.remove)]
         own = self._own(found)
         await self._change(partial(schedule.sum_up, own=own, now=clock.wall()))
-        if waiting or is_creating:
-            if not is_creating:
-                first = min(waiting, key=lambda each: int(each.metadata.resource_version))
-                self._last_created = first.metadata.uid
-                tasks.start(first.metadata.uid, Creation(target, first, self._apiserver_config).run)
+
+        # Make the backups that were asked for, in the order in which they were last written.
+        if is_creating:
             return
-        # Before the next backup, which is always due if each takes longer than the schedule allows.
-        if busy == {"holders"}:
+        if waiting := _waiting(found):
+            first = min(waiting, key=lambda each: int(each.metadata.resource_version))
+            self._last_created = first.metadata.uid
+            tasks.start(first.metadata.uid, Creation(target, first, self._apiserver_config).run)
+            return
+
+        # Remove old backups and start a trial. Both come before the next scheduled backup, which is always
+        # due if each takes longer than the schedule allows.
+        if busy == {_HOLDERS}:
             if await self._clean_up(found, own):
                 self.woken.set()
                 return
-            asked = (each for each in finished if each.spec.trial != each.status.trial.number)
-            if backup := next(asked, None) or schedule.backup_to_try(target.record, own, clock.wall()):
-                tasks.start(backup.metadata.uid, partial(try_backup, target, backup))
+            self._start_trial(tasks, found, own)
+
+        # A cluster that still waits for its volumes would make a backup without their data.
         if not self._is_rebuilding() and schedule.is_backup_due(target.record, own, clock.wall()):
             await self._schedule()
+
+    async def _is_check_due(self, found: Sequence[ClusterBackup], *, is_creating: bool) -> bool:
+        """Return whether the target has to be opened and compared with its objects now."""
+        phase = self.target.record.status.phase
+        if await self._has_failed_node_changed():
+            self._next_check = 0.0
+        if not phase:
+            # The target is new, or was changed.
+            return True
+        if is_creating:
+            return False
+        if self._client.clock.monotonic() >= self._next_check:
+            return True
+        # Before a backup, a target that has had trouble gets another chance.
+        waiting = _waiting(found)
+        is_retried = any(each.status.attempts for each in waiting)
+        return bool(waiting) and (phase != backups.READY or bool(self._failed_nodes) or is_retried)
+
+    def _start_trial(
+        self, tasks: Tasks, found: Sequence[ClusterBackup], own: Sequence[ClusterBackup]
+    ) -> None:
+        """Start the trial restore that a person has asked for, or else the one that is due, if any."""
+        asked = [each for each in _finished(found) if each.spec.trial != each.status.trial.number]
+        now = self._client.clock.wall()
+        backup = asked[0] if asked else schedule.backup_to_try(self.target.record, own, now)
+        if backup is not None:
+            tasks.start(backup.metadata.uid, partial(try_backup, self.target, backup))
 
     async def _backups(self) -> list[ClusterBackup]:
         listed = await self._client.list(ClusterBackup)
         return [each for each in listed.items if each.spec.target_name == self.target.record.metadata.name]
 
     def _own(self, found: Sequence[ClusterBackup]) -> list[ClusterBackup]:
-        """This cluster's finished ones, the newest first."""
-        finished = (each for each in found if not (backups.is_unfinished(each) or each.spec.remove))
-        return backups.newest_first(each for each in finished if each.status.owner == self._owner)
+        """Return this cluster's finished backups, the newest first."""
+        return backups.newest_first(each for each in _finished(found) if each.status.owner == self._owner)
 
     async def _change(self, edit: Callable[[BackupTarget], None]) -> None:
         self.target.record = await change_status(self._client, self.target.record, edit)
@@ -136,7 +172,7 @@ class Keeper:
         self.target.record = await records.note(self._client, self.target.record, **fields)
 
     async def _schedule(self) -> None:
-        """In one transaction with its time, so that no failover repeats it."""
+        """Create a scheduled backup, in one transaction with its time, so that no failover repeats it."""
         record, now = copy.deepcopy(self.target.record), int(self._client.clock.wall())
         record.status.last_schedule_time.seconds = now
         backup = ClusterBackup()
@@ -147,7 +183,10 @@ class Keeper:
     # -- what the target has
 
     async def _check(self) -> None:
-        """Open it from here, and from all nodes if it is new, was changed, or some of them could not."""
+        """Open the target from this server, and store the outcome in its status.
+
+        All nodes open it too if it is new, was changed, or has warnings.
+        """
         target, clock = self.target, self._client.clock
         before, self._failed_nodes = target.record.status, {}
         if before.owner != self._owner:
@@ -180,22 +219,27 @@ class Keeper:
         return False
 
     def _same_disk(self) -> str:
+        """Return a warning if the target is a folder on the disk of the cluster's data."""
         folder = Path(self.target.record.spec.url)
-        is_same = folder.is_absolute() and folder.stat().st_dev == self._apiserver_config.stat().st_dev
-        return f"{folder} is on the same disk as the cluster's data, and would be lost with it" * is_same
+        if folder.is_absolute() and folder.stat().st_dev == self._apiserver_config.stat().st_dev:
+            return f"{folder} is on the same disk as the cluster's data, and would be lost with it"
+        return ""
 
     def _coming_loss(self, found: Sequence[ClusterBackup]) -> str:
+        """Return a warning if retention is about to remove backups from a target that was just added."""
         record, own = self.target.record, self._own(found)
-        if record.spec.append_only:
+        if record.spec.append_only or not schedule.is_new(record, own):
             return ""
-        count = len(schedule.expired(record.spec, own)) if schedule.is_new(record, own) else 0
+        count = len(schedule.expired(record.spec, own))
+        if not count:
+            return ""
         cure = "to keep them, raise --keep-daily, --keep-weekly or --keep-monthly with `backup target set`"
         return (
             f"retention does not keep {count} of its backups, which go after the next scheduled one: {cure}"
-            * bool(count)
         )
 
     async def _problem_of(self, node: Node, repository: Repository) -> str:
+        """Let a node open the repository, and return why it could not, or ""."""
         name = node.metadata.name
         try:
             await self.target.run_job(name, BackupJobRequest(), lambda _: None, repository)
@@ -208,7 +252,8 @@ class Keeper:
         """Give each backup on the target an object, and take it from those that are not there any more."""
         found = await self._backups()
         stored = {each.id: each for each in await self.target.repository().snapshots() if each.tag(UID_TAG)}
-        # Old backups of an append-only target are meant to be removed from outside.
+        # Old backups of an append-only target are meant to be removed from outside, so only the newest is
+        # missed there.
         own = [each for each in self._own(found) if each.status.snapshot]
         expected = own[:1] if self.target.record.spec.append_only else own
         for backup in found:
@@ -224,7 +269,8 @@ class Keeper:
         await self._look_for_parts()
 
     async def _look_for_parts(self) -> None:
-        """Somebody may have removed their snapshots or their whole repository, or have found them damaged."""
+        """Mark the backups as damaged whose parts somebody has removed from the target, or has found
+        damaged."""
         found = [
             each for each in await self._backups() if each.status.phase in (backups.COMPLETE, backups.PARTIAL)
         ]
@@ -239,7 +285,10 @@ class Keeper:
                     await records.note(self._client, backup, phase=backups.DAMAGED, message=message)
 
     async def _add(self, snapshot: Snapshot, known: ClusterBackup | None) -> None:
-        """`known`: its object, if a server was lost just before it could record the result."""
+        """Give a backup that was found on the target an object.
+
+        `known` is its object if it has one, because a server was lost just before it could record the result.
+        """
         backup = ClusterBackup()
         try:
             described = await read_description(self.target.repository(), snapshot.id)
@@ -264,12 +313,15 @@ class Keeper:
     # -- removing
 
     async def _clean_up(self, found: Sequence[ClusterBackup], own: Sequence[ClusterBackup]) -> bool:
-        """Returns whether there was anything to do. Another cluster's backups are never touched."""
-        target = self.target
-        status = target.record.status
+        """Remove the backups that have expired or that a person wants gone, and return whether it tried
+        to."""
+        target, status = self.target, self.target.record.status
         asked = [each for each in found if each.spec.remove]
         expired = [] if schedule.is_new(target.record, own) else schedule.expired(target.record.spec, own)
         doomed = [*asked, *expired]
+
+        # A backup without data, or that of another cluster, loses only its object. This comes first, so that
+        # all that reaches `_remove` is this cluster's own.
         for backup in doomed:
             if not backup.status.snapshot or backup.status.owner != self._owner:
                 await self._client.commit([operations.delete(backup)])
@@ -277,29 +329,33 @@ class Keeper:
         if target.record.spec.append_only:
             await self._give_up_removing(asked)
             return False
-        if (
-            not (doomed or status.unswept)
-            or target.readers
-            or (status.cleanup_problem and not self._may_clean_again)
-        ):
+        has_work = doomed or status.unswept
+        awaits_next_check = status.cleanup_problem and not self._may_clean_again
+        if not has_work or target.readers or awaits_next_check:
             return False
+        await self._try_to_remove(doomed, found)
+        return True
+
+    async def _try_to_remove(self, doomed: Sequence[ClusterBackup], found: Sequence[ClusterBackup]) -> None:
+        """Remove the doomed backups if the target still has all that were found, and store any failure."""
         self._may_clean_again = False
         try:
-            async with target.cleaning:
+            async with self.target.cleaning:
                 # Retention must not count on a backup that somebody has taken from the target.
                 await self._mirror()
                 if await self._backups() == found:
                     await self._remove(doomed)
         except (H9sError, OSError) as error:
-            command = f"howbectl backup target set {target.record.metadata.name} --append-only"
-            advice = f". If that is intended, run `{command}`" * isinstance(error, RemovalRefusedError)
-            await self._note(cleanup_problem=f"old backups cannot be removed: {error}{advice}")
+            problem = f"old backups cannot be removed: {error}"
+            if isinstance(error, RemovalRefusedError):
+                command = f"howbectl backup target set {self.target.record.metadata.name} --append-only"
+                problem += f". If that is intended, run `{command}`"
+            await self._note(cleanup_problem=problem)
         else:
             await self._note(cleanup_problem="")
-        return True
 
     async def _give_up_removing(self, asked: Sequence[ClusterBackup]) -> None:
-        """Backups that cannot leave an append-only target count again, and say why they have stayed."""
+        """Take back the removal of backups from an append-only target, and say in each why it has stayed."""
         for backup in map(copy.deepcopy, asked):
             backup.spec.remove = False
             if (problem := backups.removal_problem(backup, self.target.record)) not in backup.status.warnings:
@@ -310,7 +366,12 @@ class Keeper:
             await self._note(cleanup_problem="", unswept=[])
 
     async def _remove(self, doomed: Sequence[ClusterBackup]) -> None:
-        """The description goes first. The parts that none has any more go then, or after a failover."""
+        """Remove backups from the target: first their descriptions, and then the parts that no description
+        names.
+
+        So no backup is ever listed without its data. `status.unswept` lets another server finish after a
+        failover.
+        """
         target, cluster = self.target, self.target.repository()
         unswept = sorted(
             {*target.record.status.unswept, *(each.status.repository for each in doomed), CLUSTER} - {""}
@@ -331,3 +392,13 @@ class Keeper:
             if name == backups.volumes_repository(target.record) or len(garbage) == len(stored):
                 await target.locked(repository, Repository.prune)
             await self._note(unswept=unswept)
+
+
+def _waiting(found: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+    """Return the backups that have yet to be made."""
+    return [each for each in found if backups.is_unfinished(each) and not each.spec.remove]
+
+
+def _finished(found: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+    """Return the backups that have ended, and that nobody wants removed."""
+    return [each for each in found if not backups.is_unfinished(each) and not each.spec.remove]
