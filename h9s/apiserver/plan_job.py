@@ -73,9 +73,9 @@ class _Unchecked:
 
 def make_plan(snapshot: Snapshot, request: bytes, share: slice) -> bytes:
     """Return the serialized answer to a serialized request. Raises H9sError."""
-    # The copy of the last plan.
+    # Free the copy of the cluster that the last plan has left behind.
     gc.collect()
-    # Not at the top: the apiserver's own process has no use for the controllers.
+    # These are imported late, because the apiserver's own process has no use for the controllers.
     from h9s.planning.cluster_copy import ClusterCopy
     from h9s.planning.plan import Planner
 

@@ -61,7 +61,7 @@ def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
     return (found.api_version, plural) if _DEFINITION_NAME.fullmatch(f"{plural}.{group}") else None
 
 
-# Each request needs it three times in a row.
+# Each request needs the result three times in a row.
 @lru_cache(maxsize=1)
 def split_path(raw_path: str) -> Segments | None:
     """Return the segments of a path, or None if it does not lead below an API version. Raises StatusError."""

@@ -122,7 +122,7 @@ _NOT_STORED = (
     Resource("metrics.k8s.io/v1beta1", "PodMetrics", "pods", True, ("get", "list")),
 )
 OWN_VERSION = "h9s.io/v1"
-#: Those that `own_api` serves.
+#: The resources that `own_api` serves.
 OWN_RESOURCES: tuple[Resource, ...] = (
     # Without `list`, so that tools which list every resource leave it out.
     Resource(OWN_VERSION, "Change", "changes", False, ("watch",)),

@@ -88,7 +88,7 @@ class LiveResponse(ChunkedResponse):
 
     def __init__(self, request: ApiRequest) -> None:
         super().__init__(request, media_type=JSON)
-        # Else a browser lets a second tab wait until the first one has the whole answer.
+        # Otherwise a browser lets a second tab wait until the first one has the whole answer.
         self._response.headers["Cache-Control"] = "no-store"
         # aiohttp's writers share one future while they wait: the time limit of one would cancel the others.
         self._writing = asyncio.Lock()

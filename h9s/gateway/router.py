@@ -63,7 +63,7 @@ class Router:
         #: Whoever serves requests runs it too.
         self.aggregator = Aggregator(client)
         self.watchers = EndpointWatchers()
-        #: They read the texts of submissions. Whoever serves requests closes them.
+        #: These workers read the texts of submissions. Whoever serves requests closes them.
         self.workers = WorkerProcesses(idle_seconds=_WORKER_IDLE_SECONDS)
         self._discovery = Discovery(self._definitions, remote_versions=self.aggregator.remote_versions)
         reads, writes, deletions = (

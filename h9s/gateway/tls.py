@@ -67,7 +67,7 @@ def _parse(der: bytes) -> ClientCertificate | None:
         logger.debug("a client certificate has no identity: %s", error.message)
         return None
     if user.role == ROLE_USER:
-        # So that the apiservers end its watches and streams in time.
+        # With the expiry, the apiservers end the user's watches and streams in time.
         user = replace(user, validity=Validity(expires_at=info.not_after, objects=()))
     return ClientCertificate(user, info)
 
@@ -280,8 +280,8 @@ def _disconnect(connection: socket.socket) -> None:
 
 
 async def _peek(connection: socket.socket) -> bytes:
-    """Return the first bytes, which stay unread. For TLS, that is the whole first record. A browser's takes
-    two packets."""
+    """Return the first bytes, which stay unread. For TLS, that is the whole first record. A browser's record
+    takes two packets."""
     await until_readable(connection.fileno())
     first = connection.recv(_PEEK_BYTES, socket.MSG_PEEK)
     size = min(_RECORD_HEADER_BYTES + int.from_bytes(first[3:_RECORD_HEADER_BYTES]), _PEEK_BYTES)

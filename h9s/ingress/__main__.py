@@ -221,7 +221,7 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
             group.create_task(recorder.run(), name="events")
             group.create_task(reporter.run(), name="reports")
             if connect is not None:
-                # Not at the top, like the authority's libraries.
+                # This is imported late, like the authority's libraries.
                 from h9s.ingress.acme.dns01.zone_client import ZoneClient
 
                 issuer = Issuer(
@@ -261,7 +261,7 @@ def _authority(arguments: Arguments) -> Connect | None:
             raise
         # A lost file must not stop the sites. Each order reads it again, and reports it.
         click.echo(with_priority(f"Warning: {error.message}", logging.WARNING), err=True)
-    # Not at the top: these libraries take memory that others need not spend.
+    # This is imported late, because these libraries take memory that others need not spend.
     from h9s.ingress.acme.acme_client import connect
 
     return partial(connect, settings, SystemClock())

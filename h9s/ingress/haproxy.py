@@ -105,7 +105,7 @@ class Haproxy:
         self.why_not_listen: Callable[[], str] = lambda: ""
         self._check_ports = check_ports
         self._problem = ""
-        #: Whether it reads a configuration just now.
+        #: Whether HAProxy reads a configuration just now.
         self.is_loading = False
         self._hang = ""
         self._known_workers = Workers(0, ())
@@ -216,7 +216,7 @@ class Haproxy:
         for first in range(0, len(commands), _BATCH):
             batch = commands[first : first + _BATCH]
             for worker in workers.old:
-                # It may have ended, or not have all the backends.
+                # An old worker may have ended, or not have all the backends.
                 with contextlib.suppress(OSError):
                     await self._ask(_to_worker(worker, batch))
             try:

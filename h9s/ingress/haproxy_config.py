@@ -200,7 +200,7 @@ def _frontend(listen: ListenOptions, *, has_challenges: bool) -> list[str]:
         *_indented(forwarding.client_lines(listen.trusted_proxies)),
         "    http-request set-var(txn.host) req.fhdr(host),host_only,lower,rtrim(.)",
         "    http-request set-var(txn.path) path",
-        # Before any redirect, authentication or rewrite.
+        # Challenges are answered before any redirect, authentication or rewrite.
         *([challenge] if has_challenges else []),
         # Do not repeat requests that may have had an effect.
         "    http-request disable-l7-retry if !{ method GET HEAD OPTIONS }",
@@ -218,7 +218,7 @@ def _sign_in_frontend(listen: ListenOptions, rules: Rules) -> list[str]:
         f'    bind "unix@/proc/self/fd/${{{DIRECTORY_VARIABLE}}}/sign-in.sock" mode 600{owner}',
         "    http-request set-var(txn.backend) req.fhdr(h9s-backend)",
         "    http-request del-header h9s-backend",
-        # HAProxy's own answers lack it.
+        # HAProxy's own answers lack this header.
         "    http-response set-header h9s-answered yes",
         "    use_backend %[var(txn.backend)]",
     ]

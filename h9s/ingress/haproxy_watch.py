@@ -13,7 +13,7 @@ from h9s.programs.hangs.records import HangRecords
 from h9s.programs.hangs.threads import read_activity
 from h9s.programs.hangs.watch import STARTING_BEATS, HangWatch
 
-#: Its name in the records of hangs.
+#: HAProxy's name in the records of hangs.
 HAPROXY = "HAProxy"
 #: Between two questions, and between two looks while a question is open.
 _ASK_SECONDS, _LOOK_SECONDS = 2.0, 1.0
@@ -38,7 +38,7 @@ async def watch_haproxy(haproxy: Haproxy, *, records: HangRecords | None, clock:
 async def _watch_one(haproxy: Haproxy, watch: HangWatch) -> None:
     """Return when the HAProxy that runs now has ended, or has been killed."""
     master = haproxy.master
-    # It has answered before, so its start is over.
+    # This HAProxy has answered before, so its start is over.
     answers = STARTING_BEATS
     question = asyncio.create_task(haproxy.is_answering())
     try:

@@ -163,7 +163,7 @@ class StatusSyncer:
             try:
                 await self._client.update_status(updated)
             except (ConflictError, NotFoundError):
-                # It has changed meanwhile: the informer will report that.
+                # The Ingress has changed meanwhile: the informer will report that.
                 continue
             except H9sError as error:
                 logger.warning("cannot update the status of ingress %s/%s: %s", *key, error.message)

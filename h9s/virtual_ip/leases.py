@@ -81,7 +81,7 @@ class AddressLeases:
         if record is None or record.holder == self._machine:
             return 0.0
         if not record.revision:
-            # Whoever held it may not know yet.
+            # The Lease was deleted, and whoever held the address may not know that yet.
             return record.seen_at + EXPIRY_SECONDS
         if not record.holder:
             return record.seen_at

@@ -70,7 +70,7 @@ def _is_in(node: core_pb2.Node, subnet: IPv4Network) -> bool:
             if each.type == "InternalIP" and IPv4Address(each.address) in subnet:
                 return True
         except ValueError:
-            # An IPv6 address.
+            # The address is not IPv4.
             continue
     return False
 

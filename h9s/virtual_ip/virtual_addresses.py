@@ -185,7 +185,7 @@ class VirtualAddresses:
         now = self._clock.monotonic()
         taken = [address for address, at in due.items() if at <= now and address not in self._held]
         given_up = self._leases.assigned() - self._held.keys() - set(taken)
-        # They may still be in the kernel from an earlier process.
+        # These addresses may still be in the kernel from an earlier process.
         self._remove(given_up)
         if not taken and not self._held:
             if operations := self._leases.stop(wall=self._clock.wall()):

@@ -37,7 +37,7 @@ from h9s.pki import Identity
 _MAX_LENGTH = 512
 _MAX_ANNOTATIONS = 32
 _MAX_NOTE_LENGTH = 2048
-#: Of a commit that has failed, and so may have any number of operations.
+#: The most operations that are logged for a commit that has failed, and so may have any number of operations.
 _MAX_OPEN_OPERATIONS = 1000
 _MAX_CACHED = 1024
 _CALLER_FIELDS = ("user", "role", "groups", "impersonator", "gateway", "source", "userAgent")

@@ -144,7 +144,7 @@ class Tokens:
         return self._ca().certificate
 
     def _sign(self, own_claims: Mapping[str, Any], now: int) -> str:
-        # Not at the top: a cluster without tokens starts faster.
+        # This is imported late, so that a cluster without tokens starts faster.
         import jwt
 
         keys = self._current()

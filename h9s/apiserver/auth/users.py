@@ -51,7 +51,7 @@ class _Facts(NamedTuple):
     mod_revision: int
     uid: str
     ends_at: float
-    #: Only of a User.
+    #: The groups of a User. None for other kinds.
     groups: tuple[str, ...] | None
 
 

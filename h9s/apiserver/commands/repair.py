@@ -53,5 +53,5 @@ def _is_needed(settings: Settings, incarnation: int) -> bool:
     try:
         return is_needed(settings, incarnation=incarnation)
     except (JournalCorruptError, SnapshotCorruptError):
-        # Nothing says that it is.
+        # Nothing in the damaged data says that this replica is needed.
         return False

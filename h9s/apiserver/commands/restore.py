@@ -63,5 +63,5 @@ def create_data(folder: Path, snapshot: StateSnapshot, *, cluster_id: str, repli
     UsageError."""
     data_dir.create(folder)
     create_log(folder, snapshot, cluster_id=cluster_id, replica_id=replica_id)
-    # Last: without it nothing starts on this data.
+    # The identity is written last, because without it nothing starts on this data.
     data_dir.write(folder, DataIdentity(cluster_id, replica_id))

@@ -212,7 +212,7 @@ class Committer:
     def _prepare(self, commit: PendingCommit) -> None:
         """Build the transaction from the state that is applied now."""
         if not commit.waiters:
-            # All have timed out, and nothing was done.
+            # All waiters have timed out, and nothing was done.
             self._remove(commit)
             return
         weights = self.builder.weights(commit)

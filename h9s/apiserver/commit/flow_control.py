@@ -157,7 +157,7 @@ class FlowControl:
                 self._queued -= 1
                 now = self._run(now, write.size, write.run)
         finally:
-            # Also after an exception: the other writes must still run.
+            # The other writes must still run after an exception.
             if self._queued:
                 self._schedule()
 

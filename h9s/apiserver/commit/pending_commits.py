@@ -20,7 +20,7 @@ _TIMEOUT_CHECK_SECONDS = 0.1
 class Committed(NamedTuple):
     """The result of a successful Commit."""
 
-    #: Of the transaction; the current one if nothing changed.
+    #: The revision of the transaction, or the current one if nothing changed.
     revision: int
     results: Sequence[OperationResult]
     #: Whether this is the answer to a retry.
@@ -66,7 +66,7 @@ class PendingCommit:
     #: The key whose queue this commit is the first of; "": none.
     queued_key: str = ""
     calls: DeferredCalls | None = None
-    #: Whether it renews a Lease, and may share its revision with other renewals.
+    #: Whether the commit renews a Lease, and may share its revision with other renewals.
     is_renewal: bool = False
 
     def join(self, retry: api_pb2.CommitRequest, caller: Identity, deadline: float, on_done: OnDone) -> None:

@@ -114,7 +114,7 @@ class ReadWriteSet:
         for key, tracked in self._keys.items():
             guard = transaction.guards.add()
             guard.key = key
-            # Only fields that are not zero: setting a field costs time.
+            # Set only the fields that are not zero, because setting a field costs time.
             if tracked.stored is not None:
                 guard.mod_revision = tracked.stored.mod_revision
             if tracked.is_client_guard:

@@ -32,7 +32,7 @@ def weight_of(operation: api_pb2.Operation, view: View) -> int:
     try:
         stored = view.get(object_key(*operand_of(operation)))
     except InvalidError:
-        # Building it says what is wrong.
+        # Building the operation will say what is wrong.
         return sent
     return sent if stored is None else max(sent, _weight(stored.value))
 

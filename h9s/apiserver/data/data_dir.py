@@ -35,7 +35,7 @@ class DataIdentity(NamedTuple):
     replica_id: str
     #: 0 for a founding member that never lost its data. Each time it loses its data it gets a new number.
     incarnation: int = 0
-    #: It was removed from its cluster, and must not start again.
+    #: The replica was removed from its cluster, and must not start again.
     removed: bool = False
 
 

@@ -108,7 +108,7 @@ class HowbeletChannels:
         async with open_channel(address, self.config, target_name=HOWBELET_NAME) as channel:
             await channel.channel_ready()
             on_handshake()
-            # Its event loop refuses the call, and any such end will do.
+            # The howbelet's event loop refuses the call, and any such end will do.
             with suppress(grpc.aio.AioRpcError):
                 await health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest())
 

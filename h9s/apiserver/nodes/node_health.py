@@ -207,7 +207,7 @@ class NodeHealth:
         reason of the stored condition, which are "" if there is none."""
         node = self._nodes.get(name)
         if ready == _READY and node is not None and node.is_alive and now < node.deadline:
-            # Nearly always, of nearly all: quick.
+            # This holds for nearly all nodes nearly always, so it is answered first.
             return None
         condition = self._condition(name, ready, now)
         return condition if condition is not None and condition[:2] != ready else None
@@ -266,7 +266,7 @@ class NodeHealth:
 
     def _stable_until(self, node: _Node, now: float) -> float:
         if now >= node.deadline:
-            # Lost.
+            # The node is lost already.
             return float("inf")
         return node.last_heartbeat + _PROBE_AFTER * self.grace_period if node.is_alive else now
 

@@ -55,7 +55,7 @@ class ProxyMonitor:
                 await self._store.wait_for_change(self._revision)
                 self._catch_up()
                 self._answer_waiters()
-                # Also when proxies expire, and on followers.
+                # The metric is set here so that it also changes when proxies expire, and on followers.
                 metrics.PROXIES.set(len(self.active_proxies()))
                 await self._pause()
         finally:

@@ -168,8 +168,8 @@ async def _device_problem(provider: Provider) -> str:
 
 
 def _is_entra(metadata: Mapping[str, object]) -> bool:
-    """Return whether the provider is Microsoft Entra. Only its discovery document has this entry, whichever
-    of Microsoft's clouds it is in."""
+    """Return whether the provider is Microsoft Entra. Only its discovery document has `cloud_instance_name`,
+    whichever of Microsoft's clouds it is in."""
     return "cloud_instance_name" in metadata
 
 

@@ -32,7 +32,7 @@ class Read:
     kind: Kind | None
     #: The name that a field selector asks for.
     selected: str
-    #: Whether it goes beyond the recent revisions, which lists and watches need.
+    #: Whether the read goes beyond the recent revisions, which lists and watches need.
     is_history: bool
 
     @property

@@ -83,7 +83,7 @@ async def _confirmed(
         try:
             await confirm()
         except H9sError as error:
-            # Not raised: gRPC may be reading these messages, and would lose the reason.
+            # The error is not raised, because gRPC may be reading these messages, and would lose the reason.
             end(error)
             return
         yield message

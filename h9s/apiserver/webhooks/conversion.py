@@ -15,7 +15,7 @@ from h9s.apiserver.webhooks.metrics import observed
 from h9s.errors import InvalidError
 from h9s.programs.worker_processes import Workers
 
-#: Of the objects in one ConversionReview, unless one alone is larger.
+#: The limit for the objects in one ConversionReview, unless one alone is larger.
 _BATCH_BYTES = 1024 * 1024
 #: Each object takes as long as so many more bytes would.
 _OBJECT_BYTES = 1024

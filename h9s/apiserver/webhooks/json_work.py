@@ -11,7 +11,7 @@ from h9s.programs.worker_processes import Workers
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
-#: So much takes a few milliseconds.
+#: A job of this size takes a few milliseconds.
 INLINE_BYTES = 12 * 1024
 #: Each job takes as long as so many more bytes would.
 _JOB_BYTES = 1536

@@ -26,7 +26,7 @@ from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, Identity, make_csr
 AGGREGATOR = Identity(name="system:aggregator", role=ROLE_ADMIN)
 
 _CONNECT_SECONDS = 5.0
-#: So that the certificate follows a change of the CA. It is valid for a day.
+#: The certificate is renewed this often, so that it follows a change of the CA. It is valid for a day.
 _RENEW_SECONDS = 600.0
 
 

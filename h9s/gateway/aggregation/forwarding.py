@@ -25,7 +25,7 @@ from h9s.gateway.streams.proxy.destinations import unavailable
 from h9s.gateway.streams.proxy.relay import forwarded_headers, relay, request_head
 from h9s.gateway.streams.upgrades import wanted_upgrade
 
-#: Until the response begins.
+#: The time limit until the response begins.
 _ANSWER_SECONDS = 60.0
 #: How often the apiservers are asked whether a user's request may go on, and how long they may take.
 _CHECK_SECONDS = 0.5

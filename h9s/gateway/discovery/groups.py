@@ -22,7 +22,7 @@ _MAJOR, _MINOR = "1", "37"
 _GIT = commit_of(Path(h9s.__file__).parent)
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _OTHER_PATHS = ("/healthz", "/livez", "/readyz", "/metrics", "/openapi/v2", "/openapi/v3")
-#: Of custom groups and their versions, and of built-in versions, as in Kubernetes.
+#: The priorities of custom groups and their versions, and of built-in versions, as in Kubernetes.
 _CUSTOM_GROUP_PRIORITY, _CUSTOM_VERSION_PRIORITY, _BUILT_IN_VERSION_PRIORITY = 1000, 100, 15
 #: For a resource that has only subresources, as in Kubernetes. Some Go clients crash without a kind.
 _ONLY_SUBRESOURCES = {

@@ -24,7 +24,7 @@ from h9s.gateway.objects.watches import (
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import StatusError, not_found
 
-#: Their last change: every later resourceVersion has the same objects.
+#: The version of the last change of these resources. Every later resourceVersion has the same objects.
 _VERSION = resource_versions.of_collection(1)
 
 

@@ -78,7 +78,7 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
         await read_merge_write(client, partial(client.get, Node, name), cordon)
         status = await _advance(client, name, uids, options)
     except H9sError as error:
-        # Its message names the object that it is about, which is not the Drain.
+        # The error's message names the object that it is about, which is not the Drain.
         raise status_of(error) from error
     head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
     return respond(request, {**head, "metadata": {"name": name}, "spec": spec, "status": status}, 201)
@@ -112,7 +112,7 @@ async def _evict(client: Client, pod: Pod, options: DrainOptions) -> Document | 
     except TooManyDisruptionsError as error:
         state, message = "Waiting", error.message
     except (NotFoundError, ConflictError):
-        # It is gone, or another pod has its name.
+        # The pod is gone, or another pod has its name.
         return None
     except (ForbiddenError, InvalidError, RefusedError) as error:
         state, message = "Refused", error.message

@@ -46,7 +46,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
                     client, DRILL if action == "drill" else REBOOT, machine, plan
                 )
         except H9sError as error:
-            # Its message names the object that it is about, which is not the Plan.
+            # The error's message names the object that it is about, which is not the Plan.
             raise status_of(error) from error
     else:
         names = f"{_ANY_NODE}, {_REBOOT_ALL}, without-NAME, drain-NAME, reboot-NAME and drill-NAME"

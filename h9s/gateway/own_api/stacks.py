@@ -109,7 +109,7 @@ async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamRespo
             forgetful = [it.service for it in outcomes if it.loses_unnamed_volumes]
         status["losingUnnamedVolumes"] = forgetful
     except H9sError as error:
-        # Its message names the object that it is about, which is not the StackAction.
+        # The error's message names the object that it is about, which is not the StackAction.
         raise status_of(error) from error
     request.warnings += warnings
     head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}

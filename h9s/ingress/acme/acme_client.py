@@ -153,7 +153,7 @@ class _Session:
         except _GARBAGE as error:
             if self._transport.status in _BUSY:
                 raise
-            # It concerns only this certificate, which may be from another authority.
+            # The error concerns only this certificate, which may be from another authority.
             logger.info("no time to renew certificate %s: %s", certificate_id, _printable(repr(error)[:200]))
             return None
         explanation = _printable(str(info.get("explanationURL", ""))[:_MAX_URL])

@@ -29,7 +29,7 @@ class AuthorityError(Exception):
     ) -> None:
         super().__init__(message)
         self.message = message
-        #: The same for failures with one cause, whose messages may differ.
+        #: The kind is the same for failures with one cause, whose messages may differ.
         self.kind = kind or message
         #: The seconds for which the authority wants no further attempt.
         self.retry_after = retry_after

@@ -39,7 +39,7 @@ from h9s.ingress.change_tracker import ChangeTracker
 
 logger = logging.getLogger(__name__)
 
-#: So that a host that is slow to fail holds up nobody.
+#: Several orders run at once, so that a host that is slow to fail holds up nobody.
 _PARALLEL_ORDERS = 4
 #: Changes within this time are taken together. Meanwhile, machines write their addresses into a new Ingress.
 _BATCH_SECONDS = 1.0
@@ -53,7 +53,7 @@ class _Agenda(NamedTuple):
     """What there is to do at one look: the orders that are due, the warnings, and when to look again."""
 
     demand: Demand
-    #: Those to order now: first those without failures, and of namespaces with few orders.
+    #: The certificates to order now: first those without failures, and of namespaces with few orders.
     due: list[tuple[Wanted, Step]]
     #: All current warnings by their digest, each with the uid of its Ingress.
     notices: dict[str, tuple[str, Problem]]

@@ -287,7 +287,7 @@ class Orders:
         try:
             secret, _ = await self._client.look_up(config_pb2.Secret, name, namespace)
         except ForbiddenError:
-            # No Ingress names it any more.
+            # No Ingress names the Secret any more.
             return None, Stored(is_foreign=True)
         return secret, stored_in(secret)
 

@@ -52,7 +52,7 @@ class Transport(BaseAdapter):
         self._clock = clock
         self._seconds = seconds
         self._sending: asyncio.Task[Any] | None = None
-        #: Of the last answer; the library's errors have neither.
+        #: The status and Retry-After of the last answer. The library's errors have neither.
         self.status = 0
         self.retry_after = 0.0
 

@@ -74,7 +74,7 @@ class Validator:
             for url, one in pending.items():
                 if challenge := one.challenges[types[url]].url:
                     await _start(session, url, challenge)
-            # Also after one has failed: a failure that nobody sees would be repeated at once.
+            # Go on after one has failed, because a failure that nobody sees would be repeated at once.
             while pending:
                 await pause(max(one.retry_after for one in pending.values()))
                 pending = await _pending_of(session, list(pending))

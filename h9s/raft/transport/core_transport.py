@@ -142,7 +142,7 @@ class CoreTransport(Transport):  # type: ignore[misc]
         core = self._core
         kind = message.WhichOneof("body") or ""
         if not self._counts(name, kind, message):
-            # Its term does not count either.
+            # The term of a dropped message does not count either.
             return False
         if message.term < core.term:
             if kind in ("append_entries", "request_vote", "pre_vote_request"):

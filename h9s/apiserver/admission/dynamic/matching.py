@@ -15,7 +15,7 @@ from h9s.apiserver.admission.dynamic.request import CONNECT, AdmissionRequest
 
 Rule: TypeAlias = webhooks_pb2.RuleWithOperations | admission_policies_pb2.NamedRuleWithOperations
 
-#: Their objects are of a kind of their own, without labels.
+#: The subresources whose objects are of a kind of their own, without labels.
 _OWN_KINDS = ("scale", "binding", "eviction")
 
 

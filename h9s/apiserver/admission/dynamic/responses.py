@@ -14,7 +14,7 @@ from h9s.syntax import names
 
 _MAX_MESSAGE_LENGTH = 8000
 _MAX_REASON_LENGTH = 200
-#: Of each warning, cause and audit annotation; and how many of each sort count.
+#: The longest warning, cause or audit annotation, and how many of each sort count.
 _MAX_TEXT_LENGTH = 1024
 _MAX_TEXTS = 32
 
@@ -27,7 +27,7 @@ class Response(NamedTuple):
     #: A JSON list with at least one operation, or empty.
     patch: bytes = b""
     warnings: tuple[str, ...] = ()
-    #: Their keys begin with the webhook's name.
+    #: The keys of the annotations begin with the webhook's name.
     audit_annotations: tuple[tuple[str, str], ...] = ()
 
 

@@ -125,7 +125,7 @@ class Reviews:
         definition = kind.definition
         if definition is not None and definition.spec.conversion.strategy == "Webhook":
             return (await self._converter.convert(definition, [obj], api_version))[0]
-        # Not pruned: the way there and back must lose nothing.
+        # The object is not pruned, because the way there and back must lose nothing.
         renamed = copy.deepcopy(obj)
         renamed.api_version = api_version
         return renamed

@@ -110,7 +110,7 @@ def _of_policy(policy: ValidatingAdmissionPolicy | MutatingAdmissionPolicy) -> I
     for condition in _conditions(policy.spec.match_conditions, "spec", variables):
         yield condition._replace(fields=fields)
     for index, variable in enumerate(policy.spec.variables):
-        # It sees those before it, so there are no cycles.
+        # A variable sees only those before it, so there are no cycles.
         yield expression(f"variables[{index}].expression", variable.expression, None)._replace(
             fields=fields[:index]
         )

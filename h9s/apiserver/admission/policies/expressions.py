@@ -73,7 +73,7 @@ class Environment:
                 text, variables=POLICY_VARIABLES, result=result, object_types=OBJECT_TYPES
             )
         except cel.CompileError as error:
-            # It was stored by another version.
+            # The expression was stored by another version of h9s.
             raise cel.EvaluationError(f"compilation failed: {error}") from None
         return program.evaluate(self._values, budget=self.budget)
 

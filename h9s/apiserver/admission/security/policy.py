@@ -45,7 +45,7 @@ class Policy(NamedTuple):
     auth_urls: frozenset[str] = frozenset()
     #: The shared networks as an administrator has written them.
     listed_networks: tuple[str, ...] = ()
-    #: The same as labels name them. None: the namespace has no list, or needs none.
+    #: The listed networks as labels name them. None if the namespace has no list, or needs none.
     allowed_networks: frozenset[str] | None = None
 
 
@@ -66,7 +66,7 @@ def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
         # Earlier versions of the standards have gaps.
         enforce = Standard(max(enforce.level, BASELINE))
     if f"{PREFIX}warn" not in labels:
-        # Else a workload would be accepted without a word, and never get a pod.
+        # Otherwise a workload would be accepted without a word, and never get a pod.
         warn = warn._replace(level=enforce.level) if f"{PREFIX}warn-version" in labels else enforce
     return Policy(
         enforce,

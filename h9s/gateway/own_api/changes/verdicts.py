@@ -73,7 +73,7 @@ class Verdicts:
     ) -> None:
         self._client, self._clock, self._send, self._shared = client, client.clock, send, shared
         self._snapshot = Snapshot(0.0)
-        #: Those of the stream of which the user sees anything.
+        #: The kinds of the stream of which the user sees anything.
         self._kinds: set[Kind] = set()
         self._changes: deque[tuple[api_pb2.Object, bool]] = deque()
         self._has_changes = asyncio.Event()

@@ -51,7 +51,7 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
     except RefusedError as error:
         raise StatusError(409, "Conflict", error.message) from error
     except H9sError as error:
-        # Its message names the object that it is about, which is not the Undo.
+        # The error's message names the object that it is about, which is not the Undo.
         raise status_of(error) from error
     size = sum(each.wanted.ByteSize() for each in restorations)
     status["objects"] = await request.compute(lambda: list(map(_result, restorations)), size=size)

@@ -78,7 +78,7 @@ def main() -> None:
     signal.alarm(int(sys.argv[1]))
     request = json.load(sys.stdin)
     with os.fdopen(os.dup(1), "w") as result:
-        # Some providers print.
+        # Some providers print to the standard output, which must carry only the result.
         os.dup2(2, 1)
         try:
             _change(**request)
