@@ -49,7 +49,7 @@ class CustomResourcesService(Service, extensions_pb2_grpc.CustomResourcesService
             name = objects[0].metadata.name if len(objects) == 1 else ""
             decide = partial(self.authorizer.authorize_conversion, caller, kind, namespace, name)
             await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
-            # There can be thousands of objects, so let other requests run.
+            # There can be thousands of namespaces, so let other requests run.
             await asyncio.sleep(0)
         assert kind.definition is not None
         converted = await self.converter.convert(kind.definition, objects, request.api_version)
