@@ -13,7 +13,7 @@ from cluster.sim.volumes.world import Activity, Data, Records, ViolationError, W
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes import replication_records
 from h9s.api.volumes.replication import INCONSISTENT, UP_TO_DATE, copy_on, current_nodes
-from h9s.kubelet.replication import decide
+from h9s.kubelet.replication import decide, upkeep
 from h9s.kubelet.replication.observed import (
     MAY_HANG,
     Attachment,
@@ -356,7 +356,7 @@ class Copy:
                     yield
                     part()
             case Step.LIMIT_RATE:
-                self.attachment = replace(attachment, resync_rate=decide.resync_rate(seen, record))
+                self.attachment = replace(attachment, resync_rate=upkeep.resync_rate(seen, record))
             case _:
                 raise ViolationError(f"{self.data.name}: there is no reason to {step.value}")
         return True

@@ -17,7 +17,7 @@ that has work to do, or has to wait, ends it. A stage can therefore rely on all 
 1. Stop what the record does not allow (`_tend_copy`). This needs no working disk, and waits for nothing else.
 2. Create the copy, note the record, and attach the copy (`_prepare_copy`).
 3. Act in the copy's role: `_lead` on the primary, and `_follow` on its peer.
-4. Do what only concerns speed and size (`keep_up`).
+4. Do what only concerns speed and size (`upkeep.keep_up`).
 """
 
 from __future__ import annotations
@@ -45,11 +45,9 @@ from h9s.api.volumes.replication import (
     current_nodes,
     peer_of,
 )
-from h9s.kubelet.replication import turns
+from h9s.kubelet.replication import upkeep
 from h9s.kubelet.replication.observed import (
-    FEEDING,
     NO_DISK,
-    RESYNCING,
     STAND_ALONE,
     Attachment,
     Commit,
@@ -62,16 +60,13 @@ from h9s.kubelet.replication.observed import (
 #: What a node does next for a volume. None means that it has nothing to do, or has to wait.
 Action: TypeAlias = Step | Commit | None
 
-#: How long a new volume waits for its second copy, and a frozen one for its handler.
+#: How long a frozen volume waits for its handler, and one that fills up stays disconnected to grow.
 TIMEOUT_SECONDS = 20.0
 #: A copy that is not current is abandoned when DRBD has given up this many connections in a row.
 _MAX_REFUSALS = 8
 _DISK_ERROR = "its disk has failed"
-_MEBIBYTE = 1 << 20
 #: What a node may do while it has only its note: give a frozen primary its peer back, or stop using a copy.
 _STEPS_FROM_NOTE = (Step.ATTACH, Step.CONNECT, Step.DEPOSE, Step.DETACH)
-#: The states of the connection on the side that receives a resync.
-_RECEIVING = ("SyncTarget", "PausedSyncT")
 
 
 def decide(seen: Observed, group: Sequence[Observed] = ()) -> Action:
@@ -196,7 +191,7 @@ def _prepare_copy(
     # Abandon a copy that has failed. This comes before the note, which a failed disk cannot take.
     if why := _failure(seen, record, own):
         return _fail(seen, record, seen.node, why)
-    if _damage(seen) and seen.attachment is None:
+    if damage_of(seen) and seen.attachment is None:
         # The last current copy is not abandoned. It waits for its files to come back.
         return None
 
@@ -224,7 +219,7 @@ def _use_copy(seen: Observed, record: ReplicatedVolume, own: VolumeCopy, group: 
         action = _lead(seen, record, attachment)
     else:
         action = _follow(seen, record, own, group)
-    return action or keep_up(seen, record, attachment)
+    return action or upkeep.keep_up(seen, record, attachment)
 
 
 def begins_from_zeros(record: ReplicatedVolume, node: str) -> bool:
@@ -274,7 +269,7 @@ def _failure(seen: Observed, record: ReplicatedVolume, own: VolumeCopy) -> str:
     # that file to come back.
     if record.status.formatted and _is_irreplaceable(seen, record):
         return ""
-    return _damage(seen)
+    return damage_of(seen)
 
 
 def _is_irreplaceable(seen: Observed, record: ReplicatedVolume) -> bool:
@@ -288,7 +283,7 @@ def _is_irreplaceable(seen: Observed, record: ReplicatedVolume) -> bool:
     return not can_peer_take_over
 
 
-def _damage(seen: Observed) -> str:
+def damage_of(seen: Observed) -> str:
     """Return what is wrong with the files of a copy that should exist, or "" if nothing is."""
     return seen.damage or ("its files are missing" if seen.files is None else "")
 
@@ -333,7 +328,7 @@ def _lead(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> A
     # the file system would hang.
     if step := _tend_link(seen, record):
         return step
-    return None if device.is_frozen else serve(seen, record, attachment)
+    return None if device.is_frozen else upkeep.serve(seen, record, attachment)
 
 
 def _hand_over(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
@@ -433,10 +428,17 @@ def _tend_broken_link(seen: Observed, record: ReplicatedVolume) -> Action:
     if record.status.link == CLOSED and seen.device.is_frozen:
         return Step.THAW
     # A connection would start a resync, during which a volume that fills up cannot grow.
-    grows_first = must_grow_soon(seen, record) and current_nodes(record) == [seen.node]
+    grows_first = upkeep.must_grow_soon(seen, record) and current_nodes(record) == [seen.node]
     if grows_first and seen.waited < TIMEOUT_SECONDS:
         return None
     return _connect(seen, record)
+
+
+def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
+    """Return what is stored when FORMAT or GROW_VOLUME has made a file system of this size."""
+    changed = records.next_epoch(record) if step is Step.FORMAT else copy.deepcopy(record)
+    changed.status.formatted, changed.status.size_bytes = True, size_bytes
+    return _commit(changed)
 
 
 # -- its peer
@@ -544,171 +546,3 @@ def _shares_group_and_peer(record: ReplicatedVolume, other: ReplicatedVolume) ->
     if not record.spec.group or other.spec.group != record.spec.group:
         return False
     return len(current_nodes(other)) == 2 and current_nodes(other) == current_nodes(record)
-
-
-# -- upkeep
-
-
-def serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    """Return the next action for the file system of a primary that is promoted and not frozen.
-
-    What pods wait for comes first: a file system, a mount, and room. A comparison runs only if the volume
-    needs nothing else.
-    """
-    status = record.status
-    # A person's choice is good for one promotion. It is used up before anybody can write.
-    if status.forced:
-        changed = records.next_epoch(record)
-        changed.status.forced = False
-        return _commit(changed)
-    if not status.formatted:
-        # Pods should begin with two copies. A peer that comes later gets only what they have written.
-        is_time = len(status.copies) == 1 or seen.device.is_level or seen.waited > TIMEOUT_SECONDS
-        return Step.FORMAT if is_time else None
-    if not seen.is_mounted:
-        return Step.MOUNT
-    if seen.needs_repair:
-        # A person can run e2fsck only on a file system that is not mounted.
-        return None if attachment.users else Step.UNMOUNT
-    return _grow(seen, record) or _compare(seen, record, attachment)
-
-
-def _is_idle(device: Device) -> bool:
-    """Return whether both copies have the same data, and no comparison runs."""
-    return device.is_level and device.connection == "Connected"
-
-
-def _grow(seen: Observed, record: ReplicatedVolume) -> Step | None:
-    """Return the next step towards the size of the spec.
-
-    A volume grows when the files of the copies that get its writes have grown, and DRBD is neither comparing
-    nor resyncing.
-    """
-    device, status = seen.device, record.status
-    if status.size_bytes >= record.spec.size_bytes:
-        return None
-    grown = {each.node_name for each in status.copies if each.report.size_bytes >= record.spec.size_bytes}
-    if len(grown) == 2 and device.connection == "VerifyS":
-        # A comparison may take hours.
-        return Step.STOP_COMPARISON
-    if len(grown) == 2 and _is_idle(device):
-        return Step.GROW_VOLUME
-    has_no_peer = not device.is_connected and current_nodes(record) == [seen.node]
-    if has_no_peer and seen.node in grown:
-        return Step.GROW_VOLUME
-    is_resyncing = device.is_connected and device.peer_disk == INCONSISTENT
-    if is_resyncing and must_grow_soon(seen, record):
-        # The volume grows alone, and the resync goes on afterwards.
-        return Step.DISCONNECT
-    return None
-
-
-def must_grow_soon(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Return whether the volume fills up, and the primary's copy is ready for its next size."""
-    own = copy_on(record, seen.node)
-    if own is None or own.report.problem or not seen.is_mounted or seen.device.is_frozen:
-        return False
-    size, next_size = record.status.size_bytes, record.spec.size_bytes
-    is_filling_up = size > 0 and own.report.full_at_bytes == size
-    return is_filling_up and size < next_size <= own.report.size_bytes
-
-
-def _compare(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Action:
-    """Return the commit with the result of a comparison that has ended, or else COMPARE if one is due."""
-    if not _is_idle(seen.device) or len(current_nodes(record)) != 2:
-        return None
-    last = record.status.comparison
-    # In another epoch, the connection may have broken before the comparison was complete.
-    if attachment.compared == (record.status.epoch, last.time.seconds):
-        changed = copy.deepcopy(record)
-        result = changed.status.comparison
-        result.differing_bytes, result.requested = seen.device.out_of_sync_bytes, False
-        # The time has to change, or the same result would be stored again.
-        result.time.seconds = max(seen.now.seconds, last.time.seconds + 1)
-        return _commit(changed)
-    if turns.is_comparison_due(record, seen.now.seconds) and not seen.must_wait:
-        return Step.COMPARE
-    return None
-
-
-def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
-    """Return what is stored when FORMAT or GROW_VOLUME has made a file system of this size."""
-    changed = records.next_epoch(record) if step is Step.FORMAT else copy.deepcopy(record)
-    changed.status.formatted, changed.status.size_bytes = True, size_bytes
-    return _commit(changed)
-
-
-def keep_up(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Step | None:
-    """Return the next step of either copy that sets the pace of a resync, or enlarges the copy's file."""
-    device = seen.device
-    should_pause = seen.must_wait and device.connection in _RECEIVING
-    if device.is_paused != should_pause:
-        return Step.PAUSE_RESYNC if should_pause else Step.RESUME_RESYNC
-    if attachment.resync_rate != resync_rate(seen, record):
-        return Step.LIMIT_RATE
-    if seen.files and seen.files.size_bytes < record.spec.size_bytes:
-        return Step.GROW_FILE
-    return None
-
-
-def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
-    """Return the rate that LIMIT_RATE sets, in bytes a second. 0 stands for the volume's own limit.
-
-    DRBD passes a rate on to the peer, so each resync or comparison sets it anew, and takes it back at its
-    end.
-    """
-    if seen.device.connection not in RESYNCING:
-        return 0
-    if seen.must_wait:
-        # DRBD cannot pause a comparison.
-        return 1
-    peer = peer_of(record, seen.node)
-    halvings = max(seen.slowdown, peer.report.slowdown if peer is not None else 0)
-    return max(record.spec.resync_bytes_per_second >> halvings, 1)
-
-
-# -- reports
-
-
-def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Commit | None:
-    """Return the commit that brings the copy's report up to date, or None if it is."""
-    record = seen.record
-    if record is None or not seen.is_heard:
-        return None
-    own = copy_on(record, seen.node)
-    if own is None:
-        return None
-    # Files that were never created are not missing.
-    damage = _damage(seen) if own.public_key else ""
-    found = CopyReport(problem=damage or problem)
-    if seen.copy_id == own.id:
-        _describe_copy(found, seen, full_at_bytes)
-        if own.report.disk == INCONSISTENT and found.disk in ("", *NO_DISK):
-            # A person who promotes the copy must learn that it is half resynced.
-            found.disk = INCONSISTENT
-    elif seen.copy_id and not may_remove(seen, record):
-        found.problem = "a copy that the cluster does not know is in its place"
-    if own.report == found:
-        return None
-    changed = copy.deepcopy(record)
-    changed.status.copies[list(record.status.copies).index(own)].report.CopyFrom(found)
-    return _commit(changed)
-
-
-def _describe_copy(found: CopyReport, seen: Observed, full_at_bytes: int) -> None:
-    """Fill a report with the size of the node's copy and, if it is attached, the state of its device."""
-    if seen.files is not None:
-        found.size_bytes = seen.files.size_bytes
-    if seen.attachment is None:
-        return
-    device = seen.device
-    found.attachment, found.mounted = seen.attachment.id, seen.is_mounted
-    found.connection = device.connection if device.is_connected else "Unconnected"
-    found.disk, found.peer_disk = device.disk, device.peer_disk
-    found.percent_done, found.seconds_left = device.percent_done, device.seconds_left
-    found.full_at_bytes, found.waiting = full_at_bytes, seen.must_wait
-    if device.connection in _RECEIVING:
-        # It is rounded down to mebibytes, so that it seldom changes during a pause.
-        found.bytes_left = device.out_of_sync_bytes // _MEBIBYTE * _MEBIBYTE
-    elif device.connection in FEEDING and device.connection != "PausedSyncS":
-        found.slowdown = seen.slowdown

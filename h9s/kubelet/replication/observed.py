@@ -16,6 +16,8 @@ STAND_ALONE = "StandAlone"
 RESYNCING = ("SyncTarget", "PausedSyncT", "VerifyS")
 #: The connection of the other side.
 FEEDING = ("SyncSource", "PausedSyncS", "VerifyT")
+#: The states of the connection on the side that receives a resync.
+RECEIVING = ("SyncTarget", "PausedSyncT")
 #: DRBD's states of a disk that it has dropped.
 NO_DISK = ("Failed", "Diskless")
 

@@ -13,7 +13,7 @@ from typing import Any
 from h9s._pb.replication_pb2 import CopyNote, ReplicatedVolume
 from h9s.api.volumes.replication import CURRENT, copy_on, peer_of
 from h9s.api.volumes.replication_records import ROLLED_BACK
-from h9s.kubelet.replication import decide, drbd, fencing, files, metadata
+from h9s.kubelet.replication import decide, drbd, fencing, files, metadata, upkeep
 from h9s.kubelet.replication.block_devices import DeviceStack, remove_attachment, save_attachment
 from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import CopyFiles
@@ -126,7 +126,7 @@ class LocalCopy:
             case Step.DEPOSE:
                 await self.depose()
             case Step.LIMIT_RATE:
-                rate = decide.resync_rate(seen, record)
+                rate = upkeep.resync_rate(seen, record)
                 await stack.setup(
                     "disk-options", drbd.rate_option(rate or record.spec.resync_bytes_per_second)
                 )

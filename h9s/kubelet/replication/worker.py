@@ -9,7 +9,7 @@ from dataclasses import replace
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes.replication import INCONSISTENT
 from h9s.clock import Clock, now_timestamp
-from h9s.kubelet.replication import decide
+from h9s.kubelet.replication import decide, reports
 from h9s.kubelet.replication.observed import (
     FEEDING,
     MAY_HANG,
@@ -159,7 +159,7 @@ class VolumeWorker:
             needs_device = action in MAY_HANG or action is Step.DETACH
             if action in self._not_before or (needs_device and self.hanging is not None):
                 action = None
-        return action or decide.report(self.seen, problem=self.problem, full_at_bytes=self.full_at_bytes)
+        return action or reports.report(self.seen, problem=self.problem, full_at_bytes=self.full_at_bytes)
 
     def begin(self, step: Step) -> None:
         """Note that the step runs, until `step_done` or `step_failed`."""

@@ -13,7 +13,7 @@ from typing import Any, cast
 import pytest
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.kubelet.replication import decide, drbd, turns
+from h9s.kubelet.replication import decide, drbd, reports, turns, upkeep
 from h9s.kubelet.replication.observed import Attachment, Commit, Device, Files, Observed, Step, endpoints_of
 from h9s.kubelet.replication.strain import Strain
 from h9s.kubelet.replication.worker import VolumeWorker
@@ -136,16 +136,16 @@ def test_a_target_pauses_goes_on_and_leaves_nothing_behind():
         (observed(record, "b", paused._replace(connection="WFConnection"), 1), Step.RESUME_RESYNC, 0),
         (observed(record, "b", target._replace(connection="WFConnection"), 1), Step.LIMIT_RATE, 0),
     ):
-        assert (decide.decide(seen), decide.resync_rate(seen, record)) == (step, rate)
+        assert (decide.decide(seen), upkeep.resync_rate(seen, record)) == (step, rate)
 
 
 def test_a_busy_source_slows_its_target_down():
     record = volume("v", "ab")
-    commit = decide.report(observed(record, "a", Device("SyncSource"), slowdown=4))
+    commit = reports.report(observed(record, "a", Device("SyncSource"), slowdown=4))
     assert commit is not None
     (record,) = commit.records
     assert (
-        decide.resync_rate(observed(record, "b", Device("SyncTarget"), slowdown=2), record) == 40 * MI // 16
+        upkeep.resync_rate(observed(record, "b", Device("SyncTarget"), slowdown=2), record) == 40 * MI // 16
     )
 
 
@@ -155,7 +155,7 @@ def test_a_comparison_begins_only_in_its_turn_and_says_so():
     assert decide.decide(seen) is Step.COMPARE
     seen = replace(seen, must_wait=True)
     assert decide.decide(seen) is None
-    commit = decide.report(seen)
+    commit = reports.report(seen)
     assert commit is not None
     assert commit.records[0].status.copies[0].report.waiting
 

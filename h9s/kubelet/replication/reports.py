@@ -1,0 +1,68 @@
+"""Decides what a node says about its copy in the record of a replicated volume. Pure.
+
+A report does not raise the record's epoch. Controllers, the peer and people read it.
+"""
+
+from __future__ import annotations
+
+import copy
+
+from h9s._pb.replication_pb2 import CopyReport
+from h9s.api.volumes.replication import (
+    INCONSISTENT,
+    copy_on,
+)
+from h9s.kubelet.replication.decide import damage_of, may_remove
+from h9s.kubelet.replication.observed import (
+    FEEDING,
+    NO_DISK,
+    RECEIVING,
+    Commit,
+    Observed,
+)
+
+_MEBIBYTE = 1 << 20
+
+
+def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Commit | None:
+    """Return the commit that brings the copy's report up to date, or None if it is."""
+    record = seen.record
+    if record is None or not seen.is_heard:
+        return None
+    own = copy_on(record, seen.node)
+    if own is None:
+        return None
+    # Files that were never created are not missing.
+    damage = damage_of(seen) if own.public_key else ""
+    found = CopyReport(problem=damage or problem)
+    if seen.copy_id == own.id:
+        _describe_copy(found, seen, full_at_bytes)
+        if own.report.disk == INCONSISTENT and found.disk in ("", *NO_DISK):
+            # A person who promotes the copy must learn that it is half resynced.
+            found.disk = INCONSISTENT
+    elif seen.copy_id and not may_remove(seen, record):
+        found.problem = "a copy that the cluster does not know is in its place"
+    if own.report == found:
+        return None
+    changed = copy.deepcopy(record)
+    changed.status.copies[list(record.status.copies).index(own)].report.CopyFrom(found)
+    return Commit((changed,))
+
+
+def _describe_copy(found: CopyReport, seen: Observed, full_at_bytes: int) -> None:
+    """Fill a report with the size of the node's copy and, if it is attached, the state of its device."""
+    if seen.files is not None:
+        found.size_bytes = seen.files.size_bytes
+    if seen.attachment is None:
+        return
+    device = seen.device
+    found.attachment, found.mounted = seen.attachment.id, seen.is_mounted
+    found.connection = device.connection if device.is_connected else "Unconnected"
+    found.disk, found.peer_disk = device.disk, device.peer_disk
+    found.percent_done, found.seconds_left = device.percent_done, device.seconds_left
+    found.full_at_bytes, found.waiting = full_at_bytes, seen.must_wait
+    if device.connection in RECEIVING:
+        # It is rounded down to mebibytes, so that it seldom changes during a pause.
+        found.bytes_left = device.out_of_sync_bytes // _MEBIBYTE * _MEBIBYTE
+    elif device.connection in FEEDING and device.connection != "PausedSyncS":
+        found.slowdown = seen.slowdown
