@@ -185,11 +185,11 @@ class Controller:
     def _update_backends(self, rules: Rules, changes: Changes) -> list[str]:
         """Update the backends and their slots. Return the names of those whose endpoints changed."""
         services = self._tracker.services
-        for service_backend in self._backends.keys() - rules.targets:
+        for service_backend in self._backends.keys() - rules.backends:
             del self._backends[service_backend], self._slots[backend_name(service_backend)]
             self._must_configure = True
         changed = []
-        for service_backend in rules.targets:
+        for service_backend in rules.backends:
             key, before = (
                 (service_backend.namespace, service_backend.service),
                 self._backends.get(service_backend),

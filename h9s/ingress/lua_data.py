@@ -90,7 +90,7 @@ def _question(options: BackendOptions) -> dict[str, Any]:
     }
     return {
         "method": auth.method,
-        "target": auth.url.target,
+        "target": auth.url.path_and_query,
         "headers": headers,
         "signin": auth.signin or False,
         "passed": dict.fromkeys(auth.response_headers, True),

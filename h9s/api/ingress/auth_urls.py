@@ -46,7 +46,7 @@ class AuthUrl(NamedTuple):
     is_https: bool
     host: str
     port: int
-    target: str
+    path_and_query: str
 
     def service(self, domain: str) -> tuple[str, str] | None:
         """Return the namespace and the name of the Service, if the host is `NAME.NAMESPACE.svc`, with the

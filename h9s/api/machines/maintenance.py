@@ -13,7 +13,7 @@ RUNNING, SUCCEEDED, CANCELLED, REFUSED, FAILED = "Running", "Succeeded", "Cancel
 CHECKING, PLANNING, RECOVERING = "Checking", "Planning", "Recovering"
 DRAINING, REBOOTING = "Draining", "Rebooting"
 PROBING, CUTTING, REPORTING = "Probing", "Cutting", "Reporting"
-#: An order that no server has accepted after this time is void, and so is a step that has no answer.
+#: A Maintenance that no server has accepted after this time is void, and so is a step that has no answer.
 ANSWER_SECONDS = 60
 #: How long a step may take by default.
 TIMEOUT_SECONDS = 900

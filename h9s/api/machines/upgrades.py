@@ -7,7 +7,7 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s.api.kinds import Kind, kind_of
 
 NAMESPACE = "h9s-system"
-#: The Lease of the machine that is being upgraded, and the ConfigMap that orders a machine to upgrade. The
+#: The Lease of the machine that is being upgraded, and the ConfigMap that tells a machine to upgrade. The
 #: ConfigMaps with the parts of the wheel begin with it.
 UPGRADE = "h9s-upgrade"
 #: Each machine takes the Lease for its own upgrade, and released versions give up if anybody else writes it

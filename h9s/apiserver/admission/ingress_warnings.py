@@ -46,7 +46,7 @@ def _why_closed(ingress: Ingress, keys: ReadWriteSet) -> str:
     asked = annotations_of(ingress, map(Service.FromString, filter(None, stored)))
     if not asked.closed_because or class_of(ingress) not in our_classes(*_classes(keys)):
         return ""
-    others = "other Ingresses of its hosts are closed too" if asked.host_guard else ""
+    others = "other Ingresses of its hosts are closed too" if asked.host_protection else ""
     return "; ".join(each[:_MAX_LENGTH] for each in (asked.closed_because, others, asked.way_out) if each)
 
 

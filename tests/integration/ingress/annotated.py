@@ -84,7 +84,7 @@ class AnnotatedSites:
         self.log.note_pods(pods)
         rules = rules_of(ingresses, (), services(service("web"), *map(service, others)))
         pods_backend = Backend(tuple(Address(host, pod_port) for host in PODS))
-        backends = {target: others.get(target.service, pods_backend) for target in rules.targets}
+        backends = {target: others.get(target.service, pods_backend) for target in rules.backends}
         names = [f"{name}.example" for name in ("secure", "optional", "*.wild", "www-less", "www.www-less")]
         made = pki.issue(pki.create_ca("x"), common_name="x", organization="x", dns_names=names, server=True)
         self.contents = Contents(

@@ -37,7 +37,7 @@ KINDS = st.sampled_from(["Exact", "Prefix", "ImplementationSpecific"])
 
 def wanted(routes, **fields):
     rules = Rules({match_of(*key): target for key, target in routes.items()}, (), (), ())
-    backends = {target: Backend() for target in rules.targets}
+    backends = {target: Backend() for target in rules.backends}
     return Contents(rules, backends, fields.pop("bundles", {}), b"fallback")
 
 
@@ -59,7 +59,7 @@ def test_any_host_and_path_is_one_line_of_a_map(routes):
     assert len(entries) == len(of.rules.routes)
     assert all(len(line.split()) == 2 and line.isascii() and line.isprintable() for line in entries)
     # None of it is in HAProxy's own language.
-    plain = wanted({("", f"/{number}", "Exact"): one for number, one in enumerate(of.rules.targets)})
+    plain = wanted({("", f"/{number}", "Exact"): one for number, one in enumerate(of.rules.backends)})
     assert found[MAIN] == rendered(plain)[MAIN]
 
 
@@ -180,7 +180,7 @@ def test_the_protocol_of_a_service_is_configured():
 def test_an_annotation_sets_the_protocol_only_for_its_ingress():
     annotated = ingress("a", rule("a.example"), annotations={f"{NGINX_PREFIX}backend-protocol": "GRPCS"})
     rules = rules_of([annotated, ingress("b", rule("b.example"))], (), services(service("web")))
-    found = rendered(Contents(rules, dict.fromkeys(rules.targets, Backend()), {}, b""))[MAIN].decode()
+    found = rendered(Contents(rules, dict.fromkeys(rules.backends, Backend()), {}, b""))[MAIN].decode()
     start = "\n    balance roundrobin\n    server s0 127.0.0.1:1"
     assert f"backend default:web:80{start} disabled\n" in found
     assert f"backend default:web:80:a{start} ssl verify none alpn h2 disabled\n" in found

@@ -34,7 +34,7 @@ def asked(url, *others, **options):
     known = services(service("web"), service("sso"), alias)
     rules = rules_of([site({"auth-url": url}), *others], (), known, **options)
     if (target := rules.origins[ROOT].asks) is not None:
-        assert target in rules.targets
+        assert target in rules.backends
         return target
     assert rules.origins[ROOT].annotations.backend.is_closed
     return next(one.message for one in rules.problems if one.ingress[1] == "site")

@@ -107,7 +107,7 @@ class Annotations:
     #: The size limit for the headers of a response, or 0 if it is not set.
     header_bytes: int = 0
     #: The annotation that closes the whole host, not only the paths of this Ingress.
-    host_guard: str = ""
+    host_protection: str = ""
     #: Why the Ingress is closed, and how to open it if that needs more than correcting an annotation.
     closed_because: str = ""
     way_out: str = ""
@@ -130,7 +130,7 @@ def annotations_of(
         for key, text in ingress.metadata.annotations.items()
         if protections.FOR_A_CONTROLLER.fullmatch(key)
     }
-    inherited = [guard for each in services for guard in protections.protections_of_service(each)]
+    inherited = [protection for each in services for protection in protections.protections_of_service(each)]
     if not values and not inherited:
         return NO_ANNOTATIONS
     reader = _Reader(values)
@@ -177,7 +177,7 @@ def annotations_of(
     else:
         return replace(found, problems=tuple(reader.problems))
     found = replace(
-        found, closed_because=cause, way_out=way_out, host_guard=protections.host_protection(ingress)
+        found, closed_because=cause, way_out=way_out, host_protection=protections.host_protection(ingress)
     )
     return replace(found.closed(), problems=tuple(reader.problems))
 

@@ -50,7 +50,7 @@ class ExternalAuth(NamedTuple):
 def parse_url(text: str) -> AuthUrl:
     """Parse the value of `auth-url`, and turn its path and query into a template."""
     url = parse_auth_url(text)
-    return url._replace(target=_url_template(url.target.partition("#")[0]))
+    return url._replace(path_and_query=_url_template(url.path_and_query.partition("#")[0]))
 
 
 def parse_signin(text: str, parameter: str) -> str:

@@ -36,7 +36,7 @@ _CHALLENGE = re.compile(r"/\.well-known/acme-challenge/[\w-]+")
 _OPERATOR = re.compile(r"[(\[|*+?$\\]")
 #: A path that is routed as it is written: without variables, escapes and dot segments.
 _PLAIN_PATH = re.compile(r"(/[\w~-][\w.~-]*)+/?", re.ASCII)
-#: The protocol of a target: HTTPS with a certificate that the machine trusts.
+#: The protocol of a backend: HTTPS with a certificate that the machine trusts.
 VERIFIED = "verified"
 
 #: (namespace, name).
@@ -111,10 +111,10 @@ class Rules:
     origins: Mapping[Match, Origin] = field(default_factory=dict)
 
     @property
-    def targets(self) -> set[ServiceBackend]:
+    def backends(self) -> set[ServiceBackend]:
         """All backends that the rules name."""
         asked = (origin.asks for origin in self.origins.values())
-        return {target for target in (*self.routes.values(), *asked) if target is not None}
+        return {destination for destination in (*self.routes.values(), *asked) if destination is not None}
 
 
 def served_ingresses(
@@ -153,7 +153,7 @@ def rules_of(
         collected.add(ingress)
     for ingress in chosen:
         collected.add_default(ingress)
-    collected.close_guarded_hosts(chosen)
+    collected.close_protected_hosts(chosen)
     collected.add_sign_in_services(chosen, namespaces, domain)
     collected.add_www_redirects()
     return Rules(
@@ -200,24 +200,29 @@ class _RuleCollector:
         Ingress."""
         key, spec = key_of(ingress), ingress.spec
         if spec.HasField("default_backend"):
-            origin, target = Origin(key, self._annotations[key]), self._target(key, spec.default_backend)
+            origin, destination = (
+                Origin(key, self._annotations[key]),
+                self._service_backend(key, spec.default_backend),
+            )
             for host in dict.fromkeys([*(rule.host.lower() for rule in spec.rules), ""]):
-                self._claim(Match(host, "/", exact=False), origin, target, is_default=True)
+                self._claim(Match(host, "/", exact=False), origin, destination, is_default=True)
 
-    def close_guarded_hosts(self, ingresses: Iterable[networking_pb2.Ingress]) -> None:
+    def close_protected_hosts(self, ingresses: Iterable[networking_pb2.Ingress]) -> None:
         """Close the paths that another Ingress of their namespace wants to protect with its whole host."""
         asking = {
             (one.metadata.namespace, rule.host.lower()): one.metadata.name
             for one in ingresses
-            if self._annotations[key_of(one)].host_guard
+            if self._annotations[key_of(one)].host_protection
             for rule in one.spec.rules
         }
         for match, origin in self.origins.items():
             other = asking.get((origin.ingress[0], match.host))
             if other and not origin.annotations.backend.is_closed and not _is_challenge(match.path):
-                guard = self._annotations[origin.ingress[0], other].host_guard.removeprefix(NGINX_PREFIX)
-                message = f"requests for {match.host or '*'} get 503: ingress {other!r} has {guard}"
-                self._close(match, "ClosedHost" if guard == "auth-tls-secret" else UNAPPLIED, message)
+                protection = self._annotations[origin.ingress[0], other].host_protection.removeprefix(
+                    NGINX_PREFIX
+                )
+                message = f"requests for {match.host or '*'} get 503: ingress {other!r} has {protection}"
+                self._close(match, "ClosedHost" if protection == "auth-tls-secret" else UNAPPLIED, message)
 
     def add_sign_in_services(
         self,
@@ -293,8 +298,10 @@ class _RuleCollector:
                 message = f"{path.path[:100]!r} is not accepted as a regular expression: {error}"
         if not message:
             # Pods get no request of an Ingress that redirects, so its Service need not exist.
-            target = None if annotations.backend.redirect else self._target(ingress, path.backend)
-            self._claim(match, Origin(ingress, annotations), target)
+            destination = (
+                None if annotations.backend.redirect else self._service_backend(ingress, path.backend)
+            )
+            self._claim(match, Origin(ingress, annotations), destination)
             return
         if annotations.backend.protects:
             # Its requests must not go to a shorter path, which may be open.
@@ -305,23 +312,23 @@ class _RuleCollector:
         self._problem(ingress, "BadPath", message)
 
     def _claim(
-        self, match: Match, origin: Origin, target: ServiceBackend | None, *, is_default: bool = False
+        self, match: Match, origin: Origin, destination: ServiceBackend | None, *, is_default: bool = False
     ) -> None:
         options = origin.annotations.backend
         if holder := self.origins.get(match):
             held = self.routes[match]
-            is_same_service = held is not None and target is not None and held[:2] == target[:2]
+            is_same_service = held is not None and destination is not None and held[:2] == destination[:2]
             wins = is_same_service and options.protects and not holder.annotations.backend.protects
             if wins or not is_default:
                 message = f"{match.host or '*'}{match.path} is already used by another Ingress or rule"
                 self._problem((holder if wins else origin).ingress, "DuplicatePath", message)
             if not wins:
                 return
-        if target is not None and options != BackendOptions():
-            target = target._replace(ingress=origin.ingress[1])
-        self.routes[match], self.origins[match] = target, origin
+        if destination is not None and options != BackendOptions():
+            destination = destination._replace(ingress=origin.ingress[1])
+        self.routes[match], self.origins[match] = destination, origin
 
-    def _target(self, ingress: Key, backend: networking_pb2.IngressBackend) -> ServiceBackend | None:
+    def _service_backend(self, ingress: Key, backend: networking_pb2.IngressBackend) -> ServiceBackend | None:
         if not backend.HasField("service"):
             kind, name = backend.resource.kind, backend.resource.name
             self._problem(ingress, "BadBackend", f"a backend must be a service, not {kind} {name!r}")
@@ -357,7 +364,7 @@ def _routed_service(
     Any other backend may answer with 200, so any doubt raises _NoServiceError. `namespace` is that of the
     Ingress which asks.
     """
-    path = url.target.partition("?")[0]
+    path = url.path_and_query.partition("?")[0]
 
     def rank(match: Match) -> tuple[int, bool]:
         """Rank a match as scripts.lua does, but take a regular expression to match if its plain beginning
@@ -371,11 +378,11 @@ def _routed_service(
     best = max(routes, key=rank, default=None)
     # The rule for "/" is that of the application, which may answer any path with 200.
     if best is not None and rank(best)[0] > 1 and not best.regex and _PLAIN_PATH.fullmatch(path):
-        origin, target = routes[best]
+        origin, destination = routes[best]
         options = origin.annotations.backend
         is_plain = not (options.protects or options.rewrite_target)
-        if target is not None and target.namespace == namespace and is_plain:
-            return target._replace(ingress="", protocol=options.protocol)
+        if destination is not None and destination.namespace == namespace and is_plain:
+            return destination._replace(ingress="", protocol=options.protocol)
     raise _NoServiceError(
         f"auth-url: {path[:100]} needs a rule of its own at this host that points to a Service of this "
         "namespace, without protection or a rewrite, and no regular expression that may match it; or use the "
