@@ -62,7 +62,7 @@ class Creation:
         self._given_up: dict[str, str] = {}
 
     async def run(self) -> None:
-        """Record how it went. Raises H9sError if that cannot be done."""
+        """Make the backup, and record how it went. Raises H9sError if that cannot be recorded."""
         backup, target = self._backup, self._target.record
         status = backup.status
         status.phase, status.owner, status.message = backups.RUNNING, target.status.owner, ""

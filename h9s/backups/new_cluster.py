@@ -54,8 +54,8 @@ _LISTED = 10
 
 
 async def choose_backup(repository_at: Callable[[str], Repository], name: str) -> ClusterBackup:
-    """Return the one of this name or snapshot id, or else the newest. It does not guess between clusters, nor
-    between a partial or damaged backup and an older one. Raises H9sError."""
+    """Return the backup of this name or snapshot id, or else the newest. It does not guess between clusters,
+    nor between a partial or damaged backup and an older one. Raises H9sError."""
     repository = repository_at(CLUSTER)
     stored = [each for each in await repository.snapshots() if each.tag(UID_TAG)]
     # By the clusters' revisions, since a clock may have been wrong.
@@ -101,7 +101,7 @@ def without_machines(
     now: float,
     rng: random.Random,
 ) -> StateSnapshot:
-    """Return the state, with an order to restore all volumes and images when so many `nodes` are ready. The
+    """Return the state, with a request to restore all volumes and images when so many `nodes` are ready. The
     target gets the `url` and `keys` with which it has just been read: it may be a copy."""
     name = backup.spec.target_name
     target, secret = (
@@ -139,8 +139,10 @@ def with_objects(snapshot: StateSnapshot, objects: Sequence[ApiObject]) -> State
 def _applied(transaction: Transaction, snapshot: StateSnapshot) -> StateSnapshot:
     editor, count, revision = KeyspaceEditor(snapshot.groups), snapshot.objects, snapshot.revision
     for mutation in transaction.mutations:
-        count += mutation.HasField("value") - (editor.get(mutation.key) is not None)
+        if editor.get(mutation.key) is not None:
+            count -= 1
         if mutation.HasField("value"):
+            count += 1
             editor.set(mutation.key, KeyValue(mutation.key, mutation.value, revision, revision))
         else:
             editor.delete(mutation.key)

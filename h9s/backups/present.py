@@ -19,7 +19,8 @@ from h9s.api.volumes import replication, storage
 
 @dataclass(frozen=True)
 class Present:
-    """The cluster as it is. `objects`: by the uids of the saved ones of the same names. The rest by name."""
+    """The cluster as it is. `objects` are keyed by the uids of the saved objects of the same names, and the
+    other maps by name."""
 
     objects: Mapping[str, ApiObject]
     nodes: Mapping[str, Node]

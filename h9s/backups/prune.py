@@ -21,7 +21,7 @@ from h9s.restic.repository import Repository, Snapshot
 
 
 class Contents(NamedTuple):
-    """What a target has."""
+    """The backups and parts that a target has."""
 
     #: One snapshot for each backup.
     listed: Sequence[Snapshot]
@@ -32,7 +32,8 @@ class Contents(NamedTuple):
 
 
 async def read_contents(repository: Callable[[str], Repository]) -> Contents:
-    """`repository` returns the target's repository of a given name."""
+    """Read the backups and parts of a target. `repository` returns the target's repository of a given
+    name."""
     listed = [each for each in await repository(CLUSTER).snapshots(all_or_none=True) if each.tag(UID_TAG)]
     described, parts = [], {}
     for snapshot in listed:
@@ -50,7 +51,8 @@ async def read_contents(repository: Callable[[str], Repository]) -> Contents:
 
 
 def expired(contents: Contents, spec: BackupTargetSpec, cutoff: float) -> list[Snapshot]:
-    """Return the backups from before the cutoff that retention does not keep. Each cluster's count apart."""
+    """Return the backups from before the cutoff that retention does not keep. The backups of each cluster are
+    counted apart."""
     ids: set[str] = set()
     for owner in {each.status.owner for each in contents.described}:
         own = backups.newest_first(each for each in contents.described if each.status.owner == owner)
@@ -90,7 +92,8 @@ def unneeded_parts(contents: Contents, doomed: Sequence[Snapshot], cutoff: float
 async def remove(
     repository: Callable[[str], Repository], contents: Contents, doomed: Sequence[Snapshot], cutoff: float
 ) -> None:
-    """The descriptions go first, so that an interruption leaves no backup that lacks a part."""
+    """Remove these backups and the parts that are not needed any more. The descriptions go first, so that an
+    interruption leaves no backup that lacks a part."""
     garbage = {CLUSTER: [each.id for each in doomed]} | unneeded_parts(contents, doomed, cutoff)
     for name, ids in garbage.items():
         await repository(name).remove_stale_locks()

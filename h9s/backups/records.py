@@ -38,7 +38,7 @@ async def note(client: Client, obj: R, **fields: object) -> R:
 
 @asynccontextmanager
 async def showing(client: Client, obj: R, progress: Callable[[], str]) -> AsyncIterator[None]:
-    """Within the block, the object's message is the progress."""
+    """Keep the object's message set to the progress while the block runs."""
 
     async def report() -> None:
         pause = _FIRST_REPORT_SECONDS

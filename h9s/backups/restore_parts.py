@@ -207,7 +207,8 @@ class PartWriter:
 
 
 def _is_alive(claim_restore: ClaimRestore) -> bool:
-    """Return whether it has neither failed, nor been deleted, nor been replaced by somebody else's."""
+    """Return whether the ClaimRestore has neither failed, nor been deleted, nor been replaced by somebody
+    else's."""
     if claim_restore.metadata.HasField("deletion_timestamp"):
         return False
     return claim_restore.status.phase != snapshots.FAILED and claim_restore.status.HasField("backup")

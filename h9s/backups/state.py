@@ -46,7 +46,8 @@ class SavedState:
     """The content of the archive. All but `find` and `of` take long, and belong in a thread."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
-        """Checks the objects against their checksum. Raises DamagedError, UnsupportedError."""
+        """Read the files of the archive, and check the objects against their checksum. Raises DamagedError,
+        UnsupportedError."""
         self.files = files
         reader = StateSnapshotReader(io.BytesIO(files.get(OBJECTS, b"")), name=OBJECTS)
         self.snapshot, self.summary = state_snapshot.decode(reader), reader.summary
@@ -56,7 +57,7 @@ class SavedState:
         self._encryption = SecretEncryption(self.secret_keys)
 
     def find(self, cls: type[M], namespace: str, name: str) -> M | None:
-        """One object."""
+        """Return one saved object, or None."""
         found = self._stored.get(object_key(kind_of(cls), namespace, name))
         return None if found is None else cast("M", cls.FromString(self._encryption.decrypt(found).value))
 
@@ -99,7 +100,7 @@ def _with_keys(frames: list[bytes], apiserver_config: Path) -> SavedState:
 
 
 async def read_description(repository: Repository, snapshot: str) -> ClusterBackup:
-    """Also one of a newer version, as far as this one understands it."""
+    """Read the description of a backup. That of a newer version is read as far as this one understands it."""
     content = await repository.read_file(snapshot, DESCRIPTION)
     try:
         backup = json_format.Parse(content, ClusterBackup(), ignore_unknown_fields=True)
@@ -110,15 +111,15 @@ async def read_description(repository: Repository, snapshot: str) -> ClusterBack
 
 
 def damage_of(backup: ClusterBackup, stored: Sequence[Snapshot]) -> str:
-    """Return what the snapshots in the repository of its parts show; "" if nothing. A trial that has passed
-    since counts for more than a mark: the repository may have been repaired."""
+    """Return the damage of a backup that the snapshots in the repository of its parts show, or "". A trial
+    that has passed since counts for more than a mark, because the repository may have been repaired."""
     there = {"", *(each.id for each in stored)}
     for part in backup.status.parts:
         if part.snapshot not in there:
             return f"{backups.part_name(part)} is not on the target any more"
     passed = 0 if backup.status.trial.problem else backup.status.trial.time.seconds
     is_marked = any(it.tag(DAMAGED_TAG) == backup.status.snapshot and it.time > passed for it in stored)
-    return "a restore has met damaged data in it" * is_marked
+    return "a restore has met damaged data in it" if is_marked else ""
 
 
 def garbage_among(stored: Sequence[Snapshot], unneeded: Sequence[Snapshot]) -> list[str]:
@@ -128,7 +129,8 @@ def garbage_among(stored: Sequence[Snapshot], unneeded: Sequence[Snapshot]) -> l
 
 
 async def read_state(repository: Repository, backup: ClusterBackup) -> SavedState:
-    """Raises UnsupportedError for a backup of a newer version, RefusedError for one that is not stored."""
+    """Read the objects and keys of a backup. Raises UnsupportedError for a backup of a newer version, and
+    RefusedError for one that is not stored."""
     name, status = backup.metadata.name, backup.status
     if not status.snapshot:
         state = "is not finished" if backups.is_unfinished(backup) else f"has failed: {status.message}"

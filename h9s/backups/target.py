@@ -55,7 +55,7 @@ _KEPT_ERRORS = (ConflictError, DamagedError, DiskFullError)
 
 
 class Target:
-    """Methods raise H9sError and OSError."""
+    """An open backup target. Its methods raise H9sError and OSError."""
 
     def __init__(self, client: Client, record: BackupTarget) -> None:
         self.client, self.record = client, record
@@ -96,7 +96,7 @@ class Target:
         self._nodes_password, self._key_ids = password, {}
 
     def repository(self, name: str = CLUSTER) -> Repository:
-        """With the user's password."""
+        """Return one of the target's repositories, with the user's password."""
         return Repository(access_to(self.record.spec, self._data, name))
 
     async def for_nodes(self, name: str, *, may_create: bool = False) -> Repository:
@@ -120,7 +120,7 @@ class Target:
 
     @asynccontextmanager
     async def reading(self) -> AsyncIterator[None]:
-        """Within the block, this cluster removes nothing from the target."""
+        """Keep this cluster from removing anything from the target while the block runs."""
         async with self.cleaning:
             self.readers += 1
         try:
@@ -130,7 +130,8 @@ class Target:
             self.readers -= 1
 
     async def state_of(self, backup: ClusterBackup) -> SavedState:
-        """It is kept for a while: a restore is planned before it is confirmed, and again after."""
+        """Return the saved state of a backup. It is kept for a while, because a restore reads it before it is
+        confirmed, and again after."""
         snapshot = backup.status.snapshot
         if snapshot not in self._states:
             self._states = {snapshot: await read_state(self.repository(), backup)}
@@ -175,7 +176,8 @@ class Target:
             self._holders |= dict.fromkeys(started & self._holders.keys(), self.client.clock.monotonic())
 
     async def _is_unlocked(self, repository: Repository) -> bool:
-        """Removes the locks if all of them are known to be dead. No wall clock is asked."""
+        """Return whether the repository is free of locks, after removing them if all are known to be dead. No
+        wall clock is asked."""
         locks, now = await repository.locks(), self.client.clock.monotonic()
         before = self._locks.get(repository.access.url, {})
         known = self._locks[repository.access.url] = {lock: before[lock] for lock in locks if lock in before}
@@ -197,7 +199,8 @@ class Target:
         return True
 
     async def record_holders(self) -> None:
-        """Until cancelled, let the next coordinator know whose locks it may remove."""
+        """Keep recording the holders of locks until cancelled, so that the next coordinator knows whose locks
+        it may remove."""
         while await self._holders_changed.wait():
             self._holders_changed.clear()
             try:

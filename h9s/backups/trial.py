@@ -32,16 +32,18 @@ _NODES_TRIED = 3
 
 
 async def give_up_repository(target: Target, name: str) -> None:
-    """This repository of parts is damaged: let the next backup begin a new one."""
+    """Give up a damaged repository of parts, so that the next backup begins a new one."""
 
     def count(record: BackupTarget) -> None:
-        record.status.damaged_repositories += backups.volumes_repository(record) == name
+        if backups.volumes_repository(record) == name:
+            record.status.damaged_repositories += 1
 
     target.record = await change_status(target.client, target.record, count)
 
 
 async def _mark_as_damaged(target: Target, backup: ClusterBackup, message: str) -> None:
-    """On the target, where it outlives this cluster. The mark goes with its repository's last backup."""
+    """Mark a backup as damaged on the target, where the mark outlives this cluster. It goes with its
+    repository's last backup."""
     status = backup.status
     try:
         uid = (await read_description(target.repository(), status.snapshot)).metadata.uid
@@ -106,7 +108,8 @@ async def try_backup(target: Target, backup: ClusterBackup) -> None:
 
 
 async def download_anywhere(target: Target, backup: ClusterBackup, job: BackupJobRequest.Download) -> None:
-    """On the part's own node, or else on another that may have more room."""
+    """Download a part on its own node, or else on another that may have more room. Raises RefusedError if
+    none can."""
     nodes = (await target.client.list(Node)).items
     able = [node.metadata.name for node in nodes if not node_problem(node, "")]
     problems = []

@@ -22,7 +22,8 @@ from h9s.syntax import names
 
 @dataclass(frozen=True)
 class ClaimedObjects(Generic[M]):
-    """`held`: objects that the owner controls and that match. `adopt` and `release`: objects to change."""
+    """The candidates of an owner, sorted. `held` are the objects that it controls and that match. `adopt` and
+    `release` are the objects to change."""
 
     held: tuple[M, ...]
     adopt: tuple[M, ...]
@@ -78,7 +79,8 @@ def without_owners(obj: M, uids: Container[str]) -> M:
 
 
 def metadata_for(owner: ApiObject, template: meta_pb2.ObjectMeta, *, name: str = "") -> meta_pb2.ObjectMeta:
-    """For a new object of `owner`: in its namespace, with the template's labels and annotations."""
+    """Return the metadata for a new object of `owner`: in its namespace, with the template's labels and
+    annotations."""
     return meta_pb2.ObjectMeta(
         name=name,
         namespace=owner.metadata.namespace,

@@ -45,8 +45,8 @@ class ByController(Index[M, str]):
         self._collection = collection
 
     def candidates(self, owner: ApiObject, *, next_name: str = "") -> tuple[M, ...]:
-        """Return those that the owner controls, those of its namespace without a controller, and any that
-        already has the name of the next one that it would create."""
+        """Return the objects that the owner controls, those of its namespace without a controller, and any
+        that already has the name of the next one that it would create."""
         namespace = owner.metadata.namespace
         found = (*self.get(owner.metadata.uid), *self.get(_orphans_key(namespace)))
         taken = self._collection.get(namespace, next_name)
@@ -153,8 +153,10 @@ class Cluster:
 
     def records_of(self, pod: core_pb2.Pod) -> list[replication_pb2.ReplicatedVolume]:
         """Return the records of the pod's replicated volumes."""
+        if not self.replicated_volumes:
+            return []
         found = []
-        for name in storage.claim_names(pod) if self.replicated_volumes else ():
+        for name in storage.claim_names(pod):
             claim = self.claims.get(pod.metadata.namespace, name)
             # Anybody may write the name of another's volume into a claim, which then stays Pending.
             if claim is not None and claim.status.phase == "Bound":

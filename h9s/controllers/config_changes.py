@@ -32,7 +32,8 @@ _SYNC_SECONDS = 2.0
 
 
 class Version(NamedTuple):
-    """`data` differs when the object's data does. `revision`: the object's when that was first seen."""
+    """A version of a ConfigMap's or Secret's data. `data` differs when the object's data does. `revision` is
+    the object's when that data was first seen."""
 
     data: str
     revision: int
@@ -42,7 +43,7 @@ ABSENT = Version("absent", 0)
 
 
 def version_of(obj: ConfigMap | Secret | None) -> Version:
-    """Of a Secret it needs only the metadata."""
+    """Return the version of an object's data. Of a Secret, only the metadata is needed."""
     if obj is None:
         return ABSENT
     if isinstance(obj, Secret):
@@ -56,23 +57,24 @@ def version_of(obj: ConfigMap | Secret | None) -> Version:
 
 
 def followed(workload: Workload) -> dict[str, bool]:
-    """`configmap/NAME` and `secret/NAME` of all that it follows, and whether its pods start without each."""
+    """Return all that the workload follows, as `configmap/NAME` and `secret/NAME`, and for each whether its
+    pods start without it."""
     if not follows_changes(workload):
         return {}
     spec = workload.spec.template.spec
-    parts = (*spec.init_containers, *spec.containers), spec.volumes
-    return {
-        f"{kind}/{name}": is_optional
-        for is_optional in (True, False)
-        for kind, names in zip(
-            ("configmap", "secret"), references_in(*parts, optional=is_optional), strict=True
-        )
-        for name in names
-    }
+    containers = (*spec.init_containers, *spec.containers)
+    found = {}
+    # The required references come last, so that they win over optional ones to the same object.
+    for is_optional in (True, False):
+        config_maps, secrets = references_in(containers, spec.volumes, optional=is_optional)
+        found.update({f"configmap/{name}": is_optional for name in config_maps})
+        found.update({f"secret/{name}": is_optional for name in secrets})
+    return found
 
 
 def decide(workload: Workload, versions: Mapping[str, Version]) -> Decision:
-    """`versions`: by the names of `followed`; what is not known is left out."""
+    """Record the versions that the workload follows, and roll it out if one has changed. `versions` are keyed
+    by the names of `followed`, and leave out what is not known."""
     stored = workload.metadata.annotations.get(CONFIG_VERSIONS, "")
     entries = filter(None, map(_ENTRY.fullmatch, stored.split()))
     seen = {each[1]: Version(each[2], int(each[3])) for each in entries}
@@ -101,12 +103,13 @@ def decide(workload: Workload, versions: Mapping[str, Version]) -> Decision:
 
 
 class ConfigChangeController(Controller[_Key]):
-    """Keys are class, namespace and name of workloads."""
+    """Rolls workloads out when their ConfigMaps or Secrets change. Its keys are the class, namespace and name
+    of workloads."""
 
     name: ClassVar[str] = "configchange"
 
     def __init__(self, cluster: Cluster, secrets: Informer[Secret]) -> None:
-        """`secrets`: their metadata is enough."""
+        """Index the workloads by what they follow. The informer `secrets` needs only their metadata."""
         super().__init__(cluster)
         self._secrets = secrets
         self._workloads: Sequence[Any] = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets)
@@ -147,7 +150,8 @@ class ConfigChangeController(Controller[_Key]):
 
 
 def _own_key(old: Workload | None, new: Workload | None) -> Iterable[_Key]:
-    """Not for a new status: each decision reads whole ConfigMaps."""
+    """Return the key of a workload that has changed, unless only its status has: each decision reads whole
+    ConfigMaps."""
     if new is None or not (follows_changes(new) or CONFIG_VERSIONS in new.metadata.annotations):
         return ()
     is_same = (

@@ -88,7 +88,7 @@ def keys_of_old_and_new(keys_of: Callable[[Any], Iterable[K]]) -> Callable[[Any,
 
 
 def watch_own(collection: Collection[Any]) -> Watch[Key]:
-    """Enqueues the key of each object of the collection that changes."""
+    """Return a watch that enqueues the key of each object of the collection that changes."""
     return Watch(collection, keys_of_old_and_new(lambda obj: (key_of(obj),)))
 
 
@@ -112,7 +112,8 @@ class Controller(ABC, Generic[K]):
         return ()
 
     def initial_keys(self) -> Iterable[K]:
-        """Keys to enqueue when this process becomes the leader, besides those of all existing objects."""
+        """Return the keys to enqueue when this process becomes the leader, besides those of all existing
+        objects."""
         return ()
 
     @abstractmethod
@@ -178,7 +179,8 @@ class ControlLoop(Generic[K]):
             self._queue.add(key)
 
     def _forget(self) -> None:
-        """Another process leads by now: if this one leads again, it starts with all objects."""
+        """Drop what is needed to resume, because another process leads by now. If this one leads again, it
+        starts with all objects."""
         self._is_queueing = self._has_begun = False
         self._forgetting = None
 

@@ -32,7 +32,7 @@ RevisionOwner: TypeAlias = apps_pb2.StatefulSet | apps_pb2.DaemonSet
 
 @dataclass(frozen=True)
 class History:
-    """The owner's revisions, oldest first. `newest` is the one with the current template. `changes`:
+    """The owner's revisions, oldest first. `newest` is the one with the current template. `changes` are the
     operations that are still needed to store this history."""
 
     revisions: tuple[apps_pb2.ControllerRevision, ...]
@@ -45,7 +45,8 @@ class History:
         return found if found is not None and _template(found) is not None else None
 
     def expired(self, in_use: Collection[str], limit: int) -> tuple[api_pb2.Operation, ...]:
-        """Operations that delete the oldest unused revisions beyond the limit. `in_use`: names to keep."""
+        """Return the operations that delete the oldest unused revisions beyond the limit. The revisions named
+        in `in_use` stay."""
         idle = [
             each
             for each in self.revisions
@@ -58,7 +59,7 @@ class History:
 def history_of(owner: RevisionOwner, revisions: Sequence[apps_pb2.ControllerRevision]) -> History | None:
     """Return the history, from the owner's own revisions and any other object with the name of the next one.
 
-    None if another object has that name: then `count_collision` leads to a different name.
+    The result is None if another object has that name. Then `count_collision` leads to a different name.
     """
     own = sorted((each for each in revisions if is_controlled_by(each, owner)), key=_order)
     wanted = owner.spec.template

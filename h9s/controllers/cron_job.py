@@ -42,7 +42,7 @@ _SUCCESSFUL_KEPT, _FAILED_KEPT = 3, 1
 @dataclass(frozen=True)
 class ObservedCronJob:
     """A CronJob, its Jobs, and any other Job that has the name of its next one, at one revision of the store.
-    `now`: seconds since 1970."""
+    `now` is in seconds since 1970."""
 
     cron_job: batch_pb2.CronJob
     jobs: tuple[batch_pb2.Job, ...]
@@ -52,7 +52,8 @@ class ObservedCronJob:
 
 
 def decide(observed: ObservedCronJob) -> Decision:
-    """One commit that creates a Job if one is due, deletes old finished Jobs, and updates the status."""
+    """Return one commit that creates a Job if one is due, deletes old finished Jobs, and updates the
+    status."""
     cron_job = observed.cron_job
     if cron_job.metadata.HasField("deletion_timestamp"):
         return NOTHING_TO_DO
@@ -216,7 +217,7 @@ def _last(cron_job: batch_pb2.CronJob, now: float) -> float:
 
 
 def _since(cron_job: batch_pb2.CronJob, now: float) -> float:
-    """Only scheduled times after this one can be started, because of `startingDeadlineSeconds`."""
+    """Return the time after which a scheduled time can still be started, given `startingDeadlineSeconds`."""
     last, spec = _last(cron_job, now), cron_job.spec
     if spec.HasField("starting_deadline_seconds"):
         return max(last, now - spec.starting_deadline_seconds)
@@ -242,7 +243,7 @@ def names_due(cron_job: batch_pb2.CronJob, now: float) -> Iterable[str]:
 
 
 class CronJobController(Controller[Key]):
-    """Keys are those of CronJobs."""
+    """Creates and deletes the Jobs of CronJobs. Its keys are those of CronJobs."""
 
     name: ClassVar[str] = "cronjob"
     events_on = batch_pb2.CronJob

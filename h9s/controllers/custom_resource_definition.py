@@ -23,8 +23,8 @@ _RETRY_SECONDS = 0.25
 def decide(
     definition: CustomResourceDefinition, objects: Sequence[CustomObject], dependents: Iterable[ApiObject]
 ) -> Decision:
-    """Return the next step for a definition that is being deleted. `objects`: all of its kind. `dependents`:
-    all that have an owner of its kind."""
+    """Return the next step for a definition that is being deleted. `objects` are all of its kind, and
+    `dependents` all that have an owner of its kind."""
     remaining = [obj for obj in objects if not obj.metadata.HasField("deletion_timestamp")]
     if remaining:
         return Decision(tuple(operations.delete(obj) for obj in first_batch(remaining)))
@@ -43,7 +43,7 @@ def decide(
 
 
 class DefinitionController(Controller[str]):
-    """Keys are names of definitions."""
+    """Empties the definitions that are being deleted. Its keys are the names of definitions."""
 
     name: ClassVar[str] = "customresourcedefinition"
 

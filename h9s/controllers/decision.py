@@ -27,8 +27,8 @@ MAX_CHECKS = 500
 class EventNote:
     """An event to record after the commit has succeeded.
 
-    `operations`: positions in the commit of operations that write objects. Their names are appended to the
-    message: `Created pod` becomes `Created pods: a, b`.
+    `operations` are the positions in the commit of operations that write objects. Their names are appended to
+    the message: `Created pod` becomes `Created pods: a, b`.
     """
 
     event_object: ApiObject
@@ -43,12 +43,15 @@ class EventNote:
 class Decision:
     """The operations of one atomic commit; none if there is nothing to do.
 
-    `requeue_after`: reconcile again after so many seconds; None: only after a change. `if_refused`: the
-    decision to take instead if the apiserver refuses the commit, because of a quota for example; without it,
-    an event is recorded and the key is retried with backoff. `failure`: the error that kept the controller
-    from doing more; the key is retried with backoff. `is_in_cache`: whether the shared cache gets the
-    commit's changes, so that the key's next decision waits for them. `then`: gives the next batch from the
-    written objects after a success, which saves looking at thousands of objects again. It may be left out.
+    - `requeue_after` is the number of seconds after which to reconcile again. With None, only a change leads
+      to that.
+    - `if_refused` gives the decision to take instead if the apiserver refuses the commit, because of a quota
+      for example. Without it, an event is recorded and the key is retried with backoff.
+    - `failure` is the error that kept the controller from doing more. The key is retried with backoff.
+    - `is_in_cache` says whether the shared cache gets the commit's changes, so that the key's next decision
+      waits for them.
+    - `then` gives the next batch from the written objects after a success, which saves looking at thousands
+      of objects again. It may be left out.
     """
 
     operations: tuple[api_pb2.Operation, ...] = ()
@@ -64,7 +67,8 @@ NOTHING_TO_DO = Decision()
 
 
 def wait_for_restore(owner: ApiObject) -> Decision:
-    """For a workload with the annotation `GATE`."""
+    """Return the decision for a workload with the annotation `GATE`: only an event that says what it waits
+    for."""
     message = (
         "it is waiting for its files to be restored from a backup; to continue without them, remove its "
         f"annotation {GATE}"
@@ -92,7 +96,7 @@ def earliest(*delays: float | None) -> float | None:
 
 
 def format_names(names: Sequence[str], *, limit: int = 5) -> str:
-    """`a, b, c`, or with more than `limit` names `a, b, c, d and 27 more`."""
+    """Join names as `a, b, c`, or with more than `limit` names as `a, b, c, d and 27 more`."""
     if len(names) <= limit:
         return ", ".join(names)
     return f"{', '.join(names[: limit - 1])} and {len(names) - limit + 1} more"

@@ -41,7 +41,7 @@ class Scale(NamedTuple):
 @dataclass(frozen=True)
 class ObservedDisruption:
     """A budget, the pods that it protects, and the scale of their workloads by the uid of the pods'
-    controller. Controllers that cannot be scaled are missing in `scales`. `now`: seconds since 1970."""
+    controller. Controllers that cannot be scaled are missing in `scales`. `now` is in seconds since 1970."""
 
     budget: policy_pb2.PodDisruptionBudget
     pods: tuple[core_pb2.Pod, ...]
@@ -118,7 +118,7 @@ def _expected(observed: ObservedDisruption) -> int:
 
 
 class DisruptionController(Controller[Key]):
-    """Keys are those of PodDisruptionBudgets."""
+    """Keeps the status of PodDisruptionBudgets current. Its keys are those of the budgets."""
 
     name: ClassVar[str] = "disruption"
 
@@ -159,8 +159,8 @@ class DisruptionController(Controller[Key]):
     def _scale(
         self, namespace: str, controller: meta_pb2.OwnerReference, below: frozenset[str] = frozenset()
     ) -> Scale | None:
-        """Return the scale of the controller's top-level owner. `below`: uids of the owners visited so far,
-        so that objects that control each other cause no endless recursion."""
+        """Return the scale of the controller's top-level owner. `below` has the uids of the owners visited so
+        far, so that objects that control each other cause no endless recursion."""
         if controller.uid in below:
             return None
         collection = self._cluster.scalable.get(controller.kind)

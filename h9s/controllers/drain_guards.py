@@ -15,7 +15,7 @@ from h9s.controllers.decision import NOTHING_TO_DO, Decision
 
 
 class DrainGuardController(Controller[str]):
-    """Keys are names of nodes."""
+    """Creates and deletes the drain guards of cordoned nodes. Its keys are the names of nodes."""
 
     name: ClassVar[str] = "drainguard"
     workers: ClassVar[int] = 1
@@ -31,21 +31,22 @@ class DrainGuardController(Controller[str]):
         cluster = self._cluster
         if (node := cluster.nodes.get("", key)) is None:
             return NOTHING_TO_DO
-        if (guard := cluster.pods.get(drain_guards.NAMESPACE, drain_guards.name_for(key))) is not None:
-            ending = (operations.unchanged(node), operations.delete(guard))
+        if (drain_guard := cluster.pods.get(drain_guards.NAMESPACE, drain_guards.name_for(key))) is not None:
+            ending = (operations.unchanged(node), operations.delete(drain_guard))
             return NOTHING_TO_DO if node.spec.unschedulable else Decision(ending)
         records = kept_on(cluster.replicated_volumes.items(), key) if node.spec.unschedulable else []
         is_primary = any(each.status.primary == key for each in records)
         if not is_primary and not last_on(records, key, cluster.nodes.items()):
             return NOTHING_TO_DO
-        guard = drain_guards.new_drain_guard(node)
-        return Decision((operations.create(guard), operations.update_status(guard)))
+        drain_guard = drain_guards.new_drain_guard(node)
+        return Decision((operations.create(drain_guard), operations.update_status(drain_guard)))
 
     def _cordoned(self) -> list[str]:
         return [node.metadata.name for node in self._cluster.nodes.items() if node.spec.unschedulable]
 
     def _keys_of_node(self, old: Node | None, new: Node | None) -> Iterable[str]:
-        """Any node may have the other copy of a cordoned one."""
+        """Return the node that has changed and all cordoned ones, because any node may have the other copy of
+        their volumes."""
         return {*self._cordoned(), *(each.metadata.name for each in (old, new) if each is not None)}
 
 

@@ -40,7 +40,7 @@ def decide(
 
 
 class EventTtlController(Controller[str]):
-    """Has one key, for all events, and reconciles it at regular intervals."""
+    """Deletes old events. It has one key, for all events, and reconciles it at regular intervals."""
 
     name: ClassVar[str] = "eventttl"
     workers: ClassVar[int] = 1

@@ -55,7 +55,8 @@ _MANY_PODS, _SECONDS_PER_POD = 100, 0.001
 
 
 class ImagePinController(Controller[Workload]):
-    """Keys are workloads that have pins."""
+    """Gives ImagePins their owner and their standby nodes, and deletes old ones. Its keys are the workloads
+    that have pins."""
 
     name: ClassVar[str] = "image-pin"
 
@@ -104,8 +105,9 @@ class ImagePinController(Controller[Workload]):
         self._wishes.pop(key, None)
         pins = sorted(self._by_workload.get(key), key=image_pins.last_use, reverse=True)
         members = defaultdict[object, list[Pod]](list)
-        for pod in self._pods.get(key) if pins else ():
-            members[image_pins.pin_key(pod)].append(pod)
+        if pins:
+            for pod in self._pods.get(key):
+                members[image_pins.pin_key(pod)].append(pod)
         if (count := sum(map(len, members.values()))) > _MANY_PODS:
             self._not_before[key] = now + count * _SECONDS_PER_POD
         owner = self._owner(key)
@@ -175,19 +177,18 @@ class ImagePinController(Controller[Workload]):
     def _second_copies(self, own: Iterable[Pod]) -> list[str] | None:
         """Return the other nodes with copies of the pods' replicated volumes; None if they cannot move with
         any."""
-        found = {
-            (pod.spec.node_name, each.node_name)
-            for pod in own
-            for record in self._cluster.records_of(pod)
-            if not self._is_tied(pod)
-            for each in record.status.copies
-        }
+        found: set[tuple[str, str]] = set()
+        for pod in own:
+            records = self._cluster.records_of(pod)
+            if records and not self._is_tied(pod):
+                copies = (each for record in records for each in record.status.copies)
+                found.update((pod.spec.node_name, each.node_name) for each in copies)
         return sorted({other for node, other in found if other != node}) if found else None
 
     def _further_node(
         self, pin: ImagePin, pod: Pod, used: Collection[str], recent: Sequence[str], states: dict[str, str]
     ) -> tuple[list[str], float | None]:
-        """One node that could take the pod, if there is any, and when to look again."""
+        """Return one node that could take the pod, if there is any, and when to look again."""
         key = _workload_of(pin)
         if key.kind in ("Pod", "DaemonSet") or pods.is_pinned(pod) or self._is_tied(pod):
             return [], None
@@ -206,11 +207,10 @@ class ImagePinController(Controller[Workload]):
             has_room = has_capacity(requirements, self._nodes[name].with_pods(held))
             has_room &= states.get(name) == image_pins.PRESENT or self._full_until.get(name, now) <= now
             # A node that has room but cannot get the images gives way only to one that has had them.
-            place = (
-                (2 if states[name] == image_pins.FAILED else 0)
-                if name in states
-                else 3 - 2 * (name in recent)
-            )
+            if name in states:
+                place = 2 if states[name] == image_pins.FAILED else 0
+            else:
+                place = 1 if name in recent else 3
             return not has_room, place, self._platform(name) != platform, zlib.crc32(f"{name} {key}".encode())
 
         ranks = {name: rank(name) for name in known if suits(name)}
@@ -220,7 +220,7 @@ class ImagePinController(Controller[Workload]):
                     return [name], left
             others = (name for name in self._ring(key) if name not in used and suits(name))
             ranks |= {name: rank(name) for name in islice(others, _SAMPLE)}
-        best = sorted(ranks, key=ranks.__getitem__)[:1]
+        best = [min(ranks, key=ranks.__getitem__)] if ranks else []
         if not best:
             self._wishes[key] = lambda name: name not in used and suits(name)
         elif states.get(best[0]) == image_pins.FAILED:
@@ -240,12 +240,12 @@ class ImagePinController(Controller[Workload]):
         return [terms for terms in found if terms is not None]
 
     def _is_tied(self, pod: Pod) -> bool:
-        """Return whether its placement or a volume names one node."""
+        """Return whether the pod's placement or one of its volumes names one node."""
         affinities = requirements_of(pod).node_terms or (), *self._affinities(pod)
         return storage.HOSTNAME_LABEL in pod.spec.node_selector or any(map(_names_one_node, affinities))
 
     def _test_for(self, pod: Pod) -> Callable[[str], bool]:
-        """Says whether a node could take the pod if it had no others."""
+        """Return a function that says whether a node could take the pod if it had no others."""
         requirements, affinities = requirements_of(pod), self._affinities(pod)
 
         def suits(name: str) -> bool:
@@ -260,7 +260,7 @@ class ImagePinController(Controller[Workload]):
         return suits
 
     def _ring(self, key: Workload) -> list[str]:
-        """Return all nodes, from one on that depends on the workload."""
+        """Return the names of all nodes, beginning with one that depends on the workload."""
         names = list(self._nodes)
         start = zlib.crc32(str(key).encode()) % (len(names) or 1)
         return names[start:] + names[:start]
@@ -269,7 +269,7 @@ class ImagePinController(Controller[Workload]):
         return platform_of(self._cluster.nodes.get("", name) or Node())
 
     def _away_seconds(self, name: str) -> float:
-        """For how long the node has not been ready; endless if it is ready or gone."""
+        """Return for how long the node has not been ready, or infinity if it is ready or gone."""
         ready = conditions.get((self._cluster.nodes.get("", name) or Node()).status.conditions, "Ready")
         if ready is None or ready.status == "True":
             return float("inf")
@@ -347,7 +347,8 @@ def _names_one_node(terms: Terms) -> bool:
 
 
 def _is_ephemeral(claim: Any, pod: Pod) -> bool:
-    """Such a claim is made anew for the next pod."""
+    """Return whether the claim is that of one of the pod's ephemeral volumes. Such a claim is made anew for
+    the next pod."""
     own = (each for each in pod.spec.volumes if each.HasField("ephemeral"))
     return any(claim.name == storage.ephemeral_claim_name(pod, each) for each in own)
 
@@ -369,7 +370,7 @@ def _references(
 
 
 class StandbyImageController(Controller[str]):
-    """Keys are the names of nodes."""
+    """Keeps the StandbyImageSet of each node current. Its keys are the names of nodes."""
 
     name: ClassVar[str] = "standby-image"
 

@@ -24,7 +24,7 @@ from h9s.syntax.addresses import is_ip
 @dataclass(frozen=True)
 class ObservedLoadBalancer:
     """A Service, the ClusterNetwork, and the addresses of nodes that load balancers may use.
-    `shared_addresses`: those that always one of several nodes has."""
+    `shared_addresses` are those that always one of several nodes has."""
 
     service: services_pb2.Service
     network: network_pb2.ClusterNetwork
@@ -48,8 +48,8 @@ def decide(observed: ObservedLoadBalancer) -> Decision:
 
 
 def address_of_node(node: core_pb2.Node, kind: str = "InternalIP") -> str:
-    """Return the node's address for load balancers; "" if it has none, is not ready or is excluded. `kind`:
-    ExternalIP is the address that servers share (`howbelet --external-address`)."""
+    """Return the node's address for load balancers, or "" if it has none, is not ready or is excluded. The
+    `kind` ExternalIP is the address that servers share (`howbelet --external-address`)."""
     if not conditions.is_true(node.status.conditions, "Ready") or EXCLUDED_LABEL in node.metadata.labels:
         return ""
     found = (each.address for each in node.status.addresses if each.type == kind)
@@ -69,7 +69,7 @@ def _addresses(observed: ObservedLoadBalancer) -> list[str]:
 
 
 def _addresses_of_nodes(nodes: Sequence[core_pb2.Node]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Their own addresses, and shared ones."""
+    """Return the nodes' own addresses, and their shared ones."""
     own, shared = (
         tuple(filter(None, (address_of_node(node, kind) for node in nodes)))
         for kind in ("InternalIP", "ExternalIP")
@@ -83,7 +83,7 @@ def _order(address: str) -> tuple[int, int]:
 
 
 class LoadBalancerController(Controller[Key]):
-    """Keys are those of Services."""
+    """Sets the addresses of Services of type LoadBalancer. Its keys are those of Services."""
 
     name: ClassVar[str] = "loadbalancer"
     events_on = services_pb2.Service

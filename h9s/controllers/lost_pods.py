@@ -22,7 +22,7 @@ def can_move(
     pod: core_pb2.Pod, volumes: Iterable[volumes_pb2.PersistentVolume], nodes: Iterable[core_pb2.Node]
 ) -> bool:
     """Return whether a replacement of the pod could start on another node now, if that had room. Room can be
-    made, and a pod that waits shows the need. `volumes`: those of the pod's claims."""
+    made, and a pod that waits shows the need. `volumes` are those of the pod's claims."""
     owner = controller_of(pod)
     if pods.was_created_with_node(pod) or (owner is not None and owner.kind == "DaemonSet"):
         return False
@@ -56,7 +56,7 @@ def _claim_names(pod: core_pb2.Pod) -> set[str]:
 
 
 def why_it_stays(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details:
-    """For a pod that cannot move: that, and the ways out."""
+    """Return why a pod that cannot move stays on its node, and the ways out."""
     return _held_by_volume(pod, node_volumes) or Details(
         text="no other node could run the pod, so it stays",
         advice=f"start {pod.spec.node_name} again, or let it run elsewhere: check its nodeName, nodeSelector "
@@ -65,8 +65,8 @@ def why_it_stays(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.Persisten
 
 
 def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details | None:
-    """Return why no replacement of the pod can run, and the ways out; None if one can, or the pod has no
-    owner. `node_volumes`: those that only its node can use."""
+    """Return why no replacement of the pod can run, and the ways out. Return None if one can, or the pod has
+    no owner. `node_volumes` are those that only its node can use."""
     owner, node = controller_of(pod), pod.spec.node_name
     if owner is None:
         return None

@@ -145,7 +145,7 @@ _SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 
 @dataclass(frozen=True)
 class Settings:
-    """Times in seconds."""
+    """The settings of the controllers. Times are in seconds."""
 
     #: How long a node may be not ready before its pods are evicted.
     pod_eviction_timeout: float = EVICTION_SECONDS
@@ -160,7 +160,7 @@ class Settings:
 
 
 def parse_seconds(text: str) -> float:
-    """Seconds from `5s`, `500ms`, `1.5m`, `24h` or a bare number. Raises ValueError."""
+    """Parse `5s`, `500ms`, `1.5m`, `24h` or a bare number into seconds. Raises ValueError."""
     match = _DURATION.fullmatch(text.strip())
     if not match:
         raise ValueError(f"{text!r} is not a duration: use a value such as 500ms, 5s, 2m or 24h")

@@ -27,7 +27,7 @@ _RETRY_SECONDS = 1.0
 
 
 def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject], *, now: float) -> Decision:
-    """Return the next step for a namespace that is being deleted. `content`: all objects in it."""
+    """Return the next step for a namespace that is being deleted. `content` are all objects in it."""
     remaining = [obj for obj in content if not obj.metadata.HasField("deletion_timestamp")]
     if remaining:
         batch = first_batch(remaining)
@@ -80,7 +80,7 @@ def _conditions(content: Sequence[ApiObject]) -> list[meta_pb2.Condition]:
 
 
 class NamespaceController(Controller[str]):
-    """Keys are names of namespaces."""
+    """Empties the namespaces that are being deleted. Its keys are the names of namespaces."""
 
     name: ClassVar[str] = "namespace"
 

@@ -38,7 +38,8 @@ from h9s.placement.volume_matching import is_only_on
 
 
 class NodeLifecycleController(Controller[str]):
-    """Keys are names of nodes, existing or deleted."""
+    """Measures how long nodes have been in trouble, and evicts their pods. Its keys are the names of nodes,
+    existing or deleted."""
 
     name: ClassVar[str] = "nodelifecycle"
 
@@ -159,7 +160,8 @@ class NodeLifecycleController(Controller[str]):
         return frozenset(staying)
 
     def _led_from(self, node: str, members: Iterable[core_pb2.Pod]) -> dict[str, bool]:
-        """For the uid of each pod with a primary on this node, whether all of them are connected."""
+        """Return, for the uid of each pod that has primaries of volumes on this node, whether all of them are
+        connected to their peers."""
         found = {}
         for pod in members:
             if led := [each for each in self._cluster.records_of(pod) if each.status.primary == node]:

@@ -58,7 +58,8 @@ def _awaits_its_node(pod: core_pb2.Pod) -> bool:
 
 
 class PodGarbageCollector(Controller[str]):
-    """Has one key for all terminated pods. The others are names of nodes."""
+    """Deletes terminated pods, and those of nodes that are out of service. It has one key for all terminated
+    pods, and its other keys are the names of nodes."""
 
     name: ClassVar[str] = "podgc"
     workers: ClassVar[int] = 1

@@ -35,7 +35,7 @@ def decide(quota: config_pb2.ResourceQuota, *, due: bool) -> Decision:
 
 
 class ResourceQuotaController(Controller[Key]):
-    """Keys are namespace and name."""
+    """Triggers the recounts of ResourceQuotas. Its keys are their namespaces and names."""
 
     name: ClassVar[str] = "resourcequota"
 

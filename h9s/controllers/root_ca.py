@@ -32,7 +32,7 @@ def decide(found: config_pb2.ConfigMap | None, *, namespace: str, ca: str) -> De
 
 
 class RootCaPublisher(Controller[str]):
-    """Keys are names of namespaces."""
+    """Keeps the ConfigMap kube-root-ca.crt in every namespace. Its keys are the names of namespaces."""
 
     name: ClassVar[str] = "root-ca-cert-publisher"
 

@@ -24,7 +24,7 @@ def decide(
 
 
 class ServiceAccountController(Controller[str]):
-    """Keys are names of namespaces."""
+    """Keeps the service account `default` in every namespace. Its keys are the names of namespaces."""
 
     name: ClassVar[str] = "serviceaccount"
 

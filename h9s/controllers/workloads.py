@@ -18,7 +18,8 @@ from h9s.controllers.resource_quota import may_admit_more
 
 
 class WorkloadController(Controller[Key]):
-    """Keys are those of the workloads of the kind `events_on`, which control other objects by a selector."""
+    """The base of the controllers of workloads, which control other objects by a selector. Its keys are those
+    of the workloads of the kind `events_on`."""
 
     events_on: ClassVar[type[Any]]
 
@@ -42,8 +43,8 @@ class WorkloadController(Controller[Key]):
         return [key_of(each) for each in self._by_namespace.get(namespace) if is_wanted(each)]
 
     def _watch_obstacles(self, lacks_pods: Callable[[Any], bool]) -> Sequence[Watch[Key]]:
-        """Enqueues the workloads of a namespace that lack pods when a refusal may have lost its cause: a
-        quota may admit more, or a service account is new."""
+        """Return the watches that enqueue the workloads of a namespace that lack pods, when a refusal may
+        have lost its cause: a quota may admit more, or a service account is new."""
 
         def of_quota(old: config_pb2.ResourceQuota | None, new: config_pb2.ResourceQuota | None) -> list[Key]:
             return (

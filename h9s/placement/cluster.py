@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class ObservedPod(NamedTuple):
-    """What a pod takes of a node, and means to other pods."""
+    """A pod as the scheduler sees it: what it takes of a node, and what it means to other pods."""
 
     requirements: PodRequirements
     info: PodInfo
@@ -29,14 +29,15 @@ class ObservedPod(NamedTuple):
 
 
 def observed_pod(pod: core_pb2.Pod) -> ObservedPod:
-    """Never fails."""
+    """Return the scheduler's view of a pod. This never fails."""
     return ObservedPod(
         held_by(pod), read_pod_info(pod), spread_owner_of(pod), pod.spec.priority, claims_of_pod(pod)
     )
 
 
 class Cluster:
-    """Change it only through its methods. A pod may be on a node that does not exist."""
+    """The nodes with their pods. Change it only through its methods. A pod may be on a node that does not
+    exist."""
 
     def __init__(self) -> None:
         #: The nodes as if they had no pods, and how often that has changed.
@@ -73,7 +74,7 @@ class Cluster:
             yield name
 
     def set_node(self, name: str, empty: ObservedNode | None) -> None:
-        """A node is new, has changed, or is gone (None)."""
+        """Store a new or changed node, without its pods. If `empty` is None, the node is gone."""
         if empty is None:
             del self.empty_nodes[name], self.revisions[name]
         else:

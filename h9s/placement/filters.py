@@ -30,8 +30,8 @@ class Shortage(NamedTuple):
 
 @dataclass(frozen=True)
 class Reason:
-    """Why a node cannot take a pod. Nodes with equal `summary` texts are counted together (as in
-    `2 Insufficient cpu`); `detail` is about this one node, with numbers."""
+    """A reason why a node cannot take a pod. Nodes with equal `summary` texts are counted together (as in `2
+    Insufficient cpu`); `detail` is about this one node, with numbers."""
 
     filter: str
     summary: str
@@ -182,7 +182,8 @@ def _cores(millis: int) -> str:
 
 
 def _memory(count: int) -> str:
-    """In the largest binary unit that leaves at least two digits, so that people can compare amounts."""
+    """Format bytes in the largest binary unit that leaves at least two digits, so that people can compare
+    amounts."""
     for power, suffix in ((3, "Gi"), (2, "Mi"), (1, "Ki")):
         if count >= 10 * 1024**power or (count and count % 1024**power == 0):
             return f"{count / 1024**power:.4g}{suffix}"

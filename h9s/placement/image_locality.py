@@ -15,14 +15,14 @@ PULL_COST = 1.0
 
 
 class ImageLocality:
-    """Updated by `observe`."""
+    """The nodes that have the images of each pin. `observe` keeps it current."""
 
     def __init__(self) -> None:
         #: By pin and standby node: whether that has all images, and the nodes that have had them.
         self._standbys: dict[Key, dict[str, tuple[bool, Sequence[str]]]] = {}
 
     def observe(self, old: StandbyImageSet | None, new: StandbyImageSet | None) -> None:
-        """A StandbyImageSet has been created, changed or deleted."""
+        """Note that a StandbyImageSet has been created, changed or deleted."""
         if old is not None:
             for key in {(each.namespace, each.pin) for each in old.spec.images}:
                 del self._standbys[key][old.metadata.name]

@@ -59,7 +59,7 @@ class ObservedNode:
 
     @property
     def free(self) -> Resources:
-        """What is not requested yet; negative where a node shrank under its pods."""
+        """The resources that are not requested yet. They are negative where a node shrank under its pods."""
         return self.allocatable.minus(self.requested)
 
     def with_pod(self, requirements: PodRequirements) -> ObservedNode:
@@ -88,8 +88,8 @@ class ObservedNode:
 
 
 def observed_node(node: core_pb2.Node, pods: Iterable[PodRequirements] = ()) -> ObservedNode:
-    """Return the node with these pods. Resources that its status does not name it does not have, except for
-    the number of pods. A node whose status is not valid cannot take pods."""
+    """Return the node with these pods. It lacks any resource that its status does not name, except for the
+    number of pods. A node whose status is not valid cannot take pods."""
     try:
         return _observe(node).with_pods(pods)
     except InvalidError as error:
@@ -123,7 +123,7 @@ def _observe(node: core_pb2.Node) -> ObservedNode:
 
 
 def _not_ready(node: core_pb2.Node) -> tuple[str, tuple[Taint, ...]]:
-    """Return why it cannot take pods, and the taints that a pod must tolerate to be scheduled to it
+    """Return why the node cannot take pods, and the taints that a pod must tolerate to be scheduled to it
     nevertheless."""
     if node.metadata.HasField("deletion_timestamp"):
         return "it is being deleted", ()

@@ -82,7 +82,7 @@ def read_terms(selector: placement_pb2.NodeSelector) -> Terms:
 
 
 def read_term(term: placement_pb2.NodeSelectorTerm) -> Term:
-    """One term of a node selector."""
+    """Return one term of a node selector as plain values."""
     return Term(_requirements(term.match_expressions), _requirements(term.match_fields))
 
 

@@ -16,12 +16,13 @@ class CycleState(Protocol):
 
     @property
     def rejection(self) -> str:
-        """Why no node can take the pod; "" if some may."""
+        """The reason why no node can take the pod, or "" if some may."""
         ...
 
     @property
     def counts(self) -> Sequence[DomainCounts] | None:
-        """All that it knows of a node; None if it knows more. Its answers follow their changes."""
+        """The counts that are all that the plugin knows of a node, or None if it knows more. Its answers
+        follow their changes."""
         ...
 
     def allows(self, node: ObservedNode) -> bool:
@@ -29,7 +30,7 @@ class CycleState(Protocol):
         ...
 
     def reasons(self, node: ObservedNode) -> Sequence[Reason]:
-        """Every constraint that the node fails."""
+        """Return every constraint that the node fails."""
         ...
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:

@@ -25,7 +25,8 @@ _Rule: TypeAlias = tuple[str, PodAffinityTerm, DomainCounts]
 
 
 def pre_filter(pod: PodInfo, pods: PodCounts) -> PodAffinityState | None:
-    """None if neither the pod has a term, nor another pod one about it."""
+    """Return the plugin's state for a pod, or None if the pod has no term and no other pod has one about
+    it."""
     existing = pods.terms_about(pod)
     if not (existing or pod.has_affinity):
         return None
@@ -56,7 +57,7 @@ def pre_filter(pod: PodInfo, pods: PodCounts) -> PodAffinityState | None:
 
 
 class PodAffinityState(NamedTuple):
-    """A `CycleState`."""
+    """The `CycleState` of inter-pod affinity and anti-affinity."""
 
     near: Sequence[_Rule]
     wants_itself: bool

@@ -31,7 +31,7 @@ class Topology(NamedTuple):
 
 
 class DomainCounts:
-    """How many pods of some sort each domain has."""
+    """The number of pods of some sort in each domain."""
 
     def __init__(self, topology: Topology, selects: Callable[[PodInfo], bool]) -> None:
         self.topology, self.selects = topology, selects
@@ -49,12 +49,13 @@ class DomainCounts:
         return self._counts.get(node.labels.get(self.topology.key), 0)
 
     def signature(self, node_name: str) -> Hashable:
-        """Nodes with equal signatures have equal counts. It changes only with the node's own pods."""
+        """Return a value that is equal only for nodes with equal counts. It changes only with the node's own
+        pods."""
         domain = self._domain_of.get(node_name)
         return self._counts.get(domain, 0) if self._is_per_node and domain is not None else domain
 
     def change(self, node_name: str, step: int) -> None:
-        """A pod comes to the node (1) or goes (-1)."""
+        """Count a pod that comes to the node (`step` is 1) or leaves it (-1)."""
         if (domain := self._domain_of.get(node_name)) is None:
             return
         after = self._counts[domain] = self._counts.get(domain, 0) + step
@@ -65,12 +66,13 @@ class DomainCounts:
             self.least = after
 
     def describe(self, node: ObservedNode) -> str:
-        """`zone=a has 2 pod(s)`."""
+        """Describe the count of the node's domain, as in `zone=a has 2 pod(s)`."""
         return f"{self.topology.key}={node.labels[self.topology.key]} has {self.at(node)} pod(s)"
 
 
 class _LabelIndex(Generic[T]):
-    """Values by label. One that was added several times stays until it was removed as often."""
+    """An index of values by label. A value that was added several times stays until it was removed as
+    often."""
 
     def __init__(self) -> None:
         self._values: dict[_Label, dict[T, int]] = {}
@@ -96,7 +98,8 @@ class _Replicas:
 
 
 class PodCounts:
-    """Call `forget` when nodes or `namespaces` have changed."""
+    """The pods on all nodes, and their counts by domain. Call `forget` when nodes or `namespaces` have
+    changed."""
 
     def __init__(self, nodes: Mapping[str, ObservedNode]) -> None:
         #: Their labels, by name.
@@ -120,7 +123,7 @@ class PodCounts:
                 replicas.counts.clear()
 
     def add(self, key: Key, info: PodInfo, node_name: str) -> None:
-        """The pod comes to the node."""
+        """Count a pod that comes to a node."""
         replicas = self._replicas.get(id(info))
         if replicas is None:
             known = self._counts_by_label.find(None, *info.labels.items())
@@ -131,7 +134,7 @@ class PodCounts:
             counts.change(node_name, 1)
 
     def remove(self, key: Key, info: PodInfo) -> None:
-        """The pod that was added with this very `info` goes."""
+        """Stop counting the pod that was added with this very `info`."""
         replicas = self._replicas[id(info)]
         node_name = replicas.nodes.pop(key)
         for counts in replicas.counts:
@@ -140,7 +143,7 @@ class PodCounts:
             self._index(self._replicas.pop(id(info)), -1)
 
     def counts_with(self, info: PodInfo) -> Sequence[DomainCounts]:
-        """Return those that count a pod which was added."""
+        """Return the counts that include a pod which was added."""
         return self._replicas[id(info)].counts
 
     def selected(self, namespace: str, selector: Selector) -> Iterator[Key]:
@@ -167,8 +170,8 @@ class PodCounts:
     def count(
         self, name: Hashable, topology: Topology, among: Selector | None, selects: Callable[[PodInfo], bool]
     ) -> DomainCounts:
-        """Count the pods that it `selects`; `name` stands for what that does. `among`: a selector that all of
-        them match, if one is known."""
+        """Count the pods for which `selects` holds; `name` stands for what that function does. `among` is a
+        selector that all of them match, if one is known."""
         if (counts := self._counts.get((name, id(topology)))) is None:
             counts = self._counts[name, id(topology)] = DomainCounts(topology, selects)
             label = _required_label(among)
@@ -188,7 +191,9 @@ class PodCounts:
 
 
 def _required_label(selector: Selector | None) -> _Label:
-    for each in () if selector is None else selector.requirements:
+    if selector is None:
+        return None
+    for each in selector.requirements:
         if each.operator is Operator.IN and len(each.values) == 1:
             return each.key, each.values[0]
     return None

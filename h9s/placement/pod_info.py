@@ -86,7 +86,7 @@ class PodInfo(NamedTuple):
 
     @property
     def has_affinity(self) -> bool:
-        """Whether it has any term, required or preferred."""
+        """Whether the pod has any term, required or preferred."""
         return bool(self.affinity or self.anti_affinity or self.preferred)
 
 

@@ -74,7 +74,7 @@ class PodRequirements:
 
     @cached_property
     def static_part(self) -> PodRequirements:
-        """Without what the pod takes of a node: all that the static filters read."""
+        """The requirements without what the pod takes of a node. That is all that the static filters read."""
         return replace(self, requests=NO_RESOURCES, host_ports=(), extended=())
 
     @cached_property
@@ -156,7 +156,7 @@ def _host_ports(spec: core_pb2.PodSpec) -> tuple[HostPort, ...]:
 
 
 def _extended_resources(spec: core_pb2.PodSpec) -> tuple[tuple[str, int], ...]:
-    """Added up as `pods.cpu_and_memory_requests` does."""
+    """Return the pod's extended resources, added up as `pods.cpu_and_memory_requests` does."""
     sidecars, most = Counter[str](), Counter[str]()
     for container in spec.init_containers:
         during = sidecars + _own_extended_resources(container)

@@ -44,16 +44,16 @@ class Move(NamedTuple):
 
 
 def ready_since(node: core_pb2.Node) -> float:
-    """In seconds since 1970; infinite if it is not ready."""
+    """Return since when the node is ready, in seconds since 1970, or infinity if it is not ready."""
     ready = conditions.get(node.status.conditions, READY)
     return ready.last_transition_time.seconds if ready is not None and ready.status == "True" else math.inf
 
 
 class Rebalancer:
-    """Gets all objects of `CLASSES`, then finds moves. `now`: seconds since 1970."""
+    """Finds moves, once it has been given all objects of `CLASSES`. `now` is in seconds since 1970."""
 
     def __init__(self, setting: Rebalancing, *, now: float, namespace: str = "") -> None:
-        """`namespace`: the only one whose pods move; "": all."""
+        """Look for moves only among the pods of `namespace`, or of all namespaces if that is ""."""
         self._setting, self._now, self._namespace = setting, now, namespace
         self._state = state.SchedulingState()
         self._objects: defaultdict[type[Any], dict[Key, Any]] = defaultdict(dict)
@@ -86,12 +86,12 @@ class Rebalancer:
                     (-counts[name], -on_node[name], name, key_of(pod), uid) for name, pod in first.items()
                 ]
             yield None
-        targets: dict[str, str] = {}
+        destinations: dict[str, str] = {}
         for *_, key, uid in sorted(candidates):
             pod = self._objects[core_pb2.Pod][key]
-            if uid not in targets:
-                targets[uid] = self._target(pod, self._replicas[uid])
-            yield self._move(pod, targets[uid], self._replicas[uid]) if targets[uid] else None
+            if uid not in destinations:
+                destinations[uid] = self._destination(pod, self._replicas[uid])
+            yield self._move(pod, destinations[uid], self._replicas[uid]) if destinations[uid] else None
 
     def assume(self, move: Move) -> None:
         """Go on as if the move had happened."""
@@ -142,7 +142,7 @@ class Rebalancer:
         return claim is not None and _SHARED_MODES.isdisjoint(claim.spec.access_modes)
 
     def _has_budget(self, pod: core_pb2.Pod) -> bool:
-        """Return whether it can be evicted once there is one healthy pod more."""
+        """Return whether the pod can be evicted once there is one healthy pod more."""
         found = [
             each.status
             for (namespace, _), each in self._objects[policy_pb2.PodDisruptionBudget].items()
@@ -151,7 +151,7 @@ class Rebalancer:
         ]
         return len(found) <= 1 and all(each.current_healthy >= each.desired_healthy for each in found)
 
-    def _target(self, pod: core_pb2.Pod, replicas: list[core_pb2.Pod]) -> str:
+    def _destination(self, pod: core_pb2.Pod, replicas: list[core_pb2.Pod]) -> str:
         """Return the node that one more replica would get; "" if there is none, or none may move there."""
         name = self._state.try_pod(_replacement(pod))
         if not isinstance(name, str) or (since := self._ready_since(name)) == math.inf:
@@ -161,10 +161,10 @@ class Rebalancer:
         left = (each for each in replicas if each.metadata.annotations.get(MOVED_FROM) == name)
         return "" if any(self._rests(each, name) for each in left) else name
 
-    def _move(self, pod: core_pb2.Pod, target: str, replicas: list[core_pb2.Pod]) -> Move | None:
+    def _move(self, pod: core_pb2.Pod, destination: str, replicas: list[core_pb2.Pod]) -> Move | None:
         source = pod.spec.node_name
         node = self._objects[core_pb2.Node].get(("", source))
-        if node is None or source == target or self._rests(pod, target):
+        if node is None or source == destination or self._rests(pod, destination):
             return None
         if not tolerates_taints(requirements_of(pod), observed_node(node)):
             # A cordon or a taint NoSchedule promises that running pods stay.
@@ -172,22 +172,26 @@ class Rebalancer:
         self._state.observe(pod, None)
         costs = self._state.costs(_replacement(pod))
         self._state.observe(None, pod)
-        if target not in costs:
+        if destination not in costs:
             return None
-        gain = costs.get(source, math.inf) - costs[target]
-        here, there = (sum(each.spec.node_name == name for each in replicas) for name in (source, target))
+        gain = costs.get(source, math.inf) - costs[destination]
+        here, there = (
+            sum(each.spec.node_name == name for each in replicas) for name in (source, destination)
+        )
         if gain > 0 and here - there >= 2:
             return Move(
-                pod, target, f"{source} has {here} of its {len(replicas)} replicas, {target} has {there}"
+                pod,
+                destination,
+                f"{source} has {here} of its {len(replicas)} replicas, {destination} has {there}",
             )
         if gain == math.inf:
-            return Move(pod, target, f"{source} no longer meets its constraints")
-        why = f"{target} is less loaded, or meets more of its preferences"
-        return Move(pod, target, why) if gain >= _CLEAR_GAIN else None
+            return Move(pod, destination, f"{source} no longer meets its constraints")
+        why = f"{destination} is less loaded, or meets more of its preferences"
+        return Move(pod, destination, why) if gain >= _CLEAR_GAIN else None
 
-    def _rests(self, pod: core_pb2.Pod, target: str) -> bool:
+    def _rests(self, pod: core_pb2.Pod, destination: str) -> bool:
         moved_at = _arrival(pod)[0]
-        return self._is_recent(moved_at) and moved_at >= self._ready_since(target)
+        return self._is_recent(moved_at) and moved_at >= self._ready_since(destination)
 
     def _is_recent(self, moment: float) -> bool:
         return bool(moment) and self._now - moment < REST_SECONDS

@@ -35,17 +35,17 @@ class NodeRejection(NamedTuple):
 
 @dataclass(frozen=True)
 class Unschedulable:
-    """Why no node can take a pod: one rejection per node, in order of their names."""
+    """The reasons why no node can take a pod: one rejection per node, in order of their names."""
 
     rejections: tuple[NodeRejection, ...]
     #: The reason, where it does not depend on the node.
     cause: str = ""
 
     def summary(self) -> str:
-        """`0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.`
+        """Return a line such as `0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.`
 
-        A node counts only under the first filter that rejected it: missing cpu does not matter on a node
-        that is cordoned. Of resources, it counts under each that is short.
+        A node counts only under the first filter that rejected it: missing cpu does not matter on a node that
+        is cordoned. Of resources, it counts under each that is short.
         """
         return self._summary
 
@@ -74,7 +74,8 @@ class Unschedulable:
         return f"{self.summary()} {shown}{more}".strip()
 
     def details(self) -> tuple[str, ...]:
-        """One line per node with every reason: `n1: Insufficient cpu: requested 2, free 0.5 of 4`."""
+        """Return one line per node with every reason, such as `n1: Insufficient cpu: requested 2, free 0.5 of
+        4`."""
         return tuple(f"{each.node}: {'; '.join(map(str, each.reasons))}" for each in self.rejections)
 
 
@@ -112,7 +113,8 @@ class _Ranking:
 
 
 class NodeChooser:
-    """Its answers depend only on how the cluster is now, not on earlier questions or the order of nodes."""
+    """Chooses the node for each pod. Its answers depend only on how the cluster is now, not on earlier
+    questions or the order of nodes."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -157,7 +159,7 @@ class NodeChooser:
     def scores(
         self, pod: ObservedPod, states: Sequence[CycleState], suitable: Collection[str]
     ) -> list[Score]:
-        """Of each of these nodes that the pod fits."""
+        """Return the score of each of these nodes that the pod fits."""
         if any(state.rejection for state in states):
             return []
         self.work += len(suitable)
@@ -165,7 +167,7 @@ class NodeChooser:
         return self._with_plugins(pod, states, (score(pod.requirements, node) for node in nodes))
 
     def explain(self, pod: ObservedPod, states: Sequence[CycleState]) -> Unschedulable:
-        """For a pod that fits nowhere: every constraint that each node fails."""
+        """Return every constraint that each node fails, for a pod that fits nowhere."""
         names = sorted(self._cluster.empty_nodes)
         self.work += len(names)
         if cause := next((state.rejection for state in states if state.rejection), ""):
@@ -201,7 +203,8 @@ class NodeChooser:
     def _with_plugins(
         self, pod: ObservedPod, states: Sequence[CycleState], scores: Iterable[Score]
     ) -> list[Score]:
-        """Return those that the plugins allow, with their costs and that of the pod's replicas."""
+        """Return the scores of the nodes that the plugins allow, with the plugins' costs and that of the
+        pod's replicas added."""
         allowed, node = list(scores), self._cluster.node
         for state in states:
             allowed = [each for each in allowed if state.allows(node(each.name))]

@@ -21,7 +21,8 @@ NOT_READY_COST = 10.0
 
 
 class Score(NamedTuple):
-    """Lower is better. The name makes the order of equal nodes definite."""
+    """The score of a node for a pod. Lower is better, and the name makes the order of equal nodes
+    definite."""
 
     cost: float
     pod_count: int
@@ -58,5 +59,5 @@ def _preference_cost(requirements: PodRequirements, node: ObservedNode) -> float
 
 
 def _fraction(used: int, allocatable: int) -> float:
-    """Return a node that has none of the resource counts as full."""
+    """Return the fraction of a resource that is used. A node that has none of it counts as full."""
     return used / allocatable if allocatable > 0 else 1.0

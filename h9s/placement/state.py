@@ -55,7 +55,8 @@ class Binding(NamedTuple):
 
 
 class SchedulingCycle(NamedTuple):
-    """The decisions of one round. `gated`: pods with scheduling gates whose condition does not say so."""
+    """The decisions of one round. `gated` are the pods with scheduling gates whose condition does not say
+    so."""
 
     bindings: list[Binding]
     unschedulable: list[tuple[core_pb2.Pod, Unschedulable]]
@@ -82,7 +83,8 @@ class _PendingPod:
 
 
 class SchedulingState:
-    """Updated by the `observe_*` methods; `schedule` decides a round."""
+    """The scheduler's view of the cluster. The `observe_*` methods keep it current, and `schedule` decides a
+    round."""
 
     def __init__(self) -> None:
         self._nodes: dict[str, core_pb2.Node] = {}
@@ -130,7 +132,8 @@ class SchedulingState:
     # -- changes
 
     def observe(self, old: Any, new: Any) -> None:
-        """An object of one of `ALL_CLASSES` has been created (`old` is None), changed or deleted."""
+        """Note that an object of one of `ALL_CLASSES` has been created (`old` is None), changed or
+        deleted."""
         match old if new is None else new:
             case core_pb2.Pod():
                 self.observe_pod(old, new)
@@ -146,7 +149,7 @@ class SchedulingState:
                 self.observe_storage(old, new)
 
     def observe_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
-        """A node has been created, changed or deleted."""
+        """Note that a node has been created, changed or deleted."""
         if new is None:
             assert old is not None
             name, empty = old.metadata.name, None
@@ -160,7 +163,7 @@ class SchedulingState:
             self._retry_unschedulable()
 
     def observe_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
-        """A pod has been created, changed or deleted."""
+        """Note that a pod has been created, changed or deleted."""
         pod = new if new is not None else old
         assert pod is not None
         key = key_of(pod)
@@ -182,7 +185,7 @@ class SchedulingState:
             self._enqueue(key, new)
 
     def observe_storage(self, old: Any, new: Any) -> None:
-        """A claim, a volume or a storage class has been created, changed or deleted."""
+        """Note that a claim, a volume or a storage class has been created, changed or deleted."""
         self._storage.observe(old, new)
         retried = [
             key
@@ -194,7 +197,7 @@ class SchedulingState:
             self._waiting[key] = self._unschedulable.pop(key)
 
     def observe_namespace(self, old: core_pb2.Namespace | None, new: core_pb2.Namespace | None) -> None:
-        """A namespace has been created, changed or deleted."""
+        """Note that a namespace has been created, changed or deleted."""
         known = self._cluster.counts.namespaces
         if new is None:
             assert old is not None
@@ -250,12 +253,12 @@ class SchedulingState:
         return cycle
 
     def forget_victims(self, pod: core_pb2.Pod) -> None:
-        """The pod's preemption has failed: its victims stay, and it is decided again."""
+        """Take back a preemption that has failed. The pod's victims stay, and the pod is decided again."""
         self._pardon([victim for victim, key in self._condemned.items() if key == key_of(pod)])
 
     def forget_assumed(self, pod: core_pb2.Pod) -> None:
-        """The binding has failed: the pod waits again. Does nothing if the pod has been seen with a node or
-        deleted in the meantime."""
+        """Take back a binding that has failed, so that the pod waits again. This does nothing if the pod has
+        been seen with a node or deleted in the meantime."""
         key = key_of(pod)
         pending = self._assumed.get(key)
         if pending is not None and pending.pod.metadata.uid == pod.metadata.uid:
@@ -265,7 +268,7 @@ class SchedulingState:
             self._waiting[key] = pending
 
     def forget_all_assumed(self) -> None:
-        """As `forget_assumed` and `forget_victims`, for all pods."""
+        """Do what `forget_assumed` and `forget_victims` do, for all pods."""
         for pending in list(self._assumed.values()):
             self.forget_assumed(pending.pod)
         self._pardon(list(self._condemned))
@@ -273,14 +276,14 @@ class SchedulingState:
     # -- questions
 
     def try_pod(self, pod: core_pb2.Pod) -> str | Unschedulable:
-        """Return the node that a pod without one would get now, without preemption, or why none. Changes
-        nothing."""
+        """Return the node that a pod without one would get now, without preemption, or why it would get none.
+        This changes nothing."""
         observed, states = self._ask(pod)
         return self._best(pod, observed, states) or self._chooser.explain(observed, states)
 
     def costs(self, pod: core_pb2.Pod) -> dict[str, float]:
         """Return the cost of each node that a pod without one fits now. Lower is better; 1 is what a full
-        node costs more than an empty one. Changes nothing."""
+        node costs more than an empty one. This changes nothing."""
         observed, states = self._ask(pod)
         scores = self._chooser.scores(observed, states, self._chooser.suitable(observed.requirements))
         return {each.name: each.cost for each in sorted(scores)}
@@ -290,7 +293,8 @@ class SchedulingState:
         return self._assigned.values()
 
     def spared(self, pod: core_pb2.Pod, node_name: str) -> int:
-        """As `Preemption.spared`."""
+        """Return how many pods of the node cannot be victims of this one, although their priority is
+        lower."""
         return self._preemption.spared(pod, node_name)
 
     def _ask(self, pod: core_pb2.Pod) -> tuple[ObservedPod, list[CycleState]]:
@@ -343,7 +347,9 @@ class SchedulingState:
             # A node with a replica has the images too, but the replicas should stay apart.
             replicas = self._cluster.pods_per_owner.get(observed.owner, ())
             costs = [
-                (it.cost + PULL_COST * (it.name == best), it.name) for it in scores if it.name not in replicas
+                (it.cost + PULL_COST if it.name == best else it.cost, it.name)
+                for it in scores
+                if it.name not in replicas
             ]
             if (chosen := min(costs)[1]) != best:
                 return chosen
@@ -493,7 +499,7 @@ class SchedulingState:
             self._storage.add_pod(key, observed.claims, node_name)
 
     def _unassign(self, key: Key, *, frees: bool = True) -> None:
-        """`frees`: whether unschedulable pods may fit now."""
+        """Take a pod from its node. `frees` says whether unschedulable pods may fit now."""
         if (observed := self._cluster.remove(key)) is not None:
             del self._assigned[key]
             self._condemned.pop(key, None)

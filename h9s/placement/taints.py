@@ -65,12 +65,12 @@ T = TypeVar("T", bound=TaintLike)
 
 
 def read_taint(taint: placement_pb2.Taint) -> Taint:
-    """Return the tuple of a message."""
+    """Convert a taint from a message to a tuple."""
     return Taint(taint.key, taint.value, taint.effect)
 
 
 def read_toleration(toleration: placement_pb2.Toleration) -> Toleration:
-    """Return the tuple of a message."""
+    """Convert a toleration from a message to a tuple."""
     return Toleration(toleration.key, toleration.operator, toleration.value, toleration.effect)
 
 
@@ -117,6 +117,6 @@ def seconds_tolerated(
 
 
 def describe(taint: TaintLike) -> str:
-    """`key=value:NoSchedule`, or `key:NoSchedule` where there is no value."""
+    """Format a taint as `key=value:NoSchedule`, or as `key:NoSchedule` if it has no value."""
     value = f"={taint.value}" if taint.value else ""
     return f"{taint.key}{value}:{taint.effect}"

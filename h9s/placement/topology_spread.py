@@ -19,7 +19,7 @@ _UNMET = "didn't match pod topology spread constraints"
 
 
 def pre_filter(pod: PodInfo, requirements: PodRequirements, pods: PodCounts) -> TopologySpreadState | None:
-    """None if the pod has no constraint."""
+    """Return the plugin's state for a pod, or None if the pod has no constraint."""
     states = [_state(each, pod, requirements, pods) for each in pod.spread_constraints]
     return TopologySpreadState(states) if states else None
 
@@ -66,7 +66,7 @@ class ConstraintState(NamedTuple):
         )
 
     def reason(self, node: ObservedNode) -> Reason:
-        """Return why it cannot."""
+        """Return why the node cannot take the pod."""
         constraint, counts, _ = self
         if constraint.topology_key not in node.labels:
             detail = f"{_UNMET}: there is no label {constraint.topology_key}"
@@ -91,7 +91,7 @@ class ConstraintState(NamedTuple):
 
 
 class TopologySpreadState(NamedTuple):
-    """A `CycleState`."""
+    """The `CycleState` of topology spread constraints."""
 
     constraints: Sequence[ConstraintState]
     rejection: str = ""
@@ -107,8 +107,8 @@ class TopologySpreadState(NamedTuple):
         return [each.reason(node) for each in self.constraints if not each.allows(node)]
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
-        """For constraints that are not required: 0 in the emptiest domains; a node in no domain costs as
-        much as one in the fullest."""
+        """Return each node's cost by the constraints that are not required. It is 0 in the emptiest domains,
+        and a node in no domain costs as much as one in the fullest."""
         costs = [0.0] * len(nodes)
         for constraint, counts, _ in self.constraints:
             if constraint.is_required:

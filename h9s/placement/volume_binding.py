@@ -39,8 +39,8 @@ class PodClaims(NamedTuple):
 
 
 class ClaimBinding(NamedTuple):
-    """What the scheduler has decided for a claim: to reserve `volume` for it, or to `provision` one on the
-    pod's node. Neither for a claim that is bound already."""
+    """The scheduler's decision for a claim: to reserve `volume` for it, or to `provision` one on the pod's
+    node. Neither is set for a claim that is bound already."""
 
     claim: Claim
     volume: Volume | None = None
@@ -88,7 +88,8 @@ def claims_of_pod(pod: core_pb2.Pod) -> PodClaims | None:
 
 
 class VolumeBinding(Generic[K]):
-    """For one round. A volume that is reserved for one pod's claim is not given to another."""
+    """The plugin for volumes during one round. A volume that is reserved for one pod's claim is not given to
+    another."""
 
     def __init__(
         self,
@@ -98,8 +99,12 @@ class VolumeBinding(Generic[K]):
         assumed: Iterable[tuple[str, ClaimBinding]] = (),
         nodes_using: Callable[[ClaimKey], Iterable[str]] = lambda _: (),
     ) -> None:
-        """`pod_claims`: of pending pods that have claims. `assumed`: node names and bindings that are being
-        written, and not in `objects` yet. `nodes_using`: the nodes of the pods that use a claim."""
+        """Begin a round.
+
+        `pod_claims` has the claims of the pending pods that have any. `assumed` are the node names and
+        bindings that are being written, and are not in `objects` yet. `nodes_using` returns the nodes of the
+        pods that use a claim.
+        """
         self._objects = objects
         self._pod_claims = pod_claims
         self._nodes_using = nodes_using
@@ -116,7 +121,7 @@ class VolumeBinding(Generic[K]):
         return self._claim_bindings.get(pod, ())
 
     def pre_filter(self, pod: K) -> _VolumeBindingState | None:
-        """None if the pod has no claims."""
+        """Return the plugin's state for a pod, or None if the pod has no claims."""
         pod_claims = self._pod_claims.get(pod)
         if pod_claims is None:
             return None
@@ -132,7 +137,7 @@ class VolumeBinding(Generic[K]):
         )
 
     def reserve(self, pod: K, node: ObservedNode) -> None:
-        """The pod gets this node."""
+        """Reserve the volumes for a pod that gets this node."""
         state = self.pre_filter(pod)
         if state is None:
             return
@@ -205,13 +210,13 @@ class _ClaimState:
 
     @property
     def needs_copy(self) -> bool:
-        """Whether a volume that is provisioned for it takes room on a node that is not chosen yet."""
+        """Whether a volume that is provisioned for the claim takes room on a node that is not chosen yet."""
         found = self.storage_class
         return found is not None and found.provisioner == replication.PROVISIONER and not self.selected_node
 
 
 class _VolumeBindingState:
-    """A `CycleState`."""
+    """The `CycleState` of a pod's claims."""
 
     def __init__(self, *, rejection: str = "", claims: Sequence[_ClaimState] = ()) -> None:
         self.rejection = rejection
@@ -229,7 +234,7 @@ class _VolumeBindingState:
             replication.is_replicated, filter(None, (each.bound_volume for each in self._claims))
         )
         primaries = [each.metadata.labels.get(storage.HOSTNAME_LABEL) for each in volumes]
-        return [_SWITCHOVER_COST * any(each != node.name for each in primaries) for node in nodes]
+        return [_SWITCHOVER_COST if any(each != node.name for each in primaries) else 0.0 for node in nodes]
 
     def bind(self, node: ObservedNode) -> tuple[tuple[ClaimBinding, ...], list[Reason]]:
         """Return what the claims would be bound to on the node, and why some cannot be bound there."""

@@ -14,7 +14,8 @@ CLASSES = (volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume, volu
 
 
 class StorageCache:
-    """Updated with each change, in order."""
+    """The claims, volumes and storage classes, and the pods that use each claim. It must be told of each
+    change, in order."""
 
     def __init__(self) -> None:
         self._claims: dict[ClaimKey, volumes_pb2.PersistentVolumeClaim] = {}
@@ -29,7 +30,7 @@ class StorageCache:
         self._pods: defaultdict[ClaimKey, dict[ClaimKey, str]] = defaultdict(dict)
 
     def observe(self, old: Any, new: Any) -> None:
-        """An object of one of `CLASSES` has been created, changed or deleted."""
+        """Note that an object of one of `CLASSES` has been created, changed or deleted."""
         obj = old if new is None else new
         metadata = obj.metadata
         objects: Any
@@ -58,12 +59,12 @@ class StorageCache:
             self._volumes_by_claim[claim_ref_of(new)][new.metadata.name] = new
 
     def add_pod(self, pod: ClaimKey, claims: PodClaims, node: str) -> None:
-        """A pod with these claims has been assigned to a node."""
+        """Note that a pod with these claims has been assigned to a node."""
         for claim in claims.claims:
             self._pods[claim][pod] = node
 
     def remove_pod(self, pod: ClaimKey, claims: PodClaims) -> None:
-        """The pod has no node any more."""
+        """Note that the pod has no node any more."""
         for claim in claims.claims:
             self._pods[claim].pop(pod, None)
             if not self._pods[claim]:

@@ -89,7 +89,7 @@ def allows_node(storage_class: volumes_pb2.StorageClass, name: str, labels: Mapp
 
 
 def capacity(volume: volumes_pb2.PersistentVolume) -> int:
-    """In bytes; 0 if the quantity is not valid."""
+    """Return the volume's capacity in bytes, or 0 if the quantity is not valid."""
     return _bytes(volume.spec.capacity) or 0
 
 

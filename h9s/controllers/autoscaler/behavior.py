@@ -77,7 +77,7 @@ def limited(
     desired: int,
     now: float,
 ) -> int:
-    """`desired`, limited by the scaling policies."""
+    """Return the `desired` number of replicas, limited by the scaling policies."""
     if desired > current:
         return max(current, min(desired, _bound(behavior.scale_up, changes, current, now, up=True)))
     return min(current, max(desired, _bound(behavior.scale_down, changes, current, now, up=False)))

@@ -20,7 +20,7 @@ DEFAULT_INTERVAL_SECONDS = 15.0
 
 
 class AutoscalerController(Controller[Key]):
-    """Keys are those of HorizontalPodAutoscalers."""
+    """Scales workloads by the usage of their pods. Its keys are those of HorizontalPodAutoscalers."""
 
     name: ClassVar[str] = "horizontalpodautoscaler"
     events_on = autoscaling_pb2.HorizontalPodAutoscaler

@@ -28,9 +28,12 @@ ABLE, ACTIVE, LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
 
 @dataclass(frozen=True)
 class ObservedAutoscaler:
-    """An autoscaler, its target (None if it does not exist) and the target's pods, all at one revision of
-    the store. `usages`: by the pod's uid. `now`: seconds since 1970. `target_problem`: why there is
-    no target, if not because it is missing."""
+    """An autoscaler, its target (None if it does not exist) and the target's pods, all at one revision of the
+    store.
+
+    `usages` are keyed by the pod's uid. `now` is in seconds since 1970. `target_problem` says why there is no
+    target, if not because it is missing.
+    """
 
     autoscaler: autoscaling_pb2.HorizontalPodAutoscaler
     target: Target | None
@@ -42,7 +45,7 @@ class ObservedAutoscaler:
 
 
 def decide(observed: ObservedAutoscaler) -> tuple[Decision, History]:
-    """One commit that scales the target and updates the status; and the new history."""
+    """Return one commit that scales the target and updates the status, and the new history."""
     round_ = _Round(observed)
     round_.work()
     return round_.decision(), round_.history

@@ -47,8 +47,8 @@ class Source(NamedTuple):
 
 @dataclass(frozen=True)
 class Proposal:
-    """How many replicas one metric recommends, and its current value. `average`: in millicores or bytes.
-    `utilization`: in percent of the requests, if that is the target."""
+    """The number of replicas that one metric recommends, and its current value. `average` is in millicores or
+    bytes. `utilization` is in percent of the requests, if that is the target."""
 
     replicas: int
     average: int
@@ -87,8 +87,8 @@ def propose(
     tolerance: Tolerance,
     now: float,
 ) -> Proposal:
-    """Return the recommendation of the metric. `usages`: by the pod's uid. `current`: the target's
-    `spec.replicas`. Raises InvalidError if no usage is known or a request is missing."""
+    """Return the recommendation of the metric. `usages` are keyed by the pod's uid, and `current` is the
+    target's `spec.replicas`. Raises InvalidError if no usage is known or a request is missing."""
     groups = _grouped(source, members, usages, now)
     if not groups.used:
         raise InvalidError(
@@ -122,8 +122,11 @@ def _replicas(
     current: int,
     tolerance: Tolerance,
 ) -> int:
-    """`worth`: the target usage of each pod. `full`: the usage that is assumed for pods without
-    measurements when replicas would be removed."""
+    """Return the number of replicas that brings the usage to its target.
+
+    `worth` is the target usage of each pod. `full` is the usage that is assumed for pods without measurements
+    when replicas would be removed.
+    """
     ratio = _ratio(groups.used, worth)
     counts_unready = bool(groups.unready) and ratio > 1
     if not counts_unready and not groups.missing:

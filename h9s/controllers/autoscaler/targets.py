@@ -69,7 +69,7 @@ def replicas_of(target: Target) -> tuple[int, int]:
 
 
 def pod_selector(target: Target) -> Selector:
-    """Selects the target's pods."""
+    """Return the selector of the target's pods."""
     if isinstance(target, CustomTarget):
         return target.selector
     return Selector.from_spec(target.spec.selector)

@@ -15,7 +15,7 @@ from h9s.controllers.workloads import WorkloadController
 
 
 class DaemonSetController(WorkloadController):
-    """Keys are those of DaemonSets."""
+    """Keeps one pod of each DaemonSet on every suitable node. Its keys are those of DaemonSets."""
 
     name: ClassVar[str] = "daemonset"
     events_on = apps_pb2.DaemonSet

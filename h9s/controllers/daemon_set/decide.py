@@ -21,7 +21,7 @@ from h9s.api.workloads.pod_templates import HASH_LABEL, REVISION_LABEL
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.controller_revisions import History, count_collision, history_of
-from h9s.controllers.daemon_set.nodes import new_pod, suitability, target_node_of
+from h9s.controllers.daemon_set.nodes import intended_node_of, new_pod, suitability
 from h9s.controllers.daemon_set.steps import DaemonSetState, NodePods, Steps, next_steps
 from h9s.controllers.decision import (
     BATCH_SIZE,
@@ -77,7 +77,7 @@ class ObservedDaemonSet:
     """A DaemonSet, all nodes, and its pods and revisions, all at one revision of the store.
 
     `pods` and `revisions` include objects of its namespace without a controller, and `revisions` any that
-    has the name of the next one. `now`: seconds since 1970.
+    has the name of the next one. `now` is in seconds since 1970.
     """
 
     daemon_set: apps_pb2.DaemonSet
@@ -90,7 +90,7 @@ class ObservedDaemonSet:
 
 
 def decide(observed: ObservedDaemonSet) -> Decision:
-    """One commit that adopts and releases objects, or creates pods, or deletes pods, and updates the
+    """Return one commit that adopts and releases objects, or creates pods, or deletes pods, and updates the
     status."""
     daemon_set = observed.daemon_set
     if daemon_set.metadata.HasField("deletion_timestamp") or not observed.namespace_active:
@@ -115,7 +115,7 @@ def decide(observed: ObservedDaemonSet) -> Decision:
 def _view(observed: ObservedDaemonSet, held: Sequence[core_pb2.Pod], history: History) -> DaemonSetState:
     by_node: defaultdict[str, list[core_pb2.Pod]] = defaultdict(list)
     for pod in held:
-        by_node[target_node_of(pod)].append(pod)
+        by_node[intended_node_of(pod)].append(pod)
     template = observed.daemon_set.spec.template.spec
     return DaemonSetState(
         daemon_set=observed.daemon_set,
@@ -130,13 +130,13 @@ def _view(observed: ObservedDaemonSet, held: Sequence[core_pb2.Pod], history: Hi
 
 
 def _stranded(observed: ObservedDaemonSet, held: Sequence[core_pb2.Pod]) -> list[core_pb2.Pod]:
-    """Unscheduled pods whose node was deleted."""
+    """Return the unscheduled pods whose node was deleted."""
     names = {node.metadata.name for node in observed.nodes}
     return [
         pod
         for pod in held
         if not pod.spec.node_name
-        and target_node_of(pod) not in ("", *names)
+        and intended_node_of(pod) not in ("", *names)
         and not pod.metadata.HasField("deletion_timestamp")
     ]
 
@@ -149,10 +149,10 @@ def _commit(
     *,
     most: int = BATCH_SIZE,
 ) -> Decision:
-    """One commit with the changes and the new status.
+    """Return one commit with the changes and the new status.
 
-    If the stored status is outdated and happens to equal the new one, the commit only corrects the status.
-    If the apiserver refuses new pods, half as many are tried.
+    If the stored status is outdated and happens to equal the new one, the commit only corrects the status. If
+    the apiserver refuses new pods, half as many are tried.
     """
     daemon_set = view.daemon_set
     creating = steps.create[:most]

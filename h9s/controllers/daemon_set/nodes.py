@@ -30,7 +30,8 @@ class NodeSuitability(NamedTuple):
 
 
 def suitability(template: core_pb2.PodSpec, node: core_pb2.Node) -> NodeSuitability:
-    """Whether the template fits the node. A taint with effect NoSchedule does not evict pods."""
+    """Return whether a pod of the template should run on the node, and may stay there. A taint with effect
+    NoSchedule does not evict pods."""
     if template.node_name not in ("", node.metadata.name) or not node_affinity.matches(template, node):
         return NodeSuitability(should_run=False, may_stay=False)
     tolerations = (*template.tolerations, *_daemon_tolerations(template))
@@ -41,7 +42,7 @@ def suitability(template: core_pb2.PodSpec, node: core_pb2.Node) -> NodeSuitabil
     return NodeSuitability(should_run=not refused, may_stay=True)
 
 
-def target_node_of(pod: core_pb2.Pod) -> str:
+def intended_node_of(pod: core_pb2.Pod) -> str:
     """Return the pod's node, or the one that its node affinity names; "" if it may run on several."""
     if pod.spec.node_name:
         return pod.spec.node_name

@@ -38,7 +38,8 @@ class NodePods:
 
 @dataclass(frozen=True)
 class DaemonSetState:
-    """A DaemonSet and all nodes. `hash`: of its current template. `now`: seconds since 1970."""
+    """A DaemonSet and all nodes. `hash` is that of its current template, and `now` is in seconds since
+    1970."""
 
     daemon_set: apps_pb2.DaemonSet
     nodes: Sequence[NodePods]
@@ -62,8 +63,8 @@ class DaemonSetState:
 
 @dataclass
 class Steps:
-    """Names of nodes to create pods on, and pods to delete. `depends_on`: pods whose state the deletions
-    rely on."""
+    """The names of nodes to create pods on, and the pods to delete. `depends_on` are the pods whose state the
+    deletions rely on."""
 
     create: list[str] = field(default_factory=list)
     delete: list[core_pb2.Pod] = field(default_factory=list)
@@ -147,7 +148,7 @@ def _surge(view: DaemonSetState, wanted: Sequence[NodePods], steps: Steps, max_s
 
 
 def _limits(view: DaemonSetState) -> tuple[int, int]:
-    """maxSurge and maxUnavailable in nodes. At least one of them is more than 0."""
+    """Return maxSurge and maxUnavailable in nodes. At least one of them is more than 0."""
     rolling = view.daemon_set.spec.update_strategy.rolling_update
     total = sum(node.suitability.should_run for node in view.nodes)
     surge = int_or_string.resolve(rolling.max_surge, total, round_up=True)

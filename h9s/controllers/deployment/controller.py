@@ -22,10 +22,10 @@ from h9s.controllers.workloads import WorkloadController
 
 
 class DeploymentController(WorkloadController):
-    """Keys are those of Deployments.
+    """Rolls Deployments out through their ReplicaSets. Its keys are those of Deployments.
 
-    With the strategy Recreate, a new version waits for all old pods, even on a lost node, as in Kubernetes.
-    A stack's only writer is the exception, because its owner has not asked for that strategy. The exception
+    With the strategy Recreate, a new version waits for all old pods, even on a lost node, as in Kubernetes. A
+    stack's only writer is the exception, because its owner has not asked for that strategy. The exception
     applies only if an anti-affinity keeps the new pod off the old pod's machine.
     """
 

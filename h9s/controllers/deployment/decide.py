@@ -26,7 +26,7 @@ from h9s.controllers.deployment.status import is_complete, observed_status, seco
 
 @dataclass
 class DesiredReplicaSets:
-    """The desired state of the ReplicaSets. `replica_sets`: as they were read; they are never modified."""
+    """The desired state of the ReplicaSets. `replica_sets` are as they were read, and are never modified."""
 
     deployment: apps_pb2.Deployment
     replica_sets: list[apps_pb2.ReplicaSet]
@@ -44,7 +44,7 @@ class DesiredReplicaSets:
         self.old = [rs for rs in revisions.by_age(self.replica_sets) if rs is not self.new]
 
     def scale(self) -> None:
-        """The Deployment's size has changed: scale the ReplicaSets in proportion, without a rollout."""
+        """Scale the ReplicaSets in proportion to the Deployment's new size, without a rollout."""
         self.sizes = rollout.scaled_sizes(self.limits, self.new, self.old)
 
     def add(self, created: apps_pb2.ReplicaSet) -> None:
@@ -55,8 +55,8 @@ class DesiredReplicaSets:
     def roll(self) -> None:
         """Scale up the new ReplicaSet within maxSurge, and scale down the old ones within maxUnavailable."""
         new = self._running()
-        self.sizes[new.metadata.uid] = rollout.target_of_new(self.limits, new, self.old)
-        for rs, size in zip(self.old, rollout.targets_of_old(self.limits, new, self.old), strict=True):
+        self.sizes[new.metadata.uid] = rollout.size_of_new(self.limits, new, self.old)
+        for rs, size in zip(self.old, rollout.sizes_of_old(self.limits, new, self.old), strict=True):
             self.sizes[rs.metadata.uid] = size
 
     def recreate(self, running: Iterable[core_pb2.Pod]) -> None:
@@ -77,7 +77,7 @@ class DesiredReplicaSets:
         )
 
     def decision(self, *, now: float) -> Decision:
-        """One commit with all changes."""
+        """Return one commit with all changes."""
         deployment, limits = self.deployment, self.limits
         changes: list[api_pb2.Operation] = []
         event_notes: list[EventNote] = []
@@ -137,7 +137,7 @@ class DesiredReplicaSets:
         return running
 
     def _expired(self) -> list[apps_pb2.ReplicaSet]:
-        """Old ReplicaSets without pods beyond the history limit, oldest revision first."""
+        """Return the old ReplicaSets without pods beyond the history limit, oldest revision first."""
         if not self.deployment.spec.HasField("revision_history_limit"):
             return []
         idle = [rs for rs in self.old if _is_idle(rs)]
@@ -164,9 +164,9 @@ def _is_idle(replica_set: apps_pb2.ReplicaSet) -> bool:
 class ObservedDeployment:
     """A Deployment with ReplicaSets and pods, all at one revision of the store.
 
-    `replica_sets`: those that it controls, those without a controller, and the one, if any, that already has
-    the name of its next ReplicaSet. `pods`: those of their pods that the strategy Recreate waits for. `now`:
-    seconds since 1970.
+    `replica_sets` are those that it controls, those without a controller, and the one, if any, that already
+    has the name of its next ReplicaSet. `pods` are those of their pods that the strategy Recreate waits for.
+    `now` is in seconds since 1970.
     """
 
     deployment: apps_pb2.Deployment
@@ -176,8 +176,8 @@ class ObservedDeployment:
 
 
 def decide(observed: ObservedDeployment) -> Decision:
-    """One commit that adopts and releases ReplicaSets, or scales them, rolls out and cleans up as far as
-    possible now, and updates the status."""
+    """Return one commit that adopts and releases ReplicaSets, or scales them, rolls out and cleans up as far
+    as possible now, and updates the status."""
     deployment = observed.deployment
     if deployment.metadata.HasField("deletion_timestamp"):
         return NOTHING_TO_DO
@@ -185,20 +185,20 @@ def decide(observed: ObservedDeployment) -> Decision:
     claimed = claim_objects(deployment, selector, observed.replica_sets)
     if claimed.adopt or claimed.release:
         return Decision((operations.unchanged(deployment), *adopt_and_release(deployment, claimed)))
-    plan = DesiredReplicaSets(deployment, list(claimed.held))
-    if deployment.spec.paused or rollout.is_scaling(plan.limits, claimed.held):
+    desired = DesiredReplicaSets(deployment, list(claimed.held))
+    if deployment.spec.paused or rollout.is_scaling(desired.limits, claimed.held):
         # Halfway through a Recreate, all ReplicaSets have the size 0, and scaling would start the new one.
-        is_halfway = plan.new is not None and not any(rs.spec.replicas for rs in claimed.held)
-        if not (is_halfway and rollout.is_recreated(deployment) and plan.has_old_pods(observed.pods)):
-            plan.scale()
-        return plan.decision(now=observed.now)
-    if plan.new is None:
+        is_halfway = desired.new is not None and not any(rs.spec.replicas for rs in claimed.held)
+        if not (is_halfway and rollout.is_recreated(deployment) and desired.has_old_pods(observed.pods)):
+            desired.scale()
+        return desired.decision(now=observed.now)
+    if desired.new is None:
         created = revisions.new_replica_set(deployment)
         if any(rs.metadata.name == created.metadata.name for rs in observed.replica_sets):
             return Decision((count_collision(deployment),))
-        plan.add(created)
+        desired.add(created)
     if rollout.is_recreated(deployment):
-        plan.recreate(observed.pods)
+        desired.recreate(observed.pods)
     else:
-        plan.roll()
-    return plan.decision(now=observed.now)
+        desired.roll()
+    return desired.decision(now=observed.now)

@@ -35,7 +35,7 @@ _NOT_INHERITED = frozenset(
 
 
 def by_age(replica_sets: Iterable[apps_pb2.ReplicaSet]) -> list[apps_pb2.ReplicaSet]:
-    """Oldest first."""
+    """Return the ReplicaSets sorted by their age, the oldest first."""
     return sorted(
         replica_sets,
         key=lambda rs: (rs.metadata.creation_timestamp.seconds, revision_of(rs), rs.metadata.name),

@@ -70,7 +70,7 @@ def available_of(replica_set: apps_pb2.ReplicaSet) -> int:
     return min(replica_set.spec.replicas, replica_set.status.available_replicas)
 
 
-def target_of_new(limits: RolloutLimits, new: apps_pb2.ReplicaSet, old: Sequence[apps_pb2.ReplicaSet]) -> int:
+def size_of_new(limits: RolloutLimits, new: apps_pb2.ReplicaSet, old: Sequence[apps_pb2.ReplicaSet]) -> int:
     """Return how many replicas the new ReplicaSet should have now, within maxSurge."""
     current = new.spec.replicas
     if current >= limits.desired:
@@ -79,7 +79,7 @@ def target_of_new(limits: RolloutLimits, new: apps_pb2.ReplicaSet, old: Sequence
     return current + max(0, min(allowed, limits.desired - current))
 
 
-def targets_of_old(
+def sizes_of_old(
     limits: RolloutLimits, new: apps_pb2.ReplicaSet, old: Sequence[apps_pb2.ReplicaSet]
 ) -> list[int]:
     """Return how many replicas each old ReplicaSet (oldest first) should have now.
@@ -88,15 +88,15 @@ def targets_of_old(
     available. The budget counts all old replicas as available. This is safe because unavailable ones use up
     the budget before available ones do.
     """
-    targets = [rs.spec.replicas for rs in old]
-    budget = available_of(new) + sum(targets) - limits.min_available
-    for removable in (lambda index: targets[index] - available_of(old[index]), targets.__getitem__):
+    sizes = [rs.spec.replicas for rs in old]
+    budget = available_of(new) + sum(sizes) - limits.min_available
+    for removable in (lambda index: sizes[index] - available_of(old[index]), sizes.__getitem__):
         for index in range(len(old)):
             surplus = min(budget, removable(index))
             if surplus > 0:
-                targets[index] -= surplus
+                sizes[index] -= surplus
                 budget -= surplus
-    return targets
+    return sizes
 
 
 def is_scaling(limits: RolloutLimits, replica_sets: Sequence[apps_pb2.ReplicaSet]) -> bool:
@@ -112,12 +112,15 @@ def is_scaling(limits: RolloutLimits, replica_sets: Sequence[apps_pb2.ReplicaSet
 def scaled_sizes(
     limits: RolloutLimits, new: apps_pb2.ReplicaSet | None, old: Sequence[apps_pb2.ReplicaSet]
 ) -> dict[str, int]:
-    """Return the new size of each ReplicaSet that has or gets replicas, by uid. `old`: oldest first."""
+    """Return the new size of each ReplicaSet that has or gets replicas, by uid. `old` must have the oldest
+    first."""
     everything = [*old, new] if new is not None else list(old)
     active = [rs for rs in everything if rs.spec.replicas]
+    if not everything:
+        return {}
     if len(active) <= 1:
-        only = active or everything[-1:]
-        return {rs.metadata.uid: limits.desired for rs in only}
+        only = active[0] if active else everything[-1]
+        return {only.metadata.uid: limits.desired}
     if new is not None and _is_saturated(new, limits):
         return {rs.metadata.uid: limits.desired if rs is new else 0 for rs in active}
     return _in_proportion(limits, active)
@@ -151,7 +154,8 @@ def _in_proportion(limits: RolloutLimits, active: list[apps_pb2.ReplicaSet]) -> 
 
 
 def _share(replica_set: apps_pb2.ReplicaSet, limits: RolloutLimits, left: int) -> int:
-    """One ReplicaSet's part of the change. `left`: the part of the change that is not distributed yet."""
+    """Return one ReplicaSet's part of the change. `left` is the part of the change that is not distributed
+    yet."""
     current = replica_set.spec.replicas
     if not limits.desired:
         return -current

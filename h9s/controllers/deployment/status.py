@@ -32,8 +32,8 @@ def observed_status(
     *,
     now: float,
 ) -> apps_pb2.DeploymentStatus:
-    """Return the status, computed from the ReplicaSets. `new`: the one with the current template, if it
-    exists. `now`: seconds since 1970."""
+    """Return the status, computed from the ReplicaSets. `new` is the one with the current template, if it
+    exists. `now` is in seconds since 1970."""
     everything = [*old, new] if new is not None else list(old)
     status = copy.deepcopy(deployment.status)
     status.observed_generation = deployment.metadata.generation
@@ -76,7 +76,8 @@ def is_complete(deployment: apps_pb2.Deployment, status: apps_pb2.DeploymentStat
 def seconds_until_deadline(
     deployment: apps_pb2.Deployment, status: apps_pb2.DeploymentStatus, now: float
 ) -> float | None:
-    """In how many seconds the rollout exceeds its progress deadline; None without a rollout or a deadline."""
+    """Return in how many seconds the rollout exceeds its progress deadline, or None without a rollout or a
+    deadline."""
     deadline = _deadline_seconds(deployment)
     progressing = conditions.get(status.conditions, PROGRESSING)
     if deadline is None or progressing is None or deployment.spec.paused:

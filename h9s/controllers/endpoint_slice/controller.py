@@ -98,7 +98,7 @@ class EndpointsController(Controller[Key]):
 
 
 def _watches_except_pods(cluster: Cluster) -> Sequence[Watch[Key]]:
-    """Services, Endpoints and slices."""
+    """Return the watches of Services, Endpoints and slices."""
     return (
         watch_own(cluster.services),
         watch_own(cluster.endpoints),

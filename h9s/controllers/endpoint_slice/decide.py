@@ -38,8 +38,11 @@ _OWN_LABELS = frozenset({MANAGED_BY_LABEL, HEADLESS_LABEL})
 
 @dataclass(frozen=True)
 class ObservedSlices:
-    """A Service with its pods, Endpoints and slices. `zones`: by node name. `is_taken`: whether a slice
-    with this name exists. `namespace_active`: whether objects can be created in the namespace."""
+    """A Service with its pods, Endpoints and slices.
+
+    `zones` are keyed by node name. `is_taken` says whether a slice with a given name exists, and
+    `namespace_active` whether objects can be created in the namespace.
+    """
 
     namespace: str
     name: str
@@ -63,9 +66,9 @@ def decide_slices(observed: ObservedSlices) -> Decision:
         return _clear(observed, FROM_PODS, services_pb2.Service, service)
     wanted = endpoints_of_pods(service, observed.pods, observed.zones)
     owner = SliceOwner(service, observed.name, FROM_PODS, labels_of(service, service))
-    planned = writes(owner, wanted, _slices_managed_by(observed, FROM_PODS), is_taken=observed.is_taken)
+    pending = writes(owner, wanted, _slices_managed_by(observed, FROM_PODS), is_taken=observed.is_taken)
     known = {pod.metadata.uid: pod for pod in observed.pods}
-    return _commit(planned, service, lambda endpoint: known[endpoint.target.uid])
+    return _commit(pending, service, lambda endpoint: known[endpoint.target.uid])
 
 
 def decide_mirrored(observed: ObservedSlices) -> Decision:
@@ -77,13 +80,13 @@ def decide_mirrored(observed: ObservedSlices) -> Decision:
     if not observed.namespace_active:
         return NOTHING_TO_DO
     owner = SliceOwner(endpoints, observed.name, FROM_ENDPOINTS, labels_of(endpoints, service))
-    planned = writes(
+    pending = writes(
         owner,
         mirrored_endpoints(endpoints),
         _slices_managed_by(observed, FROM_ENDPOINTS),
         is_taken=observed.is_taken,
     )
-    return _commit(planned, endpoints, lambda _: None)
+    return _commit(pending, endpoints, lambda _: None)
 
 
 def labels_of(obj: ApiObject, service: services_pb2.Service) -> dict[str, str]:
@@ -120,13 +123,13 @@ def _clear(
 
 
 def _commit(
-    planned: Iterable[SliceWrite],
+    pending: Iterable[SliceWrite],
     cause: ApiObject,
     pod_of: Callable[[EndpointValue], core_pb2.Pod | None],
 ) -> Decision:
-    """One commit with the first writes, as many as fit. Its changes enqueue the Service again, for the
+    """Return one commit with the first writes, as many as fit. Its changes enqueue the Service again, for the
     rest."""
-    chosen = list(islice(_within_reach(planned), _SLICES_PER_COMMIT))
+    chosen = list(islice(_within_reach(pending), _SLICES_PER_COMMIT))
     if not chosen:
         return NOTHING_TO_DO
     newly_ready = {
@@ -139,10 +142,10 @@ def _commit(
     return Decision((*guards, *map(_operation, chosen)))
 
 
-def _within_reach(planned: Iterable[SliceWrite]) -> Iterator[SliceWrite]:
+def _within_reach(pending: Iterable[SliceWrite]) -> Iterator[SliceWrite]:
     """Yield the first writes, with at most `_READY_PER_COMMIT` pods to check."""
     ready = 0
-    for write in planned:
+    for write in pending:
         ready += len(write.newly_ready)
         if ready > _READY_PER_COMMIT:
             return

@@ -29,8 +29,8 @@ MAX_MIRRORED = 1000
 def endpoints_of_pods(
     service: services_pb2.Service, selected: Iterable[core_pb2.Pod], zones: Mapping[str, str]
 ) -> Groups:
-    """Return the endpoints of the selected pods. A pod without a named port has only the other ports.
-    `zones`: by node name."""
+    """Return the endpoints of the selected pods. A pod without a named port has only the other ports. `zones`
+    are keyed by node name."""
     groups: defaultdict[Group, dict[EndpointId, EndpointValue]] = defaultdict(dict)
     families = _families(service)
     numbered = all(port.target_port.WhichOneof("value") == "int_value" for port in service.spec.ports)

@@ -33,7 +33,7 @@ MAX_ADDRESSES = 1000
 
 @dataclass(frozen=True)
 class ObservedEndpoints:
-    """A Service, its slices and its Endpoints. `namespace_active`: whether objects can be created in the
+    """A Service, its slices and its Endpoints. `namespace_active` says whether objects can be created in the
     namespace."""
 
     service: services_pb2.Service | None

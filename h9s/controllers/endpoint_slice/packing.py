@@ -34,8 +34,8 @@ MAX_ENDPOINTS = 100
 
 @dataclass(frozen=True)
 class SliceOwner:
-    """The owner of slices: the Service or Endpoints object. `service`: the Service's name. `managed_by`: the
-    value of the managed-by label. `labels`: further labels of the slices."""
+    """The owner of slices: the Service or Endpoints object. `service` is the Service's name, `managed_by` is
+    the value of the managed-by label, and `labels` are further labels of the slices."""
 
     obj: ApiObject
     service: str
@@ -45,7 +45,7 @@ class SliceOwner:
 
 @dataclass
 class SliceWrite:
-    """One slice to write: `before` is None for a new slice, `after` for one to delete. `newly_ready`:
+    """One slice to write: `before` is None for a new slice, `after` for one to delete. `newly_ready` are the
     endpoints that were not listed as ready before."""
 
     before: services_pb2.EndpointSlice | None
@@ -61,7 +61,7 @@ def writes(
     is_taken: Callable[[str], bool],
 ) -> Iterator[SliceWrite]:
     """Yield the writes that bring `slices`, all existing ones of this owner, to the wanted endpoints.
-    Deletions come last. `is_taken`: whether any slice with this name exists."""
+    Deletions come last. `is_taken` says whether any slice with a given name exists."""
     own = [each for each in slices if is_controlled_by(each, owner.obj)]
     leftovers = [each for each in slices if not is_controlled_by(each, owner.obj)]
     by_group: dict[Group, list[services_pb2.EndpointSlice]] = {group: [] for group in wanted}
@@ -158,8 +158,8 @@ def _labels(owner: SliceOwner) -> dict[str, str]:
 
 
 def _names(owner: SliceOwner, is_taken: Callable[[str], bool]) -> Iterator[str]:
-    """Names for new slices. They are derived from the owner: two controllers that decide on the same state
-    choose the same name, so that one of the commits fails."""
+    """Yield names for new slices. They are derived from the owner: two controllers that decide on the same
+    state choose the same name, so that one of the commits fails."""
     for number in count():
         digest = hashlib.sha256(f"{owner.managed_by}/{owner.obj.metadata.uid}/{number}".encode()).hexdigest()
         name = f"{owner.service}-{digest[:8]}"

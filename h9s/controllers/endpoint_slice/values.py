@@ -49,7 +49,7 @@ class EndpointValue(NamedTuple):
 
     @property
     def id(self) -> EndpointId:
-        """Identifies the endpoint when its other fields change."""
+        """The value that identifies the endpoint when its other fields change."""
         return self.addresses, self.target.uid
 
 
@@ -106,10 +106,10 @@ def write_target(into: meta_pb2.ObjectReference, target: TargetReference) -> Non
 
 
 def write_ports(
-    target: services_pb2.EndpointSlice | services_pb2.EndpointSubset, ports: Iterable[PortValue]
+    into: services_pb2.EndpointSlice | services_pb2.EndpointSubset, ports: Iterable[PortValue]
 ) -> None:
     """Fill the ports of a new slice or subset."""
     for port in ports:
-        target.ports.add(
+        into.ports.add(
             name=port.name, port=port.port, protocol=port.protocol, app_protocol=port.app_protocol or None
         )

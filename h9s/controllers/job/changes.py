@@ -22,7 +22,8 @@ _EXPIRED_DEADLINE = 1
 
 
 class JobChanges:
-    """Begins without changes except an up-to-date status. `decision` returns the commit."""
+    """The changes of one commit for a Job. At first it has only an up-to-date status, and `decision` returns
+    the commit."""
 
     def __init__(self, job_pods: JobPods, *, now: float) -> None:
         self.job_pods = job_pods
@@ -50,7 +51,8 @@ class JobChanges:
     # -- changes
 
     def count(self, ended: Iterable[core_pb2.Pod]) -> bool:
-        """Count terminated pods and remove their finalizer. False if this commit cannot take all of them."""
+        """Count terminated pods and remove their finalizer. Return False if this commit cannot take all of
+        them."""
         for pod in ended:
             if pod.metadata.uid in self._counted:
                 continue
@@ -62,8 +64,8 @@ class JobChanges:
         return True
 
     def delete(self, running: Sequence[core_pb2.Pod], *, as_failed: bool = False) -> bool:
-        """Delete running pods; they count as failed or not at all. False if this commit cannot take all of
-        them."""
+        """Delete running pods; they count as failed or not at all. Return False if this commit cannot take
+        all of them."""
         batch = first_batch(running[: max(self.capacity, 0)])
         self._bytes += sum(pod.ByteSize() for pod in batch)
         first = len(self._changes) + 1
@@ -96,7 +98,7 @@ class JobChanges:
         self.created += len(new)
 
     def set_condition(self, condition: meta_pb2.Condition, severity: EventSeverity | None = None) -> bool:
-        """Set the condition in the status, and record an event if `severity` is given. False if the
+        """Set the condition in the status, and record an event if `severity` is given. Return False if the
         condition is already set."""
         condition.last_update_time.CopyFrom(self.now)
         changed = conditions.set_condition(self.status.conditions, condition, self.now)

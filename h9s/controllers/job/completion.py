@@ -26,7 +26,7 @@ INTERIM = {FAILED: FAILURE_TARGET, COMPLETE: SUCCESS_CRITERIA_MET}
 
 def final_condition(job_pods: JobPods, *, now: float) -> meta_pb2.Condition | None:
     """Return the final condition that the Job will have; None if it is not finished. Once announced in the
-    status, it does not change any more. `now`: seconds since 1970."""
+    status, it does not change any more. `now` is in seconds since 1970."""
     for final, interim in INTERIM.items():
         decided = conditions.get(job_pods.job.status.conditions, interim)
         if decided is not None and decided.status == "True":
@@ -35,7 +35,7 @@ def final_condition(job_pods: JobPods, *, now: float) -> meta_pb2.Condition | No
 
 
 def seconds_until_deadline(job: batch_pb2.Job, now: float) -> float | None:
-    """For how many more seconds the Job may be active; None without a limit."""
+    """Return for how many more seconds the Job may be active, or None without a limit."""
     if not job.spec.HasField("active_deadline_seconds") or not job.status.HasField("start_time"):
         return None
     if job.spec.suspend or is_suspended(job):

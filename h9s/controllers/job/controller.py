@@ -18,7 +18,8 @@ from h9s.controllers.workloads import WorkloadController
 
 
 class JobController(WorkloadController):
-    """Keys are those of Jobs, existing or deleted. An empty name stands for tracked pods without a Job."""
+    """Runs the pods of Jobs, and counts them. Its keys are those of Jobs, existing or deleted. An empty name
+    stands for tracked pods without a Job."""
 
     name: ClassVar[str] = "job"
     events_on = batch_pb2.Job

@@ -42,7 +42,7 @@ _CLOCK_SECONDS = 60
 @dataclass(frozen=True)
 class ObservedJob:
     """A Job, its pods and the pods of its namespace without a controller, all at one revision of the store.
-    Pods of other controllers are ignored. `now`: seconds since 1970."""
+    Pods of other controllers are ignored. `now` is in seconds since 1970."""
 
     job: batch_pb2.Job
     pods: tuple[core_pb2.Pod, ...]
@@ -56,8 +56,8 @@ class ObservedJob:
 
 
 def decide(observed: ObservedJob) -> Decision:
-    """One commit that adopts and releases pods, or counts terminated pods, creates or deletes pods, and
-    updates the status."""
+    """Return one commit that adopts and releases pods, or counts terminated pods, creates or deletes pods,
+    and updates the status."""
     job, now = observed.job, observed.now
     if is_managed_elsewhere(job):
         return NOTHING_TO_DO
@@ -77,20 +77,20 @@ def decide(observed: ObservedJob) -> Decision:
         ]
         guard = operations.unchanged(job)
         return Decision((guard, *(adoptions + releases)[:BATCH_SIZE]))
-    plan = JobChanges(JobPods(job, claimed.held), now=now)
-    final = final_condition(plan.job_pods, now=now)
+    changes = JobChanges(JobPods(job, claimed.held), now=now)
+    final = final_condition(changes.job_pods, now=now)
     if final is not None:
-        return _finish(plan, final)
+        return _finish(changes, final)
     if job.spec.suspend:
-        return _suspend(plan)
-    _begin(plan)
+        return _suspend(changes)
+    _begin(changes)
     requeue_after = seconds_until_deadline(job, now)
-    if plan.count(_countable(plan.job_pods)):
+    if changes.count(_countable(changes.job_pods)):
         most = observed.most if observed.namespace_active else 0
-        wait = scaling.scale(plan, observed.backoff_seconds, now=now, most=most)
+        wait = scaling.scale(changes, observed.backoff_seconds, now=now, most=most)
         requeue_after = earliest(requeue_after, wait)
-    decision = plan.decision(requeue_after=requeue_after)
-    return _or_fewer(decision, observed, plan.created) if plan.created else decision
+    decision = changes.decision(requeue_after=requeue_after)
+    return _or_fewer(decision, observed, changes.created) if changes.created else decision
 
 
 def _or_fewer(decision: Decision, observed: ObservedJob, count: int) -> Decision:
@@ -121,51 +121,51 @@ def _is_stray(selector: Selector, pod: core_pb2.Pod) -> bool:
     return is_terminating and is_tracked(pod) and not selector.matches(pod.metadata.labels)
 
 
-def _finish(plan: JobChanges, final: meta_pb2.Condition) -> Decision:
+def _finish(changes: JobChanges, final: meta_pb2.Condition) -> Decision:
     """Stop all running pods, count all pods, then set the final condition."""
     interim = meta_pb2.Condition(
         type=INTERIM[final.type], status="True", reason=final.reason, message=final.message
     )
-    plan.set_condition(interim)
-    if plan.count(_ended(plan.job_pods)):
+    changes.set_condition(interim)
+    if changes.count(_ended(changes.job_pods)):
         # The logs of a failed Job's pods may show why it failed: such pods are stopped, but not deleted.
-        with_logs = [pod for pod in plan.job_pods.active if final.type == FAILED and has_run(pod)]
-        plan.end(with_logs)
-        others = [pod for pod in plan.job_pods.active if pod not in with_logs]
-        plan.delete(others, as_failed=final.type == FAILED)
-    if plan.is_quiet:
+        with_logs = [pod for pod in changes.job_pods.active if final.type == FAILED and has_run(pod)]
+        changes.end(with_logs)
+        others = [pod for pod in changes.job_pods.active if pod not in with_logs]
+        changes.delete(others, as_failed=final.type == FAILED)
+    if changes.is_quiet:
         if final.type == COMPLETE:
-            plan.status.completion_time.CopyFrom(plan.now)
-            plan.note("Normal", "Completed", "Job completed")
-        plan.set_condition(final, "Warning" if final.type == FAILED else None)
-    return plan.decision()
+            changes.status.completion_time.CopyFrom(changes.now)
+            changes.note("Normal", "Completed", "Job completed")
+        changes.set_condition(final, "Warning" if final.type == FAILED else None)
+    return changes.decision()
 
 
-def _suspend(plan: JobChanges) -> Decision:
+def _suspend(changes: JobChanges) -> Decision:
     """Delete all active pods. They do not count as failed."""
-    if plan.count(_countable(plan.job_pods)):
-        plan.delete(plan.job_pods.active)
+    if changes.count(_countable(changes.job_pods)):
+        changes.delete(changes.job_pods.active)
     suspended = meta_pb2.Condition(
         type=SUSPENDED, status="True", reason="JobSuspended", message="Job suspended"
     )
-    if not is_suspended(plan.job):
-        plan.set_condition(suspended, "Normal")
-    return plan.decision()
+    if not is_suspended(changes.job):
+        changes.set_condition(suspended, "Normal")
+    return changes.decision()
 
 
-def _begin(plan: JobChanges) -> None:
+def _begin(changes: JobChanges) -> None:
     """Set the start time when the Job starts, and again when it resumes after a suspension."""
-    if is_suspended(plan.job):
+    if is_suspended(changes.job):
         resumed = meta_pb2.Condition(
             type=SUSPENDED, status="False", reason="JobResumed", message="Job resumed"
         )
-        plan.set_condition(resumed, "Normal")
-        plan.status.start_time.CopyFrom(plan.now)
-    if plan.status.start_time.seconds > plan.now.seconds + _CLOCK_SECONDS:
+        changes.set_condition(resumed, "Normal")
+        changes.status.start_time.CopyFrom(changes.now)
+    if changes.status.start_time.seconds > changes.now.seconds + _CLOCK_SECONDS:
         # A clock was ahead when the Job started.
-        plan.status.start_time.CopyFrom(plan.now)
-    if not plan.status.HasField("start_time"):
-        plan.status.start_time.CopyFrom(plan.now)
+        changes.status.start_time.CopyFrom(changes.now)
+    if not changes.status.HasField("start_time"):
+        changes.status.start_time.CopyFrom(changes.now)
 
 
 def _expire(job: batch_pb2.Job, now: float) -> Decision:

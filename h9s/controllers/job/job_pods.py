@@ -87,12 +87,12 @@ class JobPods:
 
     @cached_property
     def active(self) -> list[core_pb2.Pod]:
-        """Those that are pending or running, and not being deleted."""
+        """The pods that are pending or running, and not being deleted."""
         return [pod for pod in self.held if pods.is_active(pod)]
 
     @cached_property
     def terminating(self) -> list[core_pb2.Pod]:
-        """Those that are being deleted and may still run."""
+        """The pods that are being deleted and may still run."""
         return [pod for pod in self.held if is_terminating(pod)]
 
     @cached_property
@@ -152,8 +152,8 @@ class JobPods:
 
     @cached_property
     def awaiting_replacement(self) -> dict[int, core_pb2.Pod]:
-        """By index, the failed pod that is counted only when it is replaced, because its annotations hold the
-        failures of its index. Empty unless each index has its own limit."""
+        """The failed pod of each index that is counted only when it is replaced, because its annotations hold
+        the failures of that index. It is empty unless each index has its own limit."""
         if not has_limit_per_index(self.job):
             return {}
         settled = self.completed_indexes | self.failed_indexes

@@ -55,7 +55,7 @@ def is_work_queue(job: batch_pb2.Job) -> bool:
 
 
 def completions(job: batch_pb2.Job) -> int:
-    """Return how many pods must succeed. Not valid for a work queue."""
+    """Return how many pods must succeed. The result is not valid for a work queue."""
     return job.spec.completions if job.spec.HasField("completions") else 1
 
 
@@ -87,7 +87,7 @@ def is_finished(job: batch_pb2.Job) -> bool:
 
 
 def is_suspended(job: batch_pb2.Job) -> bool:
-    """Return whether its status says that it is suspended."""
+    """Return whether the Job's status says that it is suspended."""
     return conditions.is_true(job.status.conditions, SUSPENDED)
 
 
@@ -97,8 +97,8 @@ def is_tracked(pod: core_pb2.Pod) -> bool:
 
 
 def job_key_of(pod: core_pb2.Pod) -> tuple[str, str] | None:
-    """Namespace and name of the Job that controls the pod. The name is empty for a tracked pod without a
-    Job. None for all other pods."""
+    """Return the namespace and name of the Job that controls the pod. The name is empty for a tracked pod
+    without a Job. For all other pods, return None."""
     controller = controller_of(pod)
     if controller is not None and controller.kind == "Job":
         return pod.metadata.namespace, controller.name

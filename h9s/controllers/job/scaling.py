@@ -41,15 +41,15 @@ _INDEX_VARIABLE = "JOB_COMPLETION_INDEX"
 
 
 def backoff_after(failures: int, initial_seconds: float) -> float:
-    """Seconds to wait after that many failures in a row."""
+    """Return the seconds to wait after that many failures in a row."""
     if failures <= 0:
         return 0.0
     return float(min(initial_seconds * 2.0 ** min(failures - 1, _MAX_DOUBLINGS), MAX_BACKOFF_SECONDS))
 
 
 def backoff_until(ended: Iterable[tuple[core_pb2.Pod, bool]], initial_seconds: float) -> float:
-    """Return the end of the backoff, in seconds since 1970. `ended`: terminated pods, and whether each
-    succeeded. A success resets the backoff."""
+    """Return the end of the backoff, in seconds since 1970. `ended` are the terminated pods, each with
+    whether it succeeded. A success resets the backoff."""
     row, last = 0, 0.0
     for at, succeeded in sorted((ended_at(pod), succeeded) for pod, succeeded in ended):
         row, last = (0, 0.0) if succeeded else (row + 1, at)
@@ -77,8 +77,8 @@ def new_pod(
 ) -> core_pb2.Pod:
     """Return a pod from the template, with the tracking finalizer. The apiserver generates its name.
 
-    `index`: its completion index, which is set in an annotation, a label, the hostname and the variable
-    JOB_COMPLETION_INDEX. `failures` and `ignored`: how often earlier pods have failed at this index.
+    `index` is its completion index, which is set in an annotation, a label, the hostname and the variable
+    JOB_COMPLETION_INDEX. `failures` and `ignored` say how often earlier pods have failed at this index.
     """
     name = job.metadata.name
     stem = name if index is None else names.joined(name, str(index), limit=names.LONGEST_STEM)
@@ -105,39 +105,40 @@ def _number(pod: core_pb2.Pod, index: int, hostname: str) -> None:
             variable.value_from.field_ref.field_path = f"metadata.annotations['{INDEX_KEY}']"
 
 
-def scale(plan: JobChanges, backoff_seconds: float, *, now: float, most: int | None) -> float | None:
-    """Add to the plan pods to delete, or pods to create (at most `most`, if given). Returns the seconds
-    until the backoff allows more pods; None if there is no backoff to wait for."""
-    job_pods = plan.job_pods
+def scale(changes: JobChanges, backoff_seconds: float, *, now: float, most: int | None) -> float | None:
+    """Add to `changes` the pods to delete, or the pods to create (at most `most`, if given). Return the
+    seconds until the backoff allows more pods, or None if there is no backoff to wait for."""
+    job_pods = changes.job_pods
     surplus = _surplus(job_pods)
     if surplus:
-        plan.delete(surplus)
+        changes.delete(surplus)
         return None
     wanted = _desired_count(job_pods) - len(job_pods.active)
     if replaces_only_failed(job_pods.job):
         wanted -= len(job_pods.terminating)
-    wanted = min(wanted, plan.capacity, plan.capacity if most is None else most)
+    wanted = min(wanted, changes.capacity, changes.capacity if most is None else most)
     if wanted <= 0:
         return None
     if has_limit_per_index(job_pods.job):
-        return _create_indexes(plan, wanted, backoff_seconds, now)
+        return _create_indexes(changes, wanted, backoff_seconds, now)
     wait = backoff_until(_ended(job_pods), backoff_seconds) - now
     if 0 < wait <= MAX_BACKOFF_SECONDS:
         return wait
     if is_indexed(job_pods.job):
-        plan.create([new_pod(job_pods.job, index) for index in islice(_open_indexes(job_pods), wanted)])
+        changes.create([new_pod(job_pods.job, index) for index in islice(_open_indexes(job_pods), wanted)])
     else:
-        plan.create([new_pod(job_pods.job)] * wanted)
+        changes.create([new_pod(job_pods.job)] * wanted)
     return None
 
 
-def _create_indexes(plan: JobChanges, wanted: int, backoff_seconds: float, now: float) -> float | None:
-    """Each index has its own backoff. A failed pod is counted by the commit that replaces it."""
-    job_pods = plan.job_pods
+def _create_indexes(changes: JobChanges, wanted: int, backoff_seconds: float, now: float) -> float | None:
+    """Create pods for the open indexes, each of which has its own backoff, and return the seconds until the
+    next one is due. A failed pod is counted by the commit that replaces it."""
+    job_pods = changes.job_pods
     new: list[core_pb2.Pod] = []
     wait: float | None = None
     for index in _open_indexes(job_pods):
-        if len(new) >= wanted or plan.capacity <= 2 * len(new):
+        if len(new) >= wanted or changes.capacity <= 2 * len(new):
             break
         before = job_pods.awaiting_replacement.get(index)
         failures, ignored = job_pods.failures_with(before) if before is not None else (0, 0)
@@ -146,9 +147,9 @@ def _create_indexes(plan: JobChanges, wanted: int, backoff_seconds: float, now: 
             if 0 < due - now <= MAX_BACKOFF_SECONDS:
                 wait = earliest(wait, due - now)
                 continue
-            plan.count([before])
+            changes.count([before])
         new.append(new_pod(job_pods.job, index, failures=failures, ignored=ignored))
-    plan.create(new)
+    changes.create(new)
     return wait
 
 
@@ -171,7 +172,7 @@ def _surplus(job_pods: JobPods) -> list[core_pb2.Pod]:
 
 
 def _redundant(job_pods: JobPods) -> Iterable[core_pb2.Pod]:
-    """Pods whose index is invalid, finished, or taken by another pod."""
+    """Yield the pods whose index is invalid, finished, or taken by another pod."""
     done = job_pods.completed_indexes | job_pods.failed_indexes
     taken: set[int] = set()
     for pod in sorted(job_pods.active, key=_deletion_order):
@@ -183,7 +184,7 @@ def _redundant(job_pods: JobPods) -> Iterable[core_pb2.Pod]:
 
 
 def _deletion_order(pod: core_pb2.Pod) -> tuple[bool, bool, int, str]:
-    """Of several pods with one index, the one with the lowest value stays."""
+    """Return the key that sorts the pods of one index. The pod with the lowest value stays."""
     metadata = pod.metadata
     return not pods.is_ready(pod), not pod.spec.node_name, metadata.creation_timestamp.seconds, metadata.name
 

@@ -1,1 +1,1 @@
-"""Moves pods to better nodes: carries out each move, and orders moves when a machine is back."""
+"""Moves pods to better nodes: carries out each move, and requests moves when a machine is back."""

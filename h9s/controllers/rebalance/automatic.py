@@ -32,7 +32,7 @@ _SLICE = 200
 
 
 class RebalanceController(Controller[Key]):
-    """The only key is that of the setting."""
+    """Requests moves of pods after a node has returned. Its only key is that of the setting."""
 
     name: ClassVar[str] = "rebalance"
     events_on = config_pb2.ConfigMap
@@ -99,7 +99,8 @@ class RebalanceController(Controller[Key]):
 
 
 def _progress(stored: config_pb2.ConfigMap, now: float) -> tuple[int, int | None]:
-    """Return the return that was dealt with last, and its moves so far; None if it is done."""
+    """Return the time of the last return of a node that was dealt with, and the number of its moves so far.
+    That number is None if the return is done with."""
     known, _, moves = stored.metadata.annotations.get(PROGRESS, "").partition(" ")
     try:
         return (int(known), None if moves == _DONE else int(moves)) if int(known) <= now else (-1, None)

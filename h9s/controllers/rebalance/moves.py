@@ -125,7 +125,7 @@ def _give_up(observed: ObservedMove, why: str) -> Decision:
 
 
 class MoveController(Controller[Key]):
-    """Keys are those of the pods that move."""
+    """Carries out the moves of pods. Its keys are those of the pods that move."""
 
     name: ClassVar[str] = "move"
     events_on = core_pb2.Pod
@@ -137,7 +137,8 @@ class MoveController(Controller[Key]):
         cluster, pod = self._cluster, self._cluster.pods.get(*key)
         if pod is None:
             return NOTHING_TO_DO
-        name = owner.name if (owner := controller_of(pod)) else ""
+        owner = controller_of(pod)
+        name = owner.name if owner else ""
         found = (cluster.replica_sets.get(key[0], name), cluster.replication_controllers.get(key[0], name))
         workload = next((each for each in found if each is not None and is_controlled_by(pod, each)), None)
         replacements = [

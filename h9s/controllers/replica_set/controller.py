@@ -29,7 +29,8 @@ _MANY_PODS = 1000
 
 
 class PodReplicasController(WorkloadController, Generic[R]):
-    """What both controllers have in common. Keys are those of the objects of one kind."""
+    """The base of the controllers of ReplicaSets and ReplicationControllers. Its keys are those of the
+    objects of one kind."""
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
@@ -63,12 +64,12 @@ class PodReplicasController(WorkloadController, Generic[R]):
         return decision
 
     def _ending(self, _replica_set: R, /) -> list[float]:
-        """For each deleted pod that has to end before it is replaced: until when that is waited for."""
+        """Return, for each deleted pod that has to end before it is replaced, until when it is waited for."""
         return []
 
     def _status_delay(self, key: Key, replica_set: R) -> float:
-        """For how many seconds to delay the update of the status; 0 if pods may have to be created or
-        deleted."""
+        """Return for how many seconds to delay the update of the status, or 0 if pods may have to be created
+        or deleted."""
         count = self._cluster.pods_by_controller.count(replica_set.metadata.uid)
         if count != replica_set.spec.replicas or count != replica_set.status.replicas:
             return 0.0
@@ -79,7 +80,7 @@ class PodReplicasController(WorkloadController, Generic[R]):
 
 
 class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
-    """Keys are those of ReplicaSets.
+    """Keeps the wanted number of pods for each ReplicaSet. Its keys are those of ReplicaSets.
 
     With the strategy Recreate, a deleted pod is replaced only when it has ended, unlike in Kubernetes: people
     choose that strategy so that two pods never use the same files. A lost node is not waited for.
@@ -106,7 +107,8 @@ class ReplicaSetController(PodReplicasController[apps_pb2.ReplicaSet]):
 
 
 class ReplicationControllerController(PodReplicasController[apps_pb2.ReplicationController]):
-    """Keys are those of ReplicationControllers."""
+    """Keeps the wanted number of pods for each ReplicationController. Its keys are those of
+    ReplicationControllers."""
 
     name: ClassVar[str] = "replicationcontroller"
     events_on = apps_pb2.ReplicationController
@@ -117,8 +119,8 @@ def _is_short(replica_set: apps_pb2.ReplicaSet | apps_pb2.ReplicationController)
 
 
 def _keys_of_replica_set(old: R | None, new: R | None) -> Iterable[Key]:
-    """Its key, unless a refusal was only reworded. A webhook may word each one differently, and the next
-    attempt must wait for its backoff all the same."""
+    """Return the key of a ReplicaSet that has changed, unless a refusal was only reworded. A webhook may word
+    each one differently, and the next attempt must wait for its backoff all the same."""
     if old is not None and new is not None and old.spec == new.spec and old.metadata.uid == new.metadata.uid:
         before, after = (conditions.get(each.status.conditions, FAILURE) for each in (old, new))
         if before is not None and after is not None and before.message != after.message:

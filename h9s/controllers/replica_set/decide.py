@@ -47,8 +47,8 @@ def with_observed_status(
 ) -> R:
     """Return the ReplicaSet with the status for these active pods.
 
-    `creating`: how many pods the same commit creates. `failing`: why further pods could not be created.
-    `ended`: the pods that have done their work, and count as available replicas.
+    `creating` is how many pods the same commit creates. `failing` says why further pods could not be created.
+    `ended` are the pods that have done their work, and count as available replicas.
     """
     template_labels = dict(replica_set.spec.template.metadata.labels)
     min_ready_seconds = replica_set.spec.min_ready_seconds
@@ -83,7 +83,8 @@ def with_observed_status(
 def seconds_until_next_available(
     active: Sequence[core_pb2.Pod], min_ready_seconds: int, now: float
 ) -> float | None:
-    """In how many seconds the next ready pod becomes available; None if no ready pod is unavailable."""
+    """Return in how many seconds the next ready pod becomes available, or None if no ready pod is
+    unavailable."""
     if not min_ready_seconds:
         return None
     waits = []
@@ -98,7 +99,7 @@ def seconds_until_next_available(
 @dataclass(frozen=True)
 class ObservedReplicaSet(Generic[R]):
     """A ReplicaSet, its pods and the pods of its namespace without a controller, all at one revision of the
-    store. Pods of other controllers are ignored. `now`: seconds since 1970."""
+    store. Pods of other controllers are ignored. `now` is in seconds since 1970."""
 
     replica_set: R
     pods: tuple[core_pb2.Pod, ...]
@@ -110,7 +111,7 @@ class ObservedReplicaSet(Generic[R]):
 
 
 def decide(observed: ObservedReplicaSet[R]) -> Decision:
-    """One commit that adopts and releases pods, or creates or deletes pods, and updates the status.
+    """Return one commit that adopts and releases pods, or creates or deletes pods, and updates the status.
 
     If the apiserver refuses new pods, half as many are tried. If it refuses even one, the status says why.
     """

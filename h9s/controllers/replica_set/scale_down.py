@@ -39,7 +39,7 @@ def pods_to_delete(active: Sequence[core_pb2.Pod], count: int) -> list[core_pb2.
 
 
 def _deletion_order(pod: core_pb2.Pod) -> tuple[bool, int, bool, int]:
-    """Pods with lower values are deleted first."""
+    """Return the key that sorts pods for deletion. Pods with lower values are deleted first."""
     return (
         bool(pod.spec.node_name),
         _PHASE_ORDER.get(pod.status.phase, 2),
@@ -49,8 +49,8 @@ def _deletion_order(pod: core_pb2.Pod) -> tuple[bool, int, bool, int]:
 
 
 def _age(pod: core_pb2.Pod) -> tuple[float, int, float, str]:
-    """Among pods with the same `_deletion_order`, on nodes with equally many, lower values are deleted
-    first."""
+    """Return the key that breaks ties between pods with the same `_deletion_order`, on nodes with equally
+    many. Lower values are deleted first."""
     ready = conditions.get(pod.status.conditions, "Ready")
     ready_since = seconds_of(ready.last_transition_time) if ready and ready.status == "True" else 0.0
     restarts = max((status.restart_count for status in pod.status.container_statuses), default=0)

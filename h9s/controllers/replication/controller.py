@@ -26,7 +26,8 @@ _LIMITS_SECONDS = 10.0
 
 
 class ReplicatedVolumeController(Controller[str]):
-    """Keys are names of volumes."""
+    """Places the copies of replicated volumes, and chooses their primaries. Its keys are the names of
+    volumes."""
 
     name: ClassVar[str] = "replicatedvolume"
     #: The volumes of a lost machine get their successors in one log entry, not four after four.

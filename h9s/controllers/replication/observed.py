@@ -24,13 +24,14 @@ class Member(NamedTuple):
 
     @property
     def pod_nodes(self) -> set[str]:
-        """The nodes that its pods are bound to."""
+        """The nodes that the volume's pods are bound to."""
         return {pod.spec.node_name for pod in self.pods if pod.spec.node_name}
 
 
 @dataclass(frozen=True)
 class ObservedVolume:
-    """`pods`: those with its claim that have not ended."""
+    """A replicated volume with all that its controller decides by. `pods` are those with its claim that have
+    not ended."""
 
     record: ReplicatedVolume
     nodes: Mapping[str, core_pb2.Node]
@@ -64,7 +65,7 @@ class ObservedVolume:
 
     @property
     def group(self) -> tuple[Member, ...]:
-        """It and its siblings. The others follow the first to its machines."""
+        """The volume and its siblings. The others follow the first to its machines."""
         return tuple(sorted((Member(self.record, self.pods), *self.siblings), key=_seniority))
 
     @property
@@ -101,7 +102,7 @@ def is_broken(copy: VolumeCopy) -> bool:
 
 
 def _seniority(member: Member) -> tuple[int, int, str]:
-    """Return a volume that was in use stays first when a pod that shares it is bound, halfway through the
-    move."""
+    """Return the key that sorts the volumes of a group, the one with the most bound pods first. So a volume
+    that was in use stays first when a pod that shares it is bound, halfway through the move."""
     metadata, users = member.record.metadata, sum(bool(pod.spec.node_name) for pod in member.pods)
     return -users, metadata.creation_timestamp.seconds, metadata.name

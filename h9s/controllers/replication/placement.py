@@ -43,7 +43,8 @@ def wanted_nodes(observed: ObservedVolume) -> list[str]:
     busy = {name for each in observed.group for name in each.pod_nodes}
     if not busy and not any(suits_pods(observed, each.node_name) for each in observed.record.status.copies):
         suiting = (name for name in sorted(observed.nodes) if suits_pods(observed, name))
-        return [name for name in suiting if not obstacle(observed, name)][:1]
+        able = [name for name in suiting if not obstacle(observed, name)]
+        return [able[0]] if able else []
     # While the volumes are in use on different nodes, no pod can have them together anyway.
     return _nodes_of_group(observed) if len(busy) <= 1 else []
 

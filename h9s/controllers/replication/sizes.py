@@ -21,7 +21,7 @@ _USUAL_BYTES = 1 << 30
 
 
 class Size(NamedTuple):
-    """`obstacle`: why it is less than what is wanted."""
+    """The size of a volume's copies. `obstacle` says why it is less than what is wanted."""
 
     size_bytes: int
     obstacle: str = ""

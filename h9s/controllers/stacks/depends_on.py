@@ -35,7 +35,7 @@ _WORDS = {
 
 @dataclass(frozen=True)
 class ObservedStack:
-    """The objects of a stack. `reported`: what each waiting pod's last event said, by its uid."""
+    """The objects of a stack. `reported` has what each waiting pod's last event said, by its uid."""
 
     pods: Sequence[core_pb2.Pod]
     deployments: Sequence[apps_pb2.Deployment]
@@ -64,7 +64,7 @@ def decide(observed: ObservedStack) -> Decision:
 
 
 def revision_of(pod: core_pb2.Pod) -> tuple[str, str]:
-    """Return the same for all pods that a workload makes from one template."""
+    """Return a value that is the same for all pods that a workload makes from one template."""
     owner = eventual_controller_of(pod)
     return (owner or pod.metadata).uid, pod.metadata.labels.get("controller-revision-hash", "")
 
@@ -121,7 +121,7 @@ def _stack_of(obj: ApiObject) -> Iterable[StackKey]:
 
 
 class DependsOnController(Controller[StackKey]):
-    """Keys are those of stacks."""
+    """Removes the scheduling gates of pods whose dependencies are met. Its keys are those of stacks."""
 
     name: ClassVar[str] = "depends-on"
 

@@ -53,7 +53,9 @@ def decide(
 
 def _problems(pod: core_pb2.Pod) -> Iterable[tuple[str, str]]:
     """Yield each cause for a rollback, with POD/CONTAINER if that container's log can explain it."""
-    for each in pod.status.container_statuses if pods.is_active(pod) else ():
+    if not pods.is_active(pod):
+        return
+    for each in pod.status.container_statuses:
         if each.state.waiting.reason in _STUCK:
             yield each.state.waiting.message or each.state.waiting.reason, ""
         elif each.last_state.HasField("terminated"):
@@ -71,7 +73,7 @@ def _keys(deployment: apps_pb2.Deployment | None) -> Iterable[Key]:
 
 
 class RollbackController(Controller[Key]):
-    """Keys are those of Deployments."""
+    """Takes back the failed updates of Deployments that ask for it. Its keys are those of Deployments."""
 
     name: ClassVar[str] = "rollback"
 

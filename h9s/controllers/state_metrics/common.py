@@ -15,8 +15,11 @@ STATUSES = ("true", "false", "unknown")
 
 
 def begin(out: Exposition, kind: str, metadata: meta_pb2.ObjectMeta, *, label: str = "") -> Samples:
-    """Add the metrics that each object has, and return what takes its others. `kind`: as in the names of
-    the metrics. `label`: has the object's name; by default it is called as the kind."""
+    """Add the metrics that each object has, and return what takes its others.
+
+    `kind` is spelled as in the names of the metrics. `label` is the label with the object's name; by default
+    it is called as the kind.
+    """
     namespace = {"namespace": metadata.namespace} if metadata.namespace else {}
     samples = out.of(**namespace, **{label or kind: metadata.name})
     add_existence(samples, kind, metadata)
@@ -24,7 +27,7 @@ def begin(out: Exposition, kind: str, metadata: meta_pb2.ObjectMeta, *, label: s
 
 
 def add_existence(samples: Samples, kind: str, metadata: meta_pb2.ObjectMeta) -> None:
-    """When the object was created, and the metric by which dashboards count objects."""
+    """Add when the object was created, and the metric by which dashboards count objects."""
     samples.add(
         f"kube_{kind}_created", "When the object was created.", moment(metadata, "creation_timestamp")
     )
@@ -32,7 +35,7 @@ def add_existence(samples: Samples, kind: str, metadata: meta_pb2.ObjectMeta) ->
 
 
 def add_owners(samples: Samples, name: str, metadata: meta_pb2.ObjectMeta) -> None:
-    """One sample for each owner; one with empty labels if there is none."""
+    """Add one sample for each owner, or one with empty labels if there is none."""
     owners = {(each.kind, each.name): flag(each.controller) for each in metadata.owner_references}
     for (kind, owner), controls in (owners or {("", ""): ""}).items():
         samples.add(
@@ -43,7 +46,7 @@ def add_owners(samples: Samples, name: str, metadata: meta_pb2.ObjectMeta) -> No
 def add_conditions(
     samples: Samples, name: str, conditions: Iterable[meta_pb2.Condition], *, with_reason: bool = False
 ) -> None:
-    """Three samples for each condition."""
+    """Add three samples for each condition, one for each of `STATUSES`."""
     for kind, condition in {each.type: each for each in conditions}.items():
         labels = {"condition": kind} | ({"reason": condition.reason} if with_reason else {})
         samples.of(**labels).add_choice(
@@ -52,12 +55,12 @@ def add_conditions(
 
 
 def statuses(conditions: Iterable[meta_pb2.Condition]) -> dict[str, str]:
-    """One of `STATUSES` for each type of condition."""
+    """Return one of `STATUSES` for each type of condition."""
     return {condition.type: condition.status.lower() for condition in conditions}
 
 
 def add_resources(samples: Samples, name: str, description: str, resources: Mapping[str, str]) -> None:
-    """One sample for each resource, in cores, bytes or pieces."""
+    """Add one sample for each resource, in cores, bytes or pieces."""
     for resource, text in resources.items():
         label, unit = _resource_and_unit(resource)
         samples.add(name, description, amount(text), resource=label, unit=unit)
@@ -66,7 +69,12 @@ def add_resources(samples: Samples, name: str, description: str, resources: Mapp
 @lru_cache(maxsize=64)
 def _resource_and_unit(resource: str) -> tuple[str, str]:
     is_bytes = resource in ("memory", "storage", "ephemeral-storage") or resource.startswith("hugepages-")
-    unit = "core" if resource == "cpu" else "byte" if is_bytes else "integer"
+    if resource == "cpu":
+        unit = "core"
+    elif is_bytes:
+        unit = "byte"
+    else:
+        unit = "integer"
     return re.sub(r"[^a-zA-Z0-9_]", "_", resource), unit
 
 
@@ -90,5 +98,5 @@ def optional(message: Any, field: str) -> int | None:
 
 
 def flag(value: bool) -> str:
-    """Return a truth value in a label."""
+    """Format a truth value for a label."""
     return "true" if value else "false"

@@ -64,10 +64,11 @@ _ONLY_LOCAL = b"# Only clients on this machine get the states of objects (kube_*
 
 
 class StateExporter:
-    """Only the active controller manager has states to give, so that sums count each object once."""
+    """Serves the states of objects as metrics. Only the active controller manager has states to give, so that
+    sums count each object once."""
 
     def __init__(self, cache: Cache, *, audience: str) -> None:
-        """`audience`: one of `AUDIENCES`."""
+        """Serve the objects of the cache to `audience`, which is one of `AUDIENCES`."""
         self._cache = cache
         self._audience = audience
         #: Whether this process leads, with a complete cache.
@@ -75,7 +76,7 @@ class StateExporter:
 
     async def scrape(self, is_local: bool) -> list[bytearray]:
         """Return the states of all objects as they were at the call, in pieces of Prometheus' text format.
-        `is_local`: the client is on this machine."""
+        `is_local` says that the client is on this machine."""
         if self._audience == "none" or not self.is_active:
             return []
         if self._audience == "local" and not is_local:

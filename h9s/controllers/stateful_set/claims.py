@@ -21,7 +21,7 @@ Claims = Mapping[str, volumes_pb2.PersistentVolumeClaim]
 def create_missing(
     stateful_set: apps_pb2.StatefulSet, ordinal: int, claims: Claims
 ) -> list[api_pb2.Operation]:
-    """Operations that create the missing claims of an ordinal."""
+    """Return the operations that create the missing claims of an ordinal."""
     created = []
     for template in stateful_set.spec.volume_claim_templates:
         if identity.claim_name(template, stateful_set, ordinal) not in claims:
@@ -48,8 +48,8 @@ def apply_retention_policy(
     pods: Iterable[tuple[int, core_pb2.Pod]],
     claims: Claims,
 ) -> list[api_pb2.Operation]:
-    """Operations that set the owners of these pods' claims as the retention policy requires. A pod whose
-    ordinal is not wanted any more is being scaled down."""
+    """Return the operations that set the owners of these pods' claims as the retention policy requires. A pod
+    whose ordinal is not wanted any more is being scaled down."""
     wanted = identity.ordinals(stateful_set)
     changes = []
     for ordinal, pod in pods:

@@ -17,7 +17,7 @@ from h9s.controllers.workloads import WorkloadController
 
 
 class StatefulSetController(WorkloadController):
-    """Keys are those of StatefulSets."""
+    """Keeps the pods and claims of StatefulSets. Its keys are those of StatefulSets."""
 
     name: ClassVar[str] = "statefulset"
     events_on = apps_pb2.StatefulSet

@@ -39,8 +39,8 @@ def observed_status(
     update: str,
     now: float,
 ) -> apps_pb2.StatefulSetStatus:
-    """Return the status with the existing pods and those that the same commit creates. `current` and
-    `update`: names of the old and the new revision. When all pods are updated and ready, `currentRevision`
+    """Return the status with the existing pods and those that the same commit creates. `current` and `update`
+    are the names of the old and the new revision. When all pods are updated and ready, `currentRevision`
     becomes `update`."""
     spec = stateful_set.spec
     active = [pod for pod in existing if pods.is_active(pod)]
@@ -63,8 +63,8 @@ def observed_status(
 class ObservedStatefulSet:
     """A StatefulSet with its pods, revisions and claims, all at one revision of the store.
 
-    `pods` and `revisions` include objects of its namespace without a controller, and `revisions` any that
-    has the name of the next one. `claims`: by name, those that match its claim templates. `now`: seconds
+    `pods` and `revisions` include objects of its namespace without a controller, and `revisions` any that has
+    the name of the next one. `claims` are those that match its claim templates, by name. `now` is in seconds
     since 1970.
     """
 
@@ -78,8 +78,8 @@ class ObservedStatefulSet:
 
 
 def decide(observed: ObservedStatefulSet) -> Decision:
-    """One commit that adopts and releases objects, or creates and deletes pods as far as possible now and
-    updates the status."""
+    """Return one commit that adopts and releases objects, or creates and deletes pods as far as possible now
+    and updates the status."""
     stateful_set = observed.stateful_set
     if stateful_set.metadata.HasField("deletion_timestamp") or not observed.namespace_active:
         return NOTHING_TO_DO
@@ -141,7 +141,7 @@ def _commit(
     *,
     claims_too: bool = True,
 ) -> Decision:
-    """One commit with the changes and the new status."""
+    """Return one commit with the changes and the new status."""
     stateful_set, now = observed.stateful_set, observed.now
     created = [_new_pod(view, history, ordinal) for ordinal in steps.create]
     deleted = {pod.metadata.name for pod in steps.delete}
@@ -174,8 +174,8 @@ def _commit(
 def _guards(
     view: StatefulSetState, deleted: Collection[str], *, relied_on: bool
 ) -> Iterator[api_pb2.Operation]:
-    """Operations on the pods that stay: add missing identity labels, and if the decision relies on these
-    pods, check that they have not changed."""
+    """Yield the operations on the pods that stay. They add missing identity labels and, if the decision
+    relies on these pods, check that they have not changed."""
     for ordinal, pod in view.pods.items():
         if pod.metadata.name in deleted:
             continue
@@ -194,7 +194,7 @@ def _new_pod(view: StatefulSetState, history: History, ordinal: int) -> core_pb2
 
 
 def _claims(observed: ObservedStatefulSet, view: StatefulSetState, steps: Steps) -> list[api_pb2.Operation]:
-    """Operations that create missing claims, and apply the retention policy to existing ones."""
+    """Return the operations that create missing claims, and apply the retention policy to existing ones."""
     stateful_set = observed.stateful_set
     if not stateful_set.spec.volume_claim_templates:
         return []

@@ -29,8 +29,8 @@ def numbered(name: str) -> tuple[str, int] | None:
 
 
 def ordinal_in(name: str, stem: str) -> int | None:
-    """Return the ordinal in the name of a pod or claim; None if the rest of the name is not `stem`. `stem`:
-    the StatefulSet's name for pods, one of its `claim_stems` for claims."""
+    """Return the ordinal in the name of a pod or claim, or None if the rest of the name is not `stem`. For
+    pods, `stem` is the StatefulSet's name, and for claims one of its `claim_stems`."""
     found = numbered(name)
     return found[1] if found is not None and found[0] == stem else None
 
@@ -55,7 +55,7 @@ def claim_name(
 
 
 def claim_stems(stateful_set: apps_pb2.StatefulSet) -> list[str]:
-    """Return the names of its claims without the ordinal."""
+    """Return the names of the StatefulSet's claims without the ordinal."""
     return [
         f"{template.metadata.name}-{stateful_set.metadata.name}"
         for template in stateful_set.spec.volume_claim_templates

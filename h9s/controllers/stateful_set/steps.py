@@ -26,8 +26,11 @@ from h9s.syntax import int_or_string
 
 @dataclass(frozen=True)
 class StatefulSetState:
-    """A StatefulSet and all of its pods by ordinal. `current` and `update`: names of the old and the new
-    revision. `waiting`: ordinals whose pods cannot be created now. `now`: seconds since 1970."""
+    """A StatefulSet and all of its pods by ordinal.
+
+    `current` and `update` are the names of the old and the new revision. `waiting` are the ordinals whose
+    pods cannot be created now. `now` is in seconds since 1970.
+    """
 
     stateful_set: apps_pb2.StatefulSet
     pods: Mapping[int, core_pb2.Pod]
@@ -107,7 +110,7 @@ def _fill(view: StatefulSetState, wanted: range, steps: Steps) -> bool:
 
 
 def _fill_first(view: StatefulSetState, wanted: range, steps: Steps) -> bool:
-    """Return the same as `_fill`, but only for the first pod that is not available."""
+    """Do what `_fill` does, but only for the first pod that is not available."""
     for ordinal in wanted:
         pod = view.pods.get(ordinal)
         if view.is_available(pod):

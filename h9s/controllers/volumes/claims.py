@@ -42,7 +42,7 @@ from h9s.placement.volume_binding import UNCLAIMED, claim_ref_of
 
 @dataclass(frozen=True)
 class ClaimState:
-    """A claim and all that its binding depends on, at one revision of the store. `now`: the time for
+    """A claim and all that its binding depends on, at one revision of the store. `now` is the time for
     conditions."""
 
     claim: volumes_pb2.PersistentVolumeClaim
@@ -58,7 +58,7 @@ class ClaimState:
 
 
 def decide(observed: ClaimState) -> Decision:
-    """One commit, or an event with the reason why the claim is pending."""
+    """Return one commit for the claim, or an event with the reason why it is pending."""
     claim = observed.claim
     if claim.metadata.HasField("deletion_timestamp"):
         if observed.in_use:
@@ -72,7 +72,7 @@ def decide(observed: ClaimState) -> Decision:
 
 
 def _complete(observed: ClaimState) -> Decision:
-    """Return the claim names its volume: bind the two, unless the volume belongs to another claim."""
+    """Bind a claim to the volume that it names, unless that volume belongs to another claim."""
     claim = observed.claim
     name, once_bound = claim.spec.volume_name, storage.BIND_COMPLETED in claim.metadata.annotations
     volume = observed.volumes.get(name)
@@ -94,7 +94,7 @@ def _complete(observed: ClaimState) -> Decision:
 
 
 def _find(observed: ClaimState) -> Decision:
-    """The claim has no volume yet: bind an existing one, or provision one."""
+    """Bind an existing volume to a claim that has none yet, or provision one."""
     claim, storage_class = observed.claim, observed.storage_class
     choices = volume_matching.volumes_for_claim(observed.volumes.values(), claim)
     if choices and volume_matching.is_reserved_for(choices[0], claim):
@@ -188,7 +188,7 @@ def _unbound(
 
 
 class ClaimController(Controller[Key]):
-    """Keys are those of claims."""
+    """Binds claims to volumes, and provisions volumes for them. Its keys are those of claims."""
 
     name: ClassVar[str] = "persistentvolumeclaim"
     events_on = volumes_pb2.PersistentVolumeClaim
@@ -203,8 +203,8 @@ class ClaimController(Controller[Key]):
         self._reported: dict[Key, tuple[str, str]] = {}
 
     def watches(self) -> Sequence[Watch[Key]]:
-        """Besides claims: volumes, classes and nodes that pending claims may be waiting for, and the pods
-        that use claims."""
+        """Watch the claims, the pods that use them, and the volumes, classes and nodes that pending claims
+        may be waiting for."""
         return (
             watch_own(self._cluster.claims),
             Watch(self._cluster.volumes, self._keys_of_volume),

@@ -24,7 +24,7 @@ def decide(name: str, classes: Collection[volumes_pb2.StorageClass]) -> Decision
 
 
 def local_path_class() -> volumes_pb2.StorageClass:
-    """Return the class as it is created: it is the default class."""
+    """Return the class of local volumes as it is created. It is the default class."""
     return volumes_pb2.StorageClass(
         metadata=meta_pb2.ObjectMeta(
             name=storage.LOCAL_PATH_CLASS, annotations={storage.IS_DEFAULT_CLASS: "true"}
@@ -36,7 +36,7 @@ def local_path_class() -> volumes_pb2.StorageClass:
 
 
 def replicated_class() -> volumes_pb2.StorageClass:
-    """Return the class as it is created."""
+    """Return the class of replicated volumes as it is created."""
     return volumes_pb2.StorageClass(
         metadata=meta_pb2.ObjectMeta(name=replication.CLASS),
         provisioner=replication.PROVISIONER,
@@ -50,7 +50,7 @@ _BUILT_IN = {storage.LOCAL_PATH_CLASS: local_path_class, replication.CLASS: repl
 
 
 class StorageClassController(Controller[str]):
-    """Keys are the names of the built-in classes."""
+    """Creates the built-in StorageClasses that are missing. Its keys are their names."""
 
     name: ClassVar[str] = "storageclass"
     workers: ClassVar[int] = 1

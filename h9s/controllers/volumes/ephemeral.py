@@ -18,7 +18,8 @@ from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 
 
 def decide(pod: core_pb2.Pod, claims: Mapping[str, volumes_pb2.PersistentVolumeClaim]) -> Decision:
-    """Create the missing claims of a pod's ephemeral volumes. `claims`: existing ones with their names."""
+    """Create the missing claims of a pod's ephemeral volumes. `claims` are the existing ones with their
+    names."""
     if not pods.is_active(pod):
         return Decision()
     changes, event_notes = [], []
@@ -44,7 +45,7 @@ def _claim(pod: core_pb2.Pod, volume: volumes_pb2.Volume, name: str) -> volumes_
 
 
 class EphemeralVolumeController(Controller[Key]):
-    """Keys are those of pods."""
+    """Creates the claims of pods' ephemeral volumes. Its keys are those of pods."""
 
     name: ClassVar[str] = "ephemeralvolume"
 

@@ -20,7 +20,7 @@ from h9s.errors import RefusedError
 
 def require_adoptable(claim: PersistentVolumeClaim, workloads: Iterable[ApiObject]) -> None:
     """Raise RefusedError if something would go on with the folder, and so with other files than the stack.
-    `workloads`: all of the cluster, and its active pods."""
+    `workloads` are all of the cluster, and its active pods."""
     folder = host_folders.folder_of(claim)
     for service, node in host_folders.services_apart(claim).items():
         where = f"on node {node}" if node else "on each machine that it runs on"

@@ -28,8 +28,11 @@ def decide(
     near: Sequence[Pod],
     movable: Container[str],
 ) -> Decision:
-    """One commit. `volume`: the one that names the folder. `near`: the pods of the claim's namespace.
-    `movable`: the uids of the ReplicaSets whose new pods go where the claim says."""
+    """Return one commit for the claim of a host folder.
+
+    `volume` is the one that names the folder. `near` are the pods of the claim's namespace. `movable` has the
+    uids of the ReplicaSets whose new pods go where the claim says.
+    """
     folder = host_folders.folder_of(claim)
     if host_folders.is_adopted(claim):
         return Decision(tuple(map(operations.delete, first_batch(pods_on_folder(claim, near)))))
@@ -82,7 +85,8 @@ def _new_volume(claim: PersistentVolumeClaim) -> PersistentVolume:
 
 
 def _on_node(volume: PersistentVolume, node: Node) -> PersistentVolume:
-    """A deploy or a restore may name another node. No file moves by that."""
+    """Return the volume, tied to this node. A deploy or a restore may name another node than before, but no
+    file moves by that."""
     changed, hostname = copy.deepcopy(volume), node.metadata.labels.get(storage.HOSTNAME_LABEL)
     changed.metadata.labels[storage.HOSTNAME_LABEL] = hostname = hostname or node.metadata.name
     changed.spec.ClearField("node_affinity")
@@ -92,7 +96,8 @@ def _on_node(volume: PersistentVolume, node: Node) -> PersistentVolume:
 
 
 class HostFolderController(Controller[Key]):
-    """Keys are those of claims."""
+    """Gives the claims of host folders their volumes, and replaces pods that have the wrong folder. Its keys
+    are those of claims."""
 
     name: ClassVar[str] = "host-folder"
     workers: ClassVar[int] = 1

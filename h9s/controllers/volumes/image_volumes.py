@@ -20,7 +20,7 @@ from h9s.controllers.job.job_spec import is_tracked
 
 
 def decide(pod: core_pb2.Pod, *, has_claim: bool) -> Decision:
-    """One commit that creates the claim if it is missing, and deletes the pod."""
+    """Return one commit that creates the claim if it is missing, and deletes the pod."""
     if not (folders := _wanted(pod)):
         return NOTHING_TO_DO
     metadata = meta_pb2.ObjectMeta(
@@ -52,7 +52,7 @@ def _wanted(pod: core_pb2.Pod) -> list[str]:
 
 
 class ImageVolumeController(Controller[Key]):
-    """Keys are those of pods."""
+    """Creates the claims for images' VOLUMEs. Its keys are those of pods."""
 
     name: ClassVar[str] = "image-volume"
 

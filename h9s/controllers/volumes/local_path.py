@@ -18,7 +18,8 @@ from h9s.placement import volume_matching
 
 
 class ProvisioningError(NamedTuple):
-    """Why no volume can be provisioned. `elsewhere`: it may be possible on another node."""
+    """The reason why no volume can be provisioned. `elsewhere` says that it may be possible on another
+    node."""
 
     message: str
     elsewhere: bool = False

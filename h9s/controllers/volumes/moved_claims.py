@@ -25,10 +25,12 @@ _LATEST_SECONDS = 30
 def decide(
     volume: volumes_pb2.PersistentVolume, candidates: Iterable[core_pb2.Pod], ready_nodes: Container[str]
 ) -> Decision:
-    """One commit. `volume`: the new one. `candidates`: the pods of its claim's namespace."""
+    """Return one commit that deletes the pods which a claim has left behind. `volume` is its new volume, and
+    `candidates` are the pods of its namespace."""
     latest = volume.metadata.creation_timestamp.seconds + _LATEST_SECONDS
     terms = volume.spec.node_affinity.required.node_selector_terms
-    copies = [name for term in terms for field in term.match_fields for name in field.values]
+    fields = [field for term in terms for field in term.match_fields]
+    copies = [name for field in fields for name in field.values]
     left_behind = [
         pod
         for pod in candidates
@@ -48,7 +50,8 @@ def decide(
 
 
 class MovedClaimController(Controller[Key]):
-    """Keys are those of claims that were moved."""
+    """Deletes the pods that moved claims have left behind. Its keys are those of the claims that were
+    moved."""
 
     name: ClassVar[str] = "movedclaim"
     workers: ClassVar[int] = 1

@@ -63,7 +63,8 @@ def provision(
     storage_class: volumes_pb2.StorageClass,
     nodes: Mapping[str, core_pb2.Node],
 ) -> local_path.ProvisionedVolume | local_path.ProvisioningError:
-    """As `local_path.provision`. The volume needs its `new_record` in the same commit."""
+    """Return a replicated volume for the claim, as `local_path.provision` does a local one. The volume needs
+    its `new_record` in the same commit."""
     if why := replication.refusal(claim):
         return local_path.ProvisioningError(why)
     if storage.SELECTED_NODE not in claim.metadata.annotations:

@@ -58,7 +58,7 @@ class RestoreState:
 
     @property
     def new_record(self) -> ReplicatedVolume | None:
-        """That of the volume which the restore makes."""
+        """The record of the volume that the restore makes."""
         return self.records.get(snapshots.new_volume_name(self.restore))
 
 
@@ -140,7 +140,7 @@ def new_class(state: RestoreState) -> volumes_pb2.StorageClass:
 
 
 def require_room(state: RestoreState, record: ReplicatedVolume, node: str) -> None:
-    """The node has a copy of the volume that works, or can get one."""
+    """Raise RefusedError unless the node has a copy of the volume that works, or can get one."""
     if (there := replication.copy_on(record, node)) is not None:
         why = there.failure or there.report.problem
     else:
@@ -248,7 +248,8 @@ def _holds_the_folder(state: RestoreState) -> bool:
 
 
 def _limit_size(claim: volumes_pb2.PersistentVolumeClaim, record: ReplicatedVolume) -> str:
-    """Says what becomes of a claim whose size never held. One that has outgrown it is changed to grow on."""
+    """Return what becomes of a claim whose size never held before. One that has outgrown its size is changed
+    to grow on."""
     size = format_bytes(record.spec.size_bytes)
     if replication.grows_by_itself(claim):
         return ""

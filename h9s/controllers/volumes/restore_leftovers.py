@@ -21,7 +21,8 @@ from h9s.controllers.volumes.changes import operations_to
 
 
 def settled_volume(volume: PersistentVolume, restores: Sequence[ClaimRestore]) -> PersistentVolume:
-    """Return a volume that its claim still has. `restores`: those that are under way, and concern it."""
+    """Return a volume that its claim still has, without what ended restores have left on it. `restores` are
+    those that are under way, and concern it."""
     changed = copy.deepcopy(volume)
     if volume.metadata.annotations.get(CLOSED_BY) not in (None, *(each.metadata.uid for each in restores)):
         del changed.metadata.annotations[CLOSED_BY]
@@ -31,7 +32,8 @@ def settled_volume(volume: PersistentVolume, restores: Sequence[ClaimRestore]) -
 def settled_record(
     record: ReplicatedVolume, restores: Sequence[ClaimRestore], *, has_volume: bool, revision: int
 ) -> ReplicatedVolume:
-    """Return the same for a record. `revision`: the cluster's."""
+    """Return the record of a replicated volume without what ended restores have left on it. `restores` are
+    those that are under way, and `revision` is the cluster's."""
     changed = copy.deepcopy(record)
     annotations = changed.metadata.annotations
     if annotations.get(SWITCHED_BY) not in (None, *(each.metadata.uid for each in restores)):
@@ -47,7 +49,7 @@ def settled_record(
 
 
 class RestoreLeftoverController(Controller[str]):
-    """Keys are names of volumes."""
+    """Takes back what failed or deleted restores have done to volumes. Its keys are the names of volumes."""
 
     name: ClassVar[str] = "restoreleftover"
     workers: ClassVar[int] = 1

@@ -44,7 +44,7 @@ class VolumeState:
 
 
 def decide(observed: VolumeState) -> Decision:
-    """One commit."""
+    """Return one commit that sets the volume's phase, reclaims it, or removes its finalizers."""
     volume, claim = observed.volume, observed.claim
     if volume.metadata.HasField("deletion_timestamp"):
         return _remove_finalizers(observed)
@@ -64,7 +64,7 @@ def decide(observed: VolumeState) -> Decision:
 
 
 def _remove_finalizers(observed: VolumeState) -> Decision:
-    """The volume is being deleted: remove its protection once no claim is bound to it. If its node is
+    """Remove the protection of a volume that is being deleted, once no claim is bound to it. If its node is
     deleted, also remove the finalizer for the directory, because no howbelet can remove the directory any
     more."""
     volume = observed.volume
@@ -78,7 +78,8 @@ def _remove_finalizers(observed: VolumeState) -> Decision:
 
 
 def _ends_with_claim(volume: volumes_pb2.PersistentVolume) -> bool:
-    """That of a host folder only names it, and the files stay when it is deleted."""
+    """Return whether the volume is deleted with its claim. That of a host folder always is: it only names the
+    folder, and the files stay."""
     is_provisioned = storage.is_local_path(volume) or replication.is_replicated(volume)
     is_deleted = is_provisioned and volume.spec.persistent_volume_reclaim_policy == "Delete"
     return is_deleted or host_folders.is_folder(volume)
@@ -94,7 +95,7 @@ def _is_bound(observed: VolumeState) -> bool:
 
 
 def _reclaim(observed: VolumeState) -> Decision:
-    """The claim is deleted: apply the reclaim policy."""
+    """Apply the reclaim policy to a volume whose claim is deleted."""
     volume = observed.volume
     policy = volume.spec.persistent_volume_reclaim_policy or "Retain"
     if _ends_with_claim(volume):
@@ -113,8 +114,8 @@ def _reclaim(observed: VolumeState) -> Decision:
 
 
 def _unbind(observed: VolumeState) -> Decision:
-    """The claim is bound to another volume. Delete this one if it was provisioned for the claim; otherwise
-    make it available again, unless it has the claim's data from before a restore."""
+    """Free a volume whose claim is bound to another one. Delete it if it was provisioned for the claim.
+    Otherwise make it available again, unless it has the claim's data from before a restore."""
     volume = observed.volume
     guard = (
         () if observed.claim is None else (operations.check(observed.claim, uid=observed.claim.metadata.uid),)
@@ -147,7 +148,7 @@ def _still_without_claim(observed: VolumeState) -> tuple[api_pb2.Operation, ...]
 
 
 class VolumeController(Controller[str]):
-    """Keys are names of volumes."""
+    """Keeps the phases of PersistentVolumes, and reclaims them. Its keys are the names of volumes."""
 
     name: ClassVar[str] = "persistentvolume"
 
@@ -188,7 +189,7 @@ class VolumeController(Controller[str]):
         return [claim.spec.volume_name, *kept] if claim.spec.volume_name else kept
 
     def _keys_of_node(self, _: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[str]:
-        """Volumes that are being deleted, when a node is deleted: its howbelet cannot remove their
+        """Return the volumes that are being deleted, when a node is deleted. Its howbelet cannot remove their
         finalizers."""
         if new is not None:
             return ()

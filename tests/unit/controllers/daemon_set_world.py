@@ -10,7 +10,7 @@ from h9s._pb import apps_pb2, core_pb2, meta_pb2, placement_pb2
 from h9s.api.objects import is_controlled_by
 from h9s.api.workloads import pods
 from h9s.controllers.daemon_set.decide import ObservedDaemonSet, decide
-from h9s.controllers.daemon_set.nodes import suitability, target_node_of
+from h9s.controllers.daemon_set.nodes import intended_node_of, suitability
 from h9s.controllers.decision import Decision
 from h9s.errors import H9sError
 from h9s.syntax import int_or_string
@@ -56,7 +56,7 @@ class DaemonSetWorld(ModelCluster):
         return [pod for pod in self.all(core_pb2.Pod) if is_controlled_by(pod, self.agent)]
 
     def on(self, node: str) -> list[core_pb2.Pod]:
-        return [pod for pod in self.own() if target_node_of(pod) == node]
+        return [pod for pod in self.own() if intended_node_of(pod) == node]
 
     def active_on(self, node: str) -> list[core_pb2.Pod]:
         return [pod for pod in self.on(node) if pods.is_active(pod)]
@@ -69,7 +69,7 @@ class DaemonSetWorld(ModelCluster):
         found: dict[str, list[str]] = {}
         for pod in self.own():
             if pods.is_active(pod):
-                found.setdefault(target_node_of(pod), []).append(pod.spec.containers[0].image)
+                found.setdefault(intended_node_of(pod), []).append(pod.spec.containers[0].image)
         return found
 
     def serves(self, node: str) -> bool:
@@ -136,7 +136,7 @@ class DaemonSetWorld(ModelCluster):
     # -- nodes
 
     def advance_pod(self, pod: core_pb2.Pod, node: str) -> None:
-        node = target_node_of(pod) or node
+        node = intended_node_of(pod) or node
         if not pod.metadata.HasField("deletion_timestamp"):
             if pods.is_terminal(pod) or self.get(core_pb2.Node, node) is None:
                 return

@@ -10,7 +10,7 @@ import pytest
 from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2, placement_pb2
 from h9s.api.objects import controller_of
 from h9s.apiserver.commit.transactions import MAX_OPERATIONS
-from h9s.controllers.daemon_set.nodes import target_node_of
+from h9s.controllers.daemon_set.nodes import intended_node_of
 from h9s.errors import ConflictError
 from h9s.placement import node_affinity
 from tests.unit.controllers.daemon_set_world import BROKEN, DaemonSetWorld
@@ -28,7 +28,7 @@ def run_all(world: DaemonSetWorld) -> None:
 def test_every_node_gets_one_pod_in_one_commit():
     world = DaemonSetWorld(4)
     world.step()
-    assert sorted(map(target_node_of, world.own())) == ["n0", "n1", "n2", "n3"]
+    assert sorted(map(intended_node_of, world.own())) == ["n0", "n1", "n2", "n3"]
     status = world.agent.status
     assert (status.desired_number_scheduled, status.current_number_scheduled) == (4, 4)
     assert (status.updated_number_scheduled, status.number_unavailable) == (4, 4)

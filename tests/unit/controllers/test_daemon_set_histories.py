@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from h9s._pb import api_pb2, core_pb2, meta_pb2
-from h9s.controllers.daemon_set.nodes import target_node_of
+from h9s.controllers.daemon_set.nodes import intended_node_of
 from tests.unit.controllers.daemon_set_world import BROKEN, DaemonSetWorld, try_commit
 
 Op = api_pb2.Operation
@@ -200,7 +200,7 @@ def test_without_users_every_node_gets_one_new_pod_and_no_more(world, events, se
     for _ in range(100):
         world.step()
         seen |= {
-            pod.metadata.uid: target_node_of(pod) for pod in world.own() if pod.metadata.uid not in before
+            pod.metadata.uid: intended_node_of(pod) for pod in world.own() if pod.metadata.uid not in before
         }
         world.run_pods(rng)
     assert sorted(seen.values()) == sorted(world.wanted())

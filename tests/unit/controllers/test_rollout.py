@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import apps_pb2
 from h9s.controllers.deployment import revisions
-from h9s.controllers.deployment.rollout import RolloutLimits, target_of_new, targets_of_old
+from h9s.controllers.deployment.rollout import RolloutLimits, size_of_new, sizes_of_old
 from h9s.errors import ConflictError
 from tests.unit.controllers.deployment_world import DeploymentWorld
 
@@ -26,32 +26,32 @@ def sized(spec: int, available: int | None = None, *, pods: int | None = None) -
 
 
 def test_the_new_replica_set_grows_within_max_surge():
-    assert target_of_new(RolloutLimits(10, 3, 0), sized(0), [sized(10)]) == 3
+    assert size_of_new(RolloutLimits(10, 3, 0), sized(0), [sized(10)]) == 3
 
 
 def test_old_pods_that_are_not_deleted_yet_count_toward_max_surge():
-    assert target_of_new(RolloutLimits(10, 3, 0), sized(3), [sized(8, pods=10)]) == 3
+    assert size_of_new(RolloutLimits(10, 3, 0), sized(3), [sized(8, pods=10)]) == 3
 
 
 def test_the_new_replica_set_never_exceeds_the_desired_replicas():
-    assert target_of_new(RolloutLimits(3, 9, 0), sized(0), []) == 3
-    assert target_of_new(RolloutLimits(3, 9, 0), sized(5), []) == 3
+    assert size_of_new(RolloutLimits(3, 9, 0), sized(0), []) == 3
+    assert size_of_new(RolloutLimits(3, 9, 0), sized(5), []) == 3
 
 
 def test_the_oldest_replica_set_is_scaled_down_first():
-    assert targets_of_old(RolloutLimits(4, 0, 1), sized(0), [sized(2), sized(2)]) == [1, 2]
+    assert sizes_of_old(RolloutLimits(4, 0, 1), sized(0), [sized(2), sized(2)]) == [1, 2]
 
 
 def test_unavailable_pods_are_removed_before_those_of_the_oldest_replica_set():
-    assert targets_of_old(RolloutLimits(4, 0, 1), sized(0), [sized(2), sized(2, available=1)]) == [2, 1]
+    assert sizes_of_old(RolloutLimits(4, 0, 1), sized(0), [sized(2), sized(2, available=1)]) == [2, 1]
 
 
 def test_old_pods_stay_while_new_ones_are_not_available():
-    assert targets_of_old(RolloutLimits(4, 2, 0), sized(2, available=1), [sized(4)]) == [3]
+    assert sizes_of_old(RolloutLimits(4, 2, 0), sized(2, available=1), [sized(4)]) == [3]
 
 
 def test_with_too_few_available_pods_nothing_is_scaled_down():
-    assert targets_of_old(RolloutLimits(4, 1, 1), sized(2, available=0), [sized(2, available=2)]) == [2]
+    assert sizes_of_old(RolloutLimits(4, 1, 1), sized(2, available=0), [sized(2, available=2)]) == [2]
 
 
 replica_sets = st.tuples(st.integers(0, 6), st.integers(0, 6), st.integers(0, 6)).map(
@@ -64,11 +64,11 @@ replica_sets = st.tuples(st.integers(0, 6), st.integers(0, 6), st.integers(0, 6)
 )
 def test_the_limits_hold_for_any_state(desired, surge, unavailable, new, old):
     limits = RolloutLimits(desired, surge, min(unavailable, desired))
-    target = target_of_new(limits, new, old)
+    target = size_of_new(limits, new, old)
     total = sum(max(rs.spec.replicas, rs.status.replicas) for rs in (new, *old))
     if target > new.spec.replicas:
         assert total + target - new.spec.replicas <= limits.maximum
-    targets = targets_of_old(limits, new, old)
+    targets = sizes_of_old(limits, new, old)
     assert all(0 <= size <= rs.spec.replicas for size, rs in zip(targets, old, strict=True))
     before = new.status.available_replicas + sum(rs.status.available_replicas for rs in old)
     left = new.status.available_replicas + sum(
