@@ -248,7 +248,7 @@ def test_a_server_that_cannot_isolate_makes_a_copy_only_if_told(options, is_made
         return restore
 
     monkeypatch.setattr(command, "run", lambda _session, work, _runner: asyncio.run(work(None)))
-    monkeypatch.setattr(command, "_plan", plan)
+    monkeypatch.setattr(command, "_propose_restore", plan)
     monkeypatch.setattr(command, "_finish", finish)
     done = CliRunner().invoke(howbectl, f"backup restore monday -n shop --as copy {options}")
     assert (confirmed, "too old to keep the copy" in done.output) == ([is_made], not is_made)

@@ -92,7 +92,7 @@ def test_a_plan_that_an_older_server_has_cut_off_replaces_nothing(status, option
         return restore
 
     monkeypatch.setattr(command, "run", lambda _session, work, _runner: asyncio.run(work(None)))
-    monkeypatch.setattr(command, "_plan", plan)
+    monkeypatch.setattr(command, "_propose_restore", plan)
     monkeypatch.setattr(command, "_finish", finish)
     done = CliRunner().invoke(howbectl, f"backup restore monday -n shop {option}")
     assert confirmed == [(is_confirmed, "Planned" if is_confirmed else "Incomplete plan")]
