@@ -51,7 +51,7 @@ class Delivery:
 
     @property
     def is_host_path(self) -> bool:
-        """Whether it goes into a folder of the node that is not h9s' own."""
+        """Whether the part goes into a folder of the node that is not h9s' own."""
         return self.order is None and not self.part.source.HasField("nfs")
 
     @property

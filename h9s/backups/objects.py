@@ -364,7 +364,8 @@ def ties_of(new: ApiObject, spec: BackupRestoreSpec) -> Iterator[str]:
 
 
 def give_up_addresses(service: services_pb2.Service) -> None:
-    """Let the cluster choose its node ports and the address of its load balancer, in place."""
+    """Change a Service in place, so that the cluster chooses its node ports and the address of its load
+    balancer."""
     service.spec.health_check_node_port, service.spec.load_balancer_ip = 0, ""
     for port in service.spec.ports:
         port.node_port = 0

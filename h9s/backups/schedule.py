@@ -164,11 +164,11 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
 
 def _complete_due_time(spec: BackupTargetSpec, since: float) -> float:
     """Return when the first backup after this time is overdue, or 0 if none is scheduled."""
-    planned = _next_time(spec, since)
-    if not planned:
+    scheduled = _next_time(spec, since)
+    if not scheduled:
         return 0
-    following = _next_time(spec, planned) or planned
-    return min(planned + _PATIENCE, following)
+    following = _next_time(spec, scheduled) or scheduled
+    return min(scheduled + _PATIENCE, following)
 
 
 def _proven_due_time(

@@ -35,7 +35,7 @@ _PROMPT = "If you don't see a command prompt, try pressing enter."
 @contextmanager
 def raw_mode(descriptor: int) -> Iterator[None]:
     """Pass on every key, Ctrl-C too. Restores the terminal at the end; keeps what was typed before."""
-    # Not at the top: Windows has neither.
+    # These are imported here, because Windows has neither.
     import termios
     import tty
 

@@ -129,7 +129,8 @@ class ImagePinController(Controller[Workload]):
                     changes.append(operations.delete_unchanged(pin))
                     continue
                 wait = earliest(wait, delay)
-            changes += [operations.update(new)] if new != pin else []
+            if new != pin:
+                changes.append(operations.update(new))
         return Decision(tuple(changes), requeue_after=wait)
 
     def _owner(self, key: Workload) -> ApiObject | None:

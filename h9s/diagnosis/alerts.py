@@ -97,7 +97,9 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
     verdict = (trouble_of(active, snapshot) if lost else None) or state_of(workload, snapshot)
     # The cause of a workload that starts begins with the same numbers.
     cause = verdict.cause if verdict.detail is None else verdict.detail
-    summary = f"{readiness_text(ready, wanted - len(lost))}{cause and '; '}{cause}"
+    summary = readiness_text(ready, wanted - len(lost))
+    if cause:
+        summary += f"; {cause}"
     return verdict._replace(cause=summary, progress=updated)
 
 

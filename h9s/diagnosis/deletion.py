@@ -29,7 +29,8 @@ def of_deleted(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     cause, step = _obstacle(obj, snapshot)
     if seconds < _STUCK_SECONDS:
         return Verdict("busy", State.TERMINATING, cause, step)
-    cause = f"its deletion has been pending for {human_duration(seconds)}{cause and ', because '}{cause}"
+    pending = f"its deletion has been pending for {human_duration(seconds)}"
+    cause = f"{pending}, because {cause}" if cause else pending
     return Verdict("warning", State.TERMINATING, cause, step)
 
 

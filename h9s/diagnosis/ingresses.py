@@ -37,7 +37,8 @@ def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
     no proof, since the address stays there when the last controller has gone."""
     if snapshot.sees(Query(IngressClass), Query(Node)):
         classes, nodes = snapshot.find(IngressClass), snapshot.find(Node)
-        for error in ingress_classes.why_unserved(ingress, classes, ingress_classes.announced_classes(nodes)):
+        errors = ingress_classes.why_unserved(ingress, classes, ingress_classes.announced_classes(nodes))
+        if (error := next(iter(errors), None)) is not None:
             step = f"change {error.path}: {command('edit', ingress)}"
             return Verdict("error", "Not served", error.message, step)
         if not (is_ours := ingress_classes.is_ours(ingress, classes, nodes)):
@@ -110,7 +111,7 @@ def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdic
 
 
 def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
-    # Not at the top: most commands end sooner without.
+    # This is imported here, because most commands end sooner without it.
     from h9s.api.ingress.routing.annotations import annotations_of
 
     services = filter(None, (snapshot.get(Service, *key) for key in service_keys_of(ingress)))

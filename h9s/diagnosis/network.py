@@ -278,7 +278,7 @@ def of_secret(secret: Secret, snapshot: Snapshot) -> Verdict:
     """Judge a Secret by whether its certificate expires soon. A Secret without a certificate has no state."""
     if secret.type != TLS_TYPE:
         return STATELESS
-    # Not at the top: commands start faster without cryptography.
+    # This is imported here, because commands start faster without cryptography.
     from h9s.monitoring.certificates import CertificateInfo, date_of
 
     try:

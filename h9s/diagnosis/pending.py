@@ -105,7 +105,7 @@ def _tried(pod: Pod, snapshot: Snapshot) -> Verdict:
             change = f"{writers.WAIT_FOR_PREDECESSOR}, if there is one, or else request fewer resources"
         step = f"{change}; an administrator can see by how much with `howbectl why`"
         return verdict._replace(next_step=step)
-    # Not at the top: most commands end sooner without.
+    # This is imported here, because most commands end sooner without it.
     from h9s.diagnosis.scheduling import change_after, failed_constraints, plain_summary
 
     result = state.try_pod(pod)

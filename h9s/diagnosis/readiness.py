@@ -33,7 +33,7 @@ def no_match_hint(
             tuple((key, labels.get(key) or "") for key, value in wanted.items() if labels.get(key) != value)
         ] += 1
 
-    # Not at the top: most commands end sooner without.
+    # This is imported here, because most commands end sooner without it.
     import difflib
 
     def nearness(entry: tuple[tuple[str, str], ...]) -> tuple[int, float, int]:

@@ -285,7 +285,7 @@ class Snapshot:
         self._read.add(_SCHEDULER)
         if not (self.asks_scheduler and self.sees(Query(Node), Query(Pod))):
             return None
-        # Not at the top: most commands end sooner without.
+        # This is imported here, because most commands end sooner without it.
         from h9s.placement.state import CLASSES, SchedulingState
 
         if not self.sees(*map(Query, CLASSES)):

@@ -66,7 +66,8 @@ def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
         verdict, title = diagnose(obj, snapshot), f"{type(obj).__name__} {obj.metadata.name}"
         if isinstance(obj, Workload):
             title, origin = f"service {_service_of(obj)}", origin_of(obj)
-            states.append(f"{title}: {replicas_of(obj, snapshot)}, {verdict.label}{origin and ', '}{origin}")
+            state = f"{title}: {replicas_of(obj, snapshot)}, {verdict.label}"
+            states.append(f"{state}, {origin}" if origin else state)
             verdict = of_service(obj, snapshot)
             workloads.append(obj)
         found.append(verdict.through(obj, cause=f"{title}: {verdict.cause or verdict.label.lower()}"))

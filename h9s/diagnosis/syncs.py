@@ -83,7 +83,7 @@ def of_sync(sync: Sync, _snapshot: Snapshot | None = None) -> Verdict:
 def origin_of(obj: ApiObject) -> str:
     """Return `from commit 3f9c2d1a7b of sync home`, or "" if no sync has deployed it."""
     name, _, commit = obj.metadata.annotations.get(syncs.ORIGIN, "").partition("@")
-    return commit and f"from commit {commit} of sync {name}"
+    return f"from commit {commit} of sync {name}" if commit else ""
 
 
 def with_origin(verdict: Verdict, obj: ApiObject) -> Verdict:

@@ -198,7 +198,9 @@ def command(words: str, obj: ApiObject, argument: str = "") -> str:
     argument = shlex.quote(
         argument or f"{kind.resource if kind.is_custom else kind.singular}/{obj.metadata.name}"
     )
-    return f"`howbectl {words} {argument}{obj.metadata.namespace and ' -n '}{obj.metadata.namespace}`"
+    if namespace := obj.metadata.namespace:
+        return f"`howbectl {words} {argument} -n {namespace}`"
+    return f"`howbectl {words} {argument}`"
 
 
 def one_line(text: str) -> str:
@@ -210,7 +212,10 @@ def one_line(text: str) -> str:
 def sentence(clause: str) -> str:
     """Turn a clause into a sentence, with a capital and a full stop."""
     line = one_line(clause).removesuffix(".")
-    return line and f"{line[0].upper()}{line[1:]}{'' if line.endswith('…') else '.'}"
+    if not line:
+        return ""
+    ending = "" if line.endswith("…") else "."
+    return line[0].upper() + line[1:] + ending
 
 
 def count(number: int, one: str, many: str = "") -> str:

@@ -124,7 +124,7 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
             )
         )
         if is_stuck and verdict.nodes and isinstance(workload, Deployment) and ready >= wanted:
-            # Not at the top: most commands end sooner without.
+            # This is imported here, because most commands end sooner without it.
             from h9s.diagnosis.scheduling import room_for_rollout
 
             step = room_for_rollout(active, snapshot.scheduler())
@@ -161,7 +161,7 @@ def _counts_with_pods(workload: Replicated, own: Sequence[Pod]) -> Counts:
     counts = counts_of(workload)
     if not (isinstance(workload, StatefulSet) and counts.old):
         return counts
-    # Not at the top: most commands end sooner without.
+    # This is imported here, because most commands end sooner without it.
     from h9s.api.workloads.pod_templates import REVISION_LABEL
 
     revisions = [pod.metadata.labels.get(REVISION_LABEL) for pod in own if not pods.is_active(pod)]
@@ -200,7 +200,7 @@ def _with_wait_of_recreate(
 def _updated_pods(workload: Replicated, active: Sequence[Pod], snapshot: Snapshot) -> Sequence[Pod]:
     if not isinstance(workload, Deployment):
         return active[: counts_of(workload).updated]
-    # Not at the top: most commands end sooner without.
+    # This is imported here, because most commands end sooner without it.
     from h9s.api.workloads.pod_templates import REVISION_ANNOTATION
 
     revision = workload.metadata.annotations.get(REVISION_ANNOTATION)
@@ -302,7 +302,7 @@ def missing_proxy(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:
 
 
 def _without_nodes(daemon_set: DaemonSet, snapshot: Snapshot) -> Verdict:
-    # Not at the top: most commands end sooner without.
+    # This is imported here, because most commands end sooner without it.
     from h9s.diagnosis.scheduling import mismatches
 
     spec, cause = daemon_set.spec.template.spec, "no node matches it"

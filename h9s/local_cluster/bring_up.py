@@ -188,7 +188,8 @@ def _start(cluster: LocalCluster, progress: Progress) -> None:
             # It may be frozen.
             cluster.resume(name)
         parts = [f"started {' '.join(started)}"] if started else []
-        parts += [f"already running {' '.join(present)}"] if present else []
+        if present:
+            parts.append(f"already running {' '.join(present)}")
         step.result = "; ".join(parts)
 
 

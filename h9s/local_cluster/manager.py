@@ -204,7 +204,7 @@ class LocalCluster:
         return stopped + self.stop(*REPLICA_IDS)
 
     def _haproxies(self) -> list[int]:
-        # Not at the top: every server loads this module, also one without an ingress.
+        # This is imported here, because servers without an ingress load this module too.
         from h9s.ingress.haproxy import running_haproxies
 
         return running_haproxies(self.layout.data_dir(INGRESS))

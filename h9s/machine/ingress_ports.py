@@ -29,7 +29,7 @@ _RETRY_SECONDS = 2.0
 
 async def proxy_findings(client: Client, layout: Layout) -> list[Verdict]:
     """Return a fault if a stack's own proxy had the ports before this machine's Ingress. Raises H9sError."""
-    # Not at the top: a machine that never had the Ingress need not spend the memory.
+    # This is imported here, so that a machine that never had the Ingress saves the memory.
     from h9s.ingress.haproxy import has_configuration
 
     if has_configuration(layout.data(INGRESS)):

@@ -52,7 +52,7 @@ def own_version() -> Path | None:
 
 def kept_wheel(folder: Path) -> Path:
     """Return the wheel that the version in this folder was installed from. Raises FileNotFoundError."""
-    for wheel in folder.glob("h9s-*.whl"):
+    if wheel := next(folder.glob("h9s-*.whl"), None):
         return wheel
     raise FileNotFoundError(f"{folder} no longer has its wheel: reinstall h9s")
 

@@ -48,7 +48,7 @@ async def await_on_this_machine(
         if on_missing is not None:
             on_missing(found)
 
-    # In parts: the load that slows the machine down may only come with what is awaited.
+    # Wait in parts, because the load that slows the machine down may only come with what is awaited.
     while True:
         waited = clock.monotonic() - begin
         factor = max(factor, slowness())

@@ -146,7 +146,7 @@ def uninstall(directory: Path = UNIT_DIRECTORY) -> None:
     """Stop and remove the units, if there are any. Pods go on running."""
     if not is_installed(directory):
         return
-    # Disabled first: stopping the shutdown service would end the pods.
+    # Disable the units first, because stopping the shutdown service would end the pods.
     systemctl("disable", SHUTDOWN_SERVICE, SERVICE)
     systemctl("stop", SERVICE)
     for name in (SERVICE, SHUTDOWN_SERVICE):

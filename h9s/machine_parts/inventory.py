@@ -245,7 +245,8 @@ def _component(kind: str, machine: MachineSpec) -> Component:
         listens = {ports.howbelet: "logs and exec"}
     else:
         arguments = [*client, *on_node, *settings.requests.arguments(), *settings.acme.arguments()]
-        arguments += [] if settings.access_log else ["--no-access-log"]
+        if not settings.access_log:
+            arguments.append("--no-access-log")
     listens[ports.metrics(kind)] = "metrics"
     name, program = machine.names.get(kind, kind), PROGRAMS[kind]
     return Component(name, program.module, tuple(arguments), kind, listens, program.process)

@@ -132,7 +132,8 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
     settings.acme.check(has_ingress=settings.ingress or not options.acme_email)
     _requests(options).require_ingress(settings.ingress)
     if options.acme_ca_file:
-        # Only then: a file that is lost later must not keep the control plane from starting.
+        # Check the file only when the option is given. A file that is lost later must not keep the control
+        # plane from starting.
         settings.acme.tls_context()
     return settings
 

@@ -57,7 +57,7 @@ def read_files(options: dict[str, Any]) -> dict[str, bytes]:
     paths = {name: path for name in _OPTIONS if (path := options.pop(name)) is not None}
     found = _variables(paths.pop("env_file")) if "env_file" in paths else {}
     if (path := paths.pop("password_file", None)) is not None:
-        # As restic reads such a file.
+        # restic strips such a file in the same way.
         found[PASSWORD] = read_key_file(path).strip()
         if not found[PASSWORD] or "\n" in found[PASSWORD]:
             raise UsageError(f"{path} must have one line, with the password")

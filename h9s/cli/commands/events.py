@@ -71,7 +71,7 @@ def events_command(
 
     async def work(client: Client) -> None:
         found = await read_argument(client, argument, query)
-        events = sorted((event for event in found.objects if is_wanted(event)), key=_order)
+        events = sorted((event for event in found.objects if is_wanted(event)), key=_sort_key)
         show(
             events,
             "" if watch else f"No events found{'' if everywhere else f' in {session.namespace} namespace'}.",
@@ -90,6 +90,6 @@ def _selector(subject: ObjectArgument | None) -> str:
     return f"involvedObject.kind={subject.kind.kind},involvedObject.name={subject.name}"
 
 
-def _order(event: ApiObject) -> tuple[int, int, str]:
+def _sort_key(event: ApiObject) -> tuple[int, int, str]:
     assert isinstance(event, core_pb2.Event)
     return event_order(event)

@@ -221,7 +221,9 @@ def sort_objects(objects: Sequence[ApiObject], path: str) -> tuple[ApiObject, ..
     match = _PATH.fullmatch(path)
     if match is None:
         raise UsageError(f"--sort-by takes the path of a field, such as .metadata.name, not {path!r}")
-    return tuple(sorted(objects, key=lambda message: _order(_value(to_dict(message), match[1].split(".")))))
+    return tuple(
+        sorted(objects, key=lambda message: _sort_key(_value(to_dict(message), match[1].split("."))))
+    )
 
 
 def _value(document: Any, names: Sequence[str]) -> Any:
@@ -232,7 +234,7 @@ def _value(document: Any, names: Sequence[str]) -> Any:
     return document
 
 
-def _order(value: Any) -> tuple[int, float, str]:
+def _sort_key(value: Any) -> tuple[int, float, str]:
     if value is None:
         return (0, 0.0, "")
     if isinstance(value, (int, float)):

@@ -159,7 +159,7 @@ async def _objects(client: Client, arguments: Sequence[ObjectArgument], query: Q
 
 
 async def _stack(client: Client, session: Session, name: str) -> _Found:
-    # Not at the top: the other questions are answered sooner without.
+    # This is imported here, because the other questions are answered sooner without it.
     from h9s.cli.commands.stack.arguments import existing_stack
     from h9s.diagnosis.stacks import STACK, of_stack
     from h9s.stacks.members import no_such_stack

@@ -100,13 +100,17 @@ def _add_state(section: Section, title: str, state: core_pb2.ContainerState) -> 
     elif state.HasField("terminated"):
         ended = state.terminated
         lines = ["Terminated", f"Exit Code: {ended.exit_code}"]
-        lines += [f"Signal: {ended.signal}"] if ended.signal else []
-        lines += [f"Reason: {ended.reason}"] if ended.reason else []
-        lines += [f"Message: {' '.join(ended.message.split())}"] if ended.message else []
+        if ended.signal:
+            lines.append(f"Signal: {ended.signal}")
+        if ended.reason:
+            lines.append(f"Reason: {ended.reason}")
+        if ended.message:
+            lines.append(f"Message: {' '.join(ended.message.split())}")
         lines += [f"Started: {format_time(ended.started_at)}", f"Finished: {format_time(ended.finished_at)}"]
         section.add_lines(title, lines)
     else:
         waiting = state.waiting
         lines = [f"Waiting: {waiting.reason}" if waiting.reason else "Waiting"]
-        lines += [" ".join(waiting.message.split())] if waiting.message else []
+        if waiting.message:
+            lines.append(" ".join(waiting.message.split()))
         section.add_lines(title, lines)

@@ -134,7 +134,7 @@ def add_autoscaler(out: Exposition, autoscaler: autoscaling_pb2.HorizontalPodAut
     samples.add(f"{prefix}_spec_max_replicas", "The maximum number of pods.", spec.max_replicas)
     samples.add(f"{prefix}_status_current_replicas", _PRESENT, status.current_replicas)
     samples.add(f"{prefix}_status_desired_replicas", _WANTED, status.desired_replicas)
-    # By labels: a resource may be named twice, and a series must not be.
+    # These are keyed by their labels, because a resource may be named twice, and a series must not be.
     targets: dict[tuple[str, str], float | None] = {}
     for metric in spec.metrics:
         source = metric.resource if metric.HasField("resource") else metric.container_resource

@@ -22,7 +22,8 @@ def require_adoptable(claim: PersistentVolumeClaim, workloads: Iterable[ApiObjec
     """Raise RefusedError if something would go on with the folder, and so with other files than the stack.
     `workloads` are all of the cluster, and its active pods."""
     folder = host_folders.folder_of(claim)
-    for service, node in host_folders.services_apart(claim).items():
+    if apart := host_folders.services_apart(claim):
+        service, node = next(iter(apart.items()))
         where = f"on node {node}" if node else "on each machine that it runs on"
         raise RefusedError(f"{folder} cannot be adopted: service {service} has its own {where}")
     for each in workloads:

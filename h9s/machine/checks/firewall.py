@@ -30,7 +30,8 @@ async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[V
                 )
             else:
                 findings = tuple(firewall_findings(firewall.name, await firewall.compare(needs)))
-                summary += "" if needs.is_complete else ", according to the servers that have responded"
+                if not needs.is_complete:
+                    summary += ", according to the servers that have responded"
         except H9sError as error:
             remedy = "allow what docs/networking/firewalls.md lists, and set `manageFirewall: false`"
             findings = (fault(f"{firewall.name} is enabled, but {error.message}", remedy),)

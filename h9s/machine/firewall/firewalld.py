@@ -81,7 +81,8 @@ def settings_in(listing: str) -> dict[str, list[str]]:
         if not line[0].isspace():
             settings = found.setdefault(line.split()[0], [])
         elif line.startswith("\t"):
-            settings += [f"{_LISTS[key]}={line.strip()}"] if key in _LISTS else []
+            if key in _LISTS:
+                settings.append(f"{_LISTS[key]}={line.strip()}")
         else:
             key, _, values = line.strip().partition(":")
             if key in _LISTS:
@@ -258,7 +259,7 @@ class Firewalld:
         await self._run([*_RUNTIME, "--reload"])
         after = await self._running_settings()
         changes = {owner: _changes(before[owner], after[owner]) for owner in before if owner in after}
-        # Removals first: an interface or a source can be in one zone only.
+        # Removals come first, because an interface or a source can be in one zone only.
         for owner, (_, returned) in changes.items():
             for setting in returned:
                 await self._run([*_RUNTIME, owner, f"--remove-{setting}"])

@@ -79,7 +79,7 @@ class Needs:
         """
 
         def is_limited(opening: Opening) -> bool:
-            # Not WireGuard, the only UDP for anyone: members behind NAT have unknown addresses.
+            # WireGuard, the only UDP port for anyone, stays open: members behind NAT have unknown addresses.
             ranges = [ports for protocol, ports in limited if protocol in ("", "tcp")]
             return opening.protocol == "tcp" and any(
                 port in ports for ports in ranges for port in opening.ports

@@ -62,7 +62,7 @@ def update_server(settings: MachineSettings, layout: Layout, address: str, *, cl
             if config != found:
                 config.save(path)
     if has_moved:
-        # Last: after an interruption, the former address in it shows that there is more to do.
+        # This file comes last: after an interruption, its former address shows that there is more to do.
         document = read_yaml(layout.apiserver_config, what="the configuration")
         moved = yaml.safe_dump(with_host(document, before, address), sort_keys=False)
         replace_file(layout.apiserver_config, moved.encode())

@@ -180,7 +180,8 @@ def _service_probe(service: Service, virtual: Mapping[str, str]) -> Probe | None
 def _first_route(ingress: Ingress, address: str) -> tuple[str, Probe]:
     """Return the name of the Service behind the first path, and a request for that path."""
     for rule in ingress.spec.rules:
-        for path in rule.http.paths:
+        if rule.http.paths:
+            path = rule.http.paths[0]
             # Port 80 would only redirect, also while the pods are away.
             port = 443 if ingress.spec.tls else 80
             host, plain = rule.host.replace("*", "drill") or address, re.split(r"[^\w/.~-]", path.path)[0]

@@ -13,7 +13,7 @@ _PT_INTERP = 3
 
 
 class BusyboxError(H9sError):
-    """No static busybox could be had; the message says what to do."""
+    """A static busybox could not be found. The message says what to do."""
 
 
 def is_static_elf(program: bytes) -> bool:

@@ -23,7 +23,7 @@ _DEFAULT_ADDRESS = "unix:///var/run/docker.sock"
 
 
 class EngineError(H9sError):
-    """No engine answers, or it refuses a request."""
+    """The Docker Engine does not answer, or refuses a request."""
 
 
 def engine_version() -> str:

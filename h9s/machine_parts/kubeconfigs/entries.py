@@ -67,7 +67,7 @@ def without_entries(document: Document, owner: str) -> Document:
     for each in ("clusters", "users"):
         result[each] = [entry for entry in _entries(document, each) if entry.get("name") != name]
     if document.get(CURRENT) in [entry.get("name") for entry in gone]:
-        # Not the previous one: commands that were meant for this cluster must not reach another.
+        # No other context becomes current: commands that were meant for this cluster must not reach another.
         result[CURRENT] = ""
     return result
 

@@ -48,7 +48,7 @@ def editing(path: Path) -> Iterator[Document]:
     A link stays one, and the file keeps its mode and owner. A document without fields removes the file.
     Raises UsageError, and then the file is as before.
     """
-    # Before anything is created beside it.
+    # Check that the file can be read before anything is created beside it.
     read(path)
     with _explained(path), _locked(path):
         text = read(path)

@@ -162,7 +162,8 @@ def general_warnings(sync: Sync) -> list[str]:
 def print_sync(described: dict[str, Any], *, with_warnings: bool) -> None:
     """Print a sync's line, and the table of its folders."""
     facts = [described["url"], *(f"{key} {described[key]}" for key in ("branch", "path") if described[key])]
-    facts += [f"commit {syncs.short(described['commit'])}"] if described["commit"] else []
+    if described["commit"]:
+        facts.append(f"commit {syncs.short(described['commit'])}")
     click.echo(printable(f"{described['name']}: {described['state']} ({', '.join(facts)})"))
     if described["error"]:
         click.echo(printable(f"Error: {described['error']}"))
