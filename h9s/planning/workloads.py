@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from h9s._pb import api_pb2, apps_pb2, batch_pb2, core_pb2
@@ -56,6 +57,40 @@ class Workload(NamedTuple):
 
     def key(self) -> api_pb2.ObjectKey:
         return api_pb2.ObjectKey(group=self.group, kind=self.kind, namespace=self.namespace, name=self.name)
+
+
+@dataclass(frozen=True)
+class _Standing:
+    """How a workload stands after the planned change, compared with before it."""
+
+    workload: Workload
+    #: Its object, or None if that is gone or of a kind that a plan cannot simulate.
+    obj: Any
+    #: Whether the change has written it.
+    is_asked: bool
+    #: Whether the change is the loss of machines.
+    is_loss: bool
+    #: Its pods before the change, by uid.
+    before: dict[str, core_pb2.Pod]
+    #: Its pods that count now.
+    members: Sequence[core_pb2.Pod]
+    on_lost_nodes: Sequence[core_pb2.Pod]
+    #: How many of its pods served before, how many do now, and how many should.
+    had: int
+    has: int
+    wanted: int
+
+    def verdict(self, hindrance: Verdict) -> Verdict:
+        """Return the hindrance together with its effect on the workload."""
+        if not self.has:
+            effect = "stops" if self.had else "does not start"
+        elif self.has < self.wanted:
+            effect = f"runs {self.has} of {self.wanted} pods"
+        else:
+            effect = "does not get all its new pods"
+        is_down = not self.has and (self.had or self.is_asked)
+        level: Level = "error" if is_down else "warning"
+        return Verdict(level, hindrance.label, f"{effect}: {hindrance.cause}", hindrance.next_step)
 
 
 def _hindrance(reason: str, cause: str, next_step: str = "") -> Verdict:
@@ -171,24 +206,31 @@ class Workloads:
         after: dict[str, core_pb2.Pod],
         lost: Collection[str],
     ) -> Iterator[PlannedPod]:
+        """Yield the pods of the workload that the change starts, ends or leaves pending."""
         for uid, pod in (before | after).items():
             old, node = before.get(uid), pod.spec.node_name
             if old is pod and uid in after and node not in lost:
                 continue
             is_gone = uid not in after or pod.metadata.HasField("deletion_timestamp")
-            if is_gone if old is None else not pods.is_active(old):
-                continue
-            if node in lost:
-                fate = plans.LOST if old is not None else plans.PENDING
-            elif is_gone:
-                fate = plans.PREEMPTED if uid in self._preempted else plans.ENDS
-            elif old is None or (_serves(pod) and not _serves(old)):
-                fate = plans.STARTS if _serves(pod) or pods.is_terminal(pod) else plans.PENDING
+            if old is None:
+                fate = _fate_of_new_pod(pod, is_gone=is_gone, is_lost=node in lost)
             else:
-                continue
-            is_generated = old is None and pod.metadata.generate_name and workload.kind != "StatefulSet"
-            name = "" if is_generated else pod.metadata.name
-            yield PlannedPod(workload=workload.key(), name=name, fate=fate, node=node)
+                fate = self._fate_of_old_pod(old, pod, is_gone=is_gone, is_lost=node in lost)
+            if fate:
+                # A generated name would be another one in the real cluster.
+                is_generated = old is None and pod.metadata.generate_name and workload.kind != "StatefulSet"
+                name = "" if is_generated else pod.metadata.name
+                yield PlannedPod(workload=workload.key(), name=name, fate=fate, node=node)
+
+    def _fate_of_old_pod(self, old: core_pb2.Pod, pod: core_pb2.Pod, *, is_gone: bool, is_lost: bool) -> str:
+        """Return what becomes of a pod that existed before the change, or "" if nothing worth telling."""
+        if not pods.is_active(old):
+            return ""
+        if is_lost:
+            return plans.LOST
+        if is_gone:
+            return plans.PREEMPTED if pod.metadata.uid in self._preempted else plans.ENDS
+        return plans.STARTS if _serves(pod) and not _serves(old) else ""
 
     def _judge(
         self,
@@ -198,79 +240,94 @@ class Workloads:
         is_asked: bool,
         has_majority: bool,
     ) -> Verdict | None:
-        obj, members = self._object(workload), list(self._pods[workload].values())
+        """Return what the change does to a workload, or None if there is nothing to say.
+
+        A workload that needs no pods comes first, since no missing pod is a fault of it. Lasting trouble
+        comes before a pause, since only one finding is shown.
+        """
+        obj = self._object(workload)
         if isinstance(obj, batch_pb2.Job) and conditions.is_true(obj.status.conditions, "Complete"):
             return None
-        there = [pod for pod in members if pod.spec.node_name in lost]
+        standing = self._standing(workload, before, lost, is_asked=is_asked)
+        is_written_daemon_set = isinstance(obj, apps_pb2.DaemonSet) and is_asked
+        if is_written_daemon_set and not standing.wanted and not obj.status.desired_number_scheduled:
+            advice = "Label a node, or fix its nodeSelector, affinity or tolerations."
+            return _hindrance("DoesNotFit", "does not start: no node matches it", advice)
+        if standing.had and not standing.has and not standing.wanted:
+            return Verdict("idle", "Stops", "stops, as requested")
+        return self._trouble(standing, has_majority=has_majority) or self._pause(standing)
+
+    def _standing(
+        self, workload: Workload, before: dict[str, core_pb2.Pod], lost: Collection[str], *, is_asked: bool
+    ) -> _Standing:
+        """Count the workload's pods before and after the change."""
+        obj, members = self._object(workload), list(self._pods[workload].values())
+        on_lost_nodes = [pod for pod in members if pod.spec.node_name in lost]
         had = self._serving_before.get(workload, self._serving[workload])
-        has = self._serving[workload] - sum(map(_serves, there))
-        wanted = _wanted(obj, had if not is_asked else 0)
+        has = self._serving[workload] - sum(map(_serves, on_lost_nodes))
+        wanted = _wanted(obj, 0 if is_asked else had)
         if isinstance(obj, apps_pb2.DaemonSet):
             # Its pod on a node that is away is not missed, unless there is no other.
             members = [pod for pod in members if pod.spec.node_name in ("", *self._nodes.ready)]
-            unready = () if is_asked else {uid for uid, pod in before.items() if not _serves(pod)}
-            counted = [
-                pod for pod in members if pod.metadata.uid not in unready and not pods.is_terminal(pod)
-            ]
-            wanted = len(counted) or min(had, 1)
-            if is_asked and not (wanted or obj.status.desired_number_scheduled):
-                advice = "Label a node, or fix its nodeSelector, affinity or tolerations."
-                return _hindrance("DoesNotFit", "does not start: no node matches it", advice)
-
-        if had and not has and not wanted:
-            return Verdict("idle", "Stops", "stops, as requested")
-        # New pods first: they have the template that is asked about.
-        new = [pod for pod in members if pod.metadata.uid not in before]
-        trouble = self._cause(
-            workload, new + [pod for pod in members if is_asked and pod.metadata.uid in before]
+            wanted = _daemons_wanted(members, before, is_asked=is_asked) or min(had, 1)
+        return _Standing(
+            workload, obj, is_asked, bool(lost), before, members, on_lost_nodes, had, has, wanted
         )
-        if lost and has >= had:
-            # Whatever it lacks, it lacks with that machine too.
-            trouble = None
-        elif trouble and isinstance(obj, apps_pb2.Deployment) and has >= wanted and not lost:
-            may_ask = self._shows_nodes and trouble.label == "DoesNotFit"
-            if step := room_for_rollout(members, self._copy.scheduling if may_ask else None):
-                trouble = trouble._replace(next_step=step)
-        elif has < min(had, wanted):
-            if not has_majority:
-                trouble = _hindrance("NotReplaced", "without a majority, no pod is replaced")
-            else:
-                trouble = (
-                    self._held_back(workload, there)
-                    or trouble
-                    or self._waits(workload, members)
-                    or _not_replaced(workload, before.keys() & self._preempted)
-                )
-        elif trouble is None and is_asked and workload.kind == "Pod" and not (before or members):
-            trouble = _hindrance(
-                "CannotStart", "it is evicted as soon as it is created", "Check its nodeName."
-            )
-        elif trouble is None and is_asked and obj is not None and workload.kind not in ("Job", "Pod"):
-            is_outdated = _updated(obj) < wanted
-            if is_outdated and (why := _why_no_rollout(obj)):
-                return Verdict("idle", "Blocked", f"does not get all its new pods: {why}")
-            if is_outdated or has < max(wanted, sum(map(pods.is_active, members))):
-                trouble = _not_ready(workload)
-        if trouble is not None:
-            if not has:
-                state = "stops" if had else "does not start"
-            elif has < wanted:
-                state = f"runs {has} of {wanted} pods"
-            else:
-                state = "does not get all its new pods"
-            level: Level = "warning" if has or not (had or is_asked) else "error"
-            return Verdict(level, trouble.label, f"{state}: {trouble.cause}", trouble.next_step)
-        if workload not in self._pauses or not (had and has):
+
+    def _trouble(self, standing: _Standing, *, has_majority: bool) -> Verdict | None:
+        """Return what lastingly keeps the workload from having its pods, or None if nothing does."""
+        # New pods come first: they have the template that is asked about.
+        suspects = [pod for pod in standing.members if pod.metadata.uid not in standing.before]
+        if standing.is_asked:
+            suspects += [pod for pod in standing.members if pod.metadata.uid in standing.before]
+        cause = self._cause(standing.workload, suspects)
+
+        # The loss has cost it no pod. Whatever it lacks, it lacks with that machine too.
+        if standing.is_loss and standing.has >= standing.had:
             return None
-        node = min(pod.spec.node_name for pod in members if _serves(pod))
+        # It has lost pods that it still wants.
+        if standing.has < min(standing.had, standing.wanted):
+            return standing.verdict(self._why_not_replaced(standing, cause, has_majority=has_majority))
+        # It keeps its pods, but a new one cannot start.
+        if cause is not None:
+            return standing.verdict(self._with_advice_for_rollout(standing, cause))
+        # No pod has a problem, but what was written may still not come about.
+        return _unfulfilled(standing) if standing.is_asked else None
+
+    def _why_not_replaced(self, standing: _Standing, cause: Verdict | None, *, has_majority: bool) -> Verdict:
+        """Return why lost pods are not replaced, in the order in which a replacement would be held up."""
+        if not has_majority:
+            return _hindrance("NotReplaced", "without a majority, no pod is replaced")
+        workload = standing.workload
+        return (
+            self._held_back(workload, standing.on_lost_nodes)
+            or cause
+            or self._waits(workload, standing.members)
+            or _not_replaced(workload, standing.before.keys() & self._preempted)
+        )
+
+    def _with_advice_for_rollout(self, standing: _Standing, cause: Verdict) -> Verdict:
+        """Return the cause, with advice on making room if it only holds up the rollout of a Deployment."""
+        is_rollout = isinstance(standing.obj, apps_pb2.Deployment) and standing.has >= standing.wanted
+        if not is_rollout or standing.is_loss:
+            return cause
+        may_ask = self._shows_nodes and cause.label == "DoesNotFit"
+        advice = room_for_rollout(standing.members, self._copy.scheduling if may_ask else None)
+        return cause._replace(next_step=advice) if advice else cause
+
+    def _pause(self, standing: _Standing) -> Verdict | None:
+        """Return that the workload has no serving pod for a while, or None if it always has one."""
+        seconds = self._pauses.get(standing.workload)
+        if seconds is None or not standing.had or not standing.has:
+            return None
+        node = min(pod.spec.node_name for pod in standing.members if _serves(pod))
         message = f"pauses until its pod has started on {node}"
-        if lost and (seconds := self._pauses[workload]) > _USUAL_PAUSE_SECONDS:
+        if standing.is_loss and seconds > _USUAL_PAUSE_SECONDS:
             message += f", which begins after {human_duration(seconds)}"
             return Verdict("idle", "Pauses", message, "Lower its tolerationSeconds.")
-        if lost and had > 1:
-            return Verdict(
-                "idle", "Pauses", message, "All its pods share a machine: run `howbectl rebalance`."
-            )
+        if standing.is_loss and standing.had > 1:
+            advice = "All its pods share a machine: run `howbectl rebalance`."
+            return Verdict("idle", "Pauses", message, advice)
         return Verdict("idle", "Pauses", message)
 
     def _cause(self, workload: Workload, members: Sequence[core_pb2.Pod]) -> Verdict | None:
@@ -285,7 +342,8 @@ class Workloads:
             if pod.spec.node_name and pod.spec.node_name not in self._nodes.ready:
                 return _bound_to_lost_node(pod)
             if pod.spec.node_name:
-                if (found := self._nodes.obstacle(pod))[0]:
+                found = self._nodes.obstacle(pod)
+                if found[0]:
                     return _hindrance("CannotStart", *found)
             elif pod.spec.scheduling_gates:
                 names = stack_labels.dependencies(pod) or [each.name for each in pod.spec.scheduling_gates]
@@ -331,45 +389,89 @@ class Workloads:
             advice = "move its volume to another node first: see `howbectl volume move --help`"
         return _hindrance("DoesNotFit", refusal.cause or f"a pod does not fit on any node. {why}", advice)
 
-    def _held_back(self, workload: Workload, there: Sequence[core_pb2.Pod]) -> Verdict | None:
-        """Return why pods on a lost node cannot run elsewhere."""
+    def _held_back(self, workload: Workload, on_lost_nodes: Sequence[core_pb2.Pod]) -> Verdict | None:
+        """Return why one of the pods on a lost node cannot run elsewhere."""
         if workload.kind in ("Pod", "DaemonSet"):
             return None
-        cluster = self._cluster
-        for pod in there:
-            node = pod.spec.node_name
+        for pod in on_lost_nodes:
             if pods.is_active(pod) and pods.is_pinned(pod):
                 return _bound_to_lost_node(pod)
             if pods.is_terminal(pod) or pods.is_pinned(pod):
                 continue
-            names = (each.persistent_volume_claim.claim_name for each in pod.spec.volumes)
-            for claim in filter(None, (cluster.claims.get(workload.namespace, name) for name in names)):
-                volume = cluster.volumes.get("", claim.spec.volume_name)
-                record = cluster.replicated_volumes.get("", claim.spec.volume_name)
-                if (
-                    record.status.primary == node
-                    if record
-                    else volume and is_only_on(volume, node, cluster.nodes.items())
-                ):
-                    return _hindrance("NotReplaced", f"its claim {claim.metadata.name} is on {node}")
-            if folder := tied_folder(pod, cluster.claims):
-                return _hindrance("NotReplaced", f"its folder {folder} is on {node}")
-            if pods.is_active(pod) and not can_move(pod, (), cluster.nodes.items()):
-                # It stays, because its replacement would fit nowhere.
-                replacement = copy.deepcopy(pod)
-                replacement.metadata.uid, replacement.spec.node_name = f"{pod.metadata.uid}/next", ""
-                return self.misfit(replacement)
-            if pods.is_active(pod) and self._nodes.ready:
-                why = f"its pod tolerates that {node} is unreachable, and stays there"
-                return _hindrance("NotReplaced", why, "Give that toleration a short tolerationSeconds.")
-            if workload.kind == "StatefulSet":
-                why = f"{pod.metadata.name} may still run on {node}, and a StatefulSet never runs a pod twice"
-                return _hindrance(
-                    "NotReplaced",
-                    why,
-                    "Give it a claim with the storage class replicated, or use a Deployment.",
-                )
+            # Its data comes first: no change of its spec would help against that.
+            if found := self._held_by_data(pod) or self._held_by_spec(workload, pod):
+                return found
         return None
+
+    def _held_by_data(self, pod: core_pb2.Pod) -> Verdict | None:
+        """Return which claim or folder ties the pod to its node, if any does."""
+        cluster, node = self._cluster, pod.spec.node_name
+        for each in pod.spec.volumes:
+            claim = cluster.claims.get(pod.metadata.namespace, each.persistent_volume_claim.claim_name)
+            if claim is not None and self._is_volume_on(claim.spec.volume_name, node):
+                return _hindrance("NotReplaced", f"its claim {claim.metadata.name} is on {node}")
+        if folder := tied_folder(pod, cluster.claims):
+            return _hindrance("NotReplaced", f"its folder {folder} is on {node}")
+        return None
+
+    def _is_volume_on(self, name: str, node: str) -> bool:
+        """Return whether only this node can use the volume now."""
+        record = self._cluster.replicated_volumes.get("", name)
+        if record is not None:
+            return record.status.primary == node
+        volume = self._cluster.volumes.get("", name)
+        return volume is not None and is_only_on(volume, node, self._cluster.nodes.items())
+
+    def _held_by_spec(self, workload: Workload, pod: core_pb2.Pod) -> Verdict | None:
+        """Return why a pod without local data was not evicted from its lost node, or was not replaced."""
+        node = pod.spec.node_name
+        if pods.is_active(pod) and not can_move(pod, (), self._cluster.nodes.items()):
+            # It stays, because its replacement would fit nowhere.
+            replacement = copy.deepcopy(pod)
+            replacement.metadata.uid, replacement.spec.node_name = f"{pod.metadata.uid}/next", ""
+            return self.misfit(replacement)
+        if pods.is_active(pod) and self._nodes.ready:
+            why = f"its pod tolerates that {node} is unreachable, and stays there"
+            return _hindrance("NotReplaced", why, "Give that toleration a short tolerationSeconds.")
+        if workload.kind == "StatefulSet":
+            why = f"{pod.metadata.name} may still run on {node}, and a StatefulSet never runs a pod twice"
+            advice = "Give it a claim with the storage class replicated, or use a Deployment."
+            return _hindrance("NotReplaced", why, advice)
+        return None
+
+
+def _fate_of_new_pod(pod: core_pb2.Pod, *, is_gone: bool, is_lost: bool) -> str:
+    """Return what becomes of a pod that the change creates, or "" if it is gone again."""
+    if is_gone:
+        return ""
+    has_started = _serves(pod) or pods.is_terminal(pod)
+    return plans.STARTS if has_started and not is_lost else plans.PENDING
+
+
+def _daemons_wanted(
+    members: Sequence[core_pb2.Pod], before: dict[str, core_pb2.Pod], *, is_asked: bool
+) -> int:
+    """Return how many of a DaemonSet's pods should serve. One that did not before counts only if asked."""
+    excused = set() if is_asked else {uid for uid, pod in before.items() if not _serves(pod)}
+    return sum(1 for pod in members if pod.metadata.uid not in excused and not pods.is_terminal(pod))
+
+
+def _unfulfilled(standing: _Standing) -> Verdict | None:
+    """Return why a workload that was written does not become what it should, although no pod has a
+    problem."""
+    workload, obj = standing.workload, standing.obj
+    if workload.kind == "Pod" and not standing.before and not standing.members:
+        why = "it is evicted as soon as it is created"
+        return standing.verdict(_hindrance("CannotStart", why, "Check its nodeName."))
+    if obj is None or workload.kind in ("Job", "Pod"):
+        return None
+    is_outdated = _updated(obj) < standing.wanted
+    if is_outdated and (why := _why_no_rollout(obj)):
+        return Verdict("idle", "Blocked", f"does not get all its new pods: {why}")
+    active = sum(map(pods.is_active, standing.members))
+    if is_outdated or standing.has < max(standing.wanted, active):
+        return standing.verdict(_not_ready(workload))
+    return None
 
 
 def _bound_to_lost_node(pod: core_pb2.Pod) -> Verdict:
