@@ -1,4 +1,13 @@
-"""Removes h9s from this machine: pods, membership in the cluster, rules in the kernel, and files."""
+"""Removes h9s from this machine: pods, membership in the cluster, rules in the kernel, and files.
+
+The invariant: unless a person allows it, no file is removed while this machine may have the last up-to-date
+copy of a volume. So everything that can refuse comes first, and the files go last:
+
+1. Ask whether a replicated volume needs this machine.
+2. Leave the cluster, while h9s still runs. The other servers may refuse, and so may the volumes again.
+3. Stop h9s, and only then remove what it would otherwise create again.
+4. Remove the files, which until then let the command be repeated.
+"""
 
 from __future__ import annotations
 
@@ -72,16 +81,30 @@ class Uninstallation:
         allow_last_copy: bool = False,
         keep_copies: bool = False,
     ) -> None:
-        """Remove everything. Without `force`, raise an error and remove nothing if this is a server and its
-        cluster cannot do without it now. Do the same if a replicated volume cannot do without it, unless that
-        is allowed or the copies are kept."""
+        """Remove everything.
+
+        Raises RefusedError if this is a server that its cluster cannot do without now, unless `force` is set.
+        It does the same if a replicated volume cannot, unless that is allowed or the copies are kept.
+        """
+        if not allow_last_copy and not keep_copies:
+            found = asyncio.run(self._needed_copies(identity.node_name if identity is not None else ""))
+            _refuse_last([each for each in found if not each.passes], "nothing was removed")
+        self._leave_cluster(identity, force=force, allow_last_copy=allow_last_copy, keep_copies=keep_copies)
+        self._clean_machine(identity)
+        self._remove_files(keep_copies=keep_copies)
+
+    def _leave_cluster(
+        self, identity: MachineIdentity | None, *, force: bool, allow_last_copy: bool, keep_copies: bool
+    ) -> None:
+        """Give up the replica, the pods, the volumes and the Node, in this order.
+
+        The replica goes first, so that a refusal leaves the pods running. The volumes can switch over only
+        when their pods have ended, and the Node goes when nothing is left on it.
+        """
         node = identity.node_name if identity is not None else ""
+        is_server = identity is not None and identity.role == SERVER
         # The replica and the node that the cluster knows are those of a clone's original.
         is_member = not self._layout.name_refusal.exists()
-        if not (allow_last_copy or keep_copies):
-            found = asyncio.run(self._needed_copies(node))
-            _refuse_last([each for each in found if not each.passes], "nothing was removed")
-        is_server = identity is not None and identity.role == SERVER
         if identity is not None and is_server and is_member:
             with self._progress.step("cluster") as step:
                 step.result = asyncio.run(self._remove_replica(identity.replica_id, force=force))
@@ -90,9 +113,13 @@ class Uninstallation:
             step.result = "ended" if was_running else "h9s is not running"
         if is_member and not keep_copies:
             self._leave_volumes(node, is_server=is_server, allow_last_copy=allow_last_copy)
-        if identity is not None and is_server and is_member:
+        # Only a server has the administrator's key, which deleting a Node takes.
+        if is_server and is_member:
             with self._progress.step("node") as step:
                 step.result = asyncio.run(self._delete_node(node, allow_last_copy=allow_last_copy))
+
+    def _clean_machine(self, identity: MachineIdentity | None) -> None:
+        """Stop h9s, and undo what it has done to Docker, the kernel, the firewall and the kubeconfig."""
         with self._progress.step("processes") as step:
             systemd.uninstall()
             self._stop_supervisor()
@@ -107,10 +134,9 @@ class Uninstallation:
             with self._progress.step("firewall") as step:
                 step.result = asyncio.run(withdraw(firewalls))
         docker_settings.undo(note=self._layout.docker_note)
-        if is_server:
+        if identity is not None and identity.role == SERVER:
             with self._progress.step("kubeconfig") as step:
                 step.result = self._remove_context()
-        self._remove_files(keep_copies=keep_copies)
 
     def _leave_volumes(self, node: str, *, is_server: bool, allow_last_copy: bool) -> None:
         """Wait for switchovers, and ask again: the other copy may have been lost while the pods ended."""

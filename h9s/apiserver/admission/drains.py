@@ -1,6 +1,8 @@
 """Keeps a drain from succeeding while replicated volumes need its node. Pure.
 
-`h9s.api.nodes.drain_guards` says why a cordoned node gets a pod for that.
+The invariant: no eviction takes a pod from the last usable copy of its volume, and no drain ends while the
+node has such a copy, unless a person has allowed that on the Node. `h9s.api.nodes.drain_guards` says why a
+cordoned node gets a pod for that.
 """
 
 from __future__ import annotations
@@ -44,36 +46,55 @@ def cordon(node: Node, keys: ReadWriteSet, context: Context, index: int) -> list
 
 
 def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -> None:
-    """Raise TooManyDisruptionsError if the pod's node has a last copy, and is cordoned or the pod uses that
-    copy. A drain guard also stays until the other pods have ended and the volumes have switched over."""
-    name, is_drain_guard = pod.spec.node_name, drain_guards.is_drain_guard(pod)
-    if not (is_drain_guard or pods.is_active(pod)) or not (records := _kept_on(name, keys)):
+    """Raise TooManyDisruptionsError if the pod's node has a last copy, and is cordoned or the pod uses it.
+
+    A drain guard also stays until the other pods have ended and the volumes have switched over.
+    """
+    name = pod.spec.node_name
+    if not pods.is_active(pod) and not drain_guards.is_drain_guard(pod):
+        return
+    # Most nodes have no copy, and need no look at the other nodes.
+    records = _kept_on(name, keys)
+    if not records:
         return
     nodes = _nodes(keys)
     node = next((each for each in nodes if each.metadata.name == name), None)
     if node is None or node.metadata.annotations.get(ALLOW_LAST_COPY) == "true":
         return
+    # On a cordoned node, the eviction is part of a drain, so all copies count. Otherwise only the pod's do.
     if not node.spec.unschedulable:
         records = [each for each in records if _uses(pod, each)]
-    for record in records:
-        # Guards: the peer may become stale, or be lost, at the same time.
-        keys.read_object(_RECORD, "", record.metadata.name, index)
-        for each in record.status.copies:
-            keys.read_object(_NODE, "", each.node_name, index)
-    if last := last_on(records, name, nodes):
-        # Whoever may evict a pod need not be allowed to know the claims of other namespaces.
-        known = [
-            each for each in last if is_drain_guard or each.spec.claim_namespace == pod.metadata.namespace
-        ]
-        why = _has_last(name, claims_of(known) or "of another namespace")
-    elif is_drain_guard and records:
-        why = _unfinished(pod, records, keys, context.now.seconds, is_ready=name in ready_names(nodes))
-    else:
-        return
-    if why:
+    _guard_copies(records, keys, index)
+    if why := _obstacle(pod, records, nodes, keys, context.now.seconds):
         raise TooManyDisruptionsError(
             f"cannot evict pod {pod.metadata.name!r}: {why}. To force it, drain with --disable-eviction"
         )
+
+
+def _guard_copies(records: Sequence[ReplicatedVolume], keys: ReadWriteSet, index: int) -> None:
+    """Make the transaction fail if a peer becomes stale, or its node is lost, at the same time."""
+    for record in records:
+        keys.read_object(_RECORD, "", record.metadata.name, index)
+        for each in record.status.copies:
+            keys.read_object(_NODE, "", each.node_name, index)
+
+
+def _obstacle(
+    pod: Pod, records: Sequence[ReplicatedVolume], nodes: Sequence[Node], keys: ReadWriteSet, now: int
+) -> str:
+    """Return why these volumes keep the pod on its node, or "" if they do not.
+
+    A last copy comes first, since it may need a person, while the rest passes by itself.
+    """
+    name, is_drain_guard = pod.spec.node_name, drain_guards.is_drain_guard(pod)
+    if last := last_on(records, name, nodes):
+        # Whoever may evict a pod need not be allowed to know the claims of other namespaces.
+        if not is_drain_guard:
+            last = [each for each in last if each.spec.claim_namespace == pod.metadata.namespace]
+        return _has_last(name, claims_of(last) or "of another namespace")
+    if is_drain_guard and records:
+        return _unfinished(pod, records, keys, now, is_ready=name in ready_names(nodes))
+    return ""
 
 
 def _unfinished(
@@ -83,13 +104,17 @@ def _unfinished(
     name = drain_guard.spec.node_name
     members = [pod for pod in _pods_on(name, keys) if not pods.is_terminal(pod)]
     daemons = [pod for pod in members if (owner := controller_of(pod)) and owner.kind == "DaemonSet"]
+
+    # The volumes have to switch over, except those of a DaemonSet's pods, which a drain leaves alone.
     led = [each for each in records if each.status.primary == name]
     if leaving := [each for each in led if not any(_uses(pod, each) for pod in daemons)]:
         return f"the volumes of the claims {claims_of(leaving)} have yet to switch over from node {name}"
+
+    # The pods have to stop, but that can be expected only of a node that is ready.
     is_early = now < drain_guard.metadata.creation_timestamp.seconds + _FIRST_SECONDS
-    if is_ready and any(
-        pod.metadata.deletion_grace_period_seconds or (is_early and pod not in daemons) for pod in members
-    ):
+    are_pods_stopping = any(pod.metadata.deletion_grace_period_seconds for pod in members)
+    are_evictions_coming = is_early and len(daemons) < len(members)
+    if is_ready and (are_pods_stopping or are_evictions_coming):
         return f"node {name} has copies of replicated volumes, which are checked when its pods have stopped"
     return ""
 
