@@ -180,6 +180,17 @@ def site(shared_site, tmp_path):
 
 
 def test_a_namespace_is_copied_replaced_and_brought_back(site):
+    owner = add_objects_and_file_owners(site)
+    check_a_backup_says_what_it_leaves_out(site)
+    check_a_copy_has_the_data_but_is_cut_off(site)
+    check_a_second_restore_rewrites_what_the_copy_reaches(site)
+    check_what_exists_is_kept_without_replace(site)
+    check_replace_brings_back_data_and_objects(site)
+    check_undo_does_not_repeat_a_restore(site)
+    check_a_deleted_namespace_comes_back_whole(site, owner)
+
+
+def add_objects_and_file_owners(site):
     site.ok("apply -f -", stdin=OTHERS)
     site.ok("wait --for=condition=Complete job/migrate")
     owner = {
@@ -191,6 +202,10 @@ def test_a_namespace_is_copied_replaced_and_brought_back(site):
     site.ok("patch secret login -p", json.dumps({"metadata": {"ownerReferences": [owner]}}))
     os.chown(site.folder("data"), 999, 998)
     site.folder("data").chmod(0o750)
+    return owner
+
+
+def check_a_backup_says_what_it_leaves_out(site):
     made = site.ok("backup create monday")
     assert "Complete" in made
     assert "volume cache of StatefulSet shop/db: emptyDir" in made
@@ -201,6 +216,8 @@ def test_a_namespace_is_copied_replaced_and_brought_back(site):
         not in site.fails("backup restore monday").replace("replace the data", "").split("it would")[0]
     )
 
+
+def check_a_copy_has_the_data_but_is_cut_off(site):
     site.write("tuesday")
     site.ok("patch secret login -p", '{"stringData": {"word": "other"}}')
     plan = site.ok("backup restore monday --as copy --reach mail --reach 192.0.2.7")
@@ -215,9 +232,14 @@ def test_a_namespace_is_copied_replaced_and_brought_back(site):
     assert site.get("ingresses")["items"] == []
     assert site.get("service db")["spec"]["type"] == "ClusterIP"
 
+
+def check_a_second_restore_rewrites_what_the_copy_reaches(site):
     site.namespace = "shop"
     site.ok("backup restore monday --as copy --keep-existing")
     assert len(site.get("networkpolicy h9s-copy -n copy")["spec"]["egress"][0]["to"]) == 1
+
+
+def check_what_exists_is_kept_without_replace(site):
     assert "restored data: claim log-db-0" in site.ok(
         "backup restore monday --claim data-db-0 --replace --dry-run"
     )
@@ -225,15 +247,22 @@ def test_a_namespace_is_copied_replaced_and_brought_back(site):
     site.ok("delete ingress db")
     assert "create ingress" in site.ok("backup restore monday --keep-existing")
     assert (site.folder("log") / "note").read_text() == "tuesday."
+
+
+def check_replace_brings_back_data_and_objects(site):
     assert "replace secret/login" in site.ok("backup restore monday --replace")
     assert site.starts() == "monday monday."
     assert site.get("secret login")["data"] == {"word": "c2VzYW1l"}
 
+
+def check_undo_does_not_repeat_a_restore(site):
     site.ok("create -f -", stdin=RESTORE)
     revision = site.get("backuprestore again")["metadata"]["resourceVersion"]
     site.ok("delete backuprestore again")
     assert "is not created again" in site.fails(f"undo backuprestore/again --to-revision {revision}")
 
+
+def check_a_deleted_namespace_comes_back_whole(site, owner):
     port = site.get("service db")["spec"]["ports"][0]["nodePort"]
     site.ok("delete namespace/shop crd/toys.example.com")
     site.ok("backup restore monday")
@@ -305,6 +334,15 @@ def test_an_object_that_is_older_than_a_rule_is_restored(site):
 
 
 def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp_path):
+    check_a_second_backup_adds_little(site)
+    volumes = check_plain_restic_reads_the_backups(site, tmp_path)
+    check_a_target_that_is_added_again_has_its_backups(site, tmp_path)
+    left = check_a_sweep_takes_only_the_data_of_a_removed_backup(site, tmp_path, volumes)
+    check_a_trial_restore_proves_the_backup(site)
+    check_a_backup_that_lost_a_snapshot_says_so(site, volumes, left)
+
+
+def check_a_second_backup_adds_little(site):
     (site.folder("data") / "large").write_bytes(os.urandom(2**20))
     site.ok("backup create monday")
     site.ok("backup create tuesday")
@@ -312,6 +350,9 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
         sum(part.get("addedBytes", 0) for part in site.get("clusterbackup tuesday")["status"]["parts"])
         < 20_000
     )
+
+
+def check_plain_restic_reads_the_backups(site, tmp_path):
     volumes = site.target / "volumes"
     plain_restic(
         volumes, "restore", "latest", "--tag", "backup=monday,shop/log-db-0", "--target", tmp_path / "out"
@@ -321,7 +362,10 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
         fileobj=io.BytesIO(plain_restic(site.target / "cluster", "dump", "latest", "cluster.tar.gz"))
     ) as archive:
         assert archive.getnames() == ["cluster.backup", "ca.crt", "ca.key", "secret-keys.yaml"]
+    return volumes
 
+
+def check_a_target_that_is_added_again_has_its_backups(site, tmp_path):
     site.ok("backup target rm away")
     block_until(lambda: not site.get("clusterbackups")["items"])
     (tmp_path / "wrong").write_text("guess")
@@ -336,6 +380,8 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
     ]
     assert subprocess.check_output([*howbectl, "backup", "get", "monday", "log-db-0", "note"]) == b"monday."
 
+
+def check_a_sweep_takes_only_the_data_of_a_removed_backup(site, tmp_path, volumes):
     # Not even the loss of its object makes a backup's data garbage.
     site.ok("delete clusterbackup tuesday")
     plain_restic(volumes, "backup", "--host=h9s-other", "--tag=backup=foreign,uid=1", tmp_path / "wrong")
@@ -344,9 +390,16 @@ def test_files_come_back_without_h9s_and_backups_without_their_objects(site, tmp
     left = json.loads(plain_restic(volumes, "snapshots", "--json", "--no-lock"))
     assert [each["tags"][0] for each in left] == ["backup=tuesday", "backup=tuesday", "backup=foreign"]
     assert "last complete backup" in site.fails("backup rm tuesday")
+    return left
+
+
+def check_a_trial_restore_proves_the_backup(site):
     site.ok("backup target set away --trial-days 7")
     block_until(lambda: "lastProvenTime" in site.get("backuptarget away")["status"])
     assert "passed" in site.ok("backup ls")
+
+
+def check_a_backup_that_lost_a_snapshot_says_so(site, volumes, left):
     plain_restic(volumes, "forget", left[0]["id"])
     site.ok("backup target set away")
     assert "is not on the target any more" in site.ok("backup describe tuesday")
@@ -441,59 +494,89 @@ def vault(site):
 
 
 def test_an_append_only_target_keeps_backups_until_a_trusted_machine_prunes_it(site, vault, tmp_path):
-    def prune(line, answer="y"):
-        arguments = [*line.replace("URL", str(site.target)).split(), f"--password-file={tmp_path}/pw"]
-        return CliRunner().invoke(cli, arguments, input=answer, catch_exceptions=False).output
-
-    def phases():
-        found = site.get("clusterbackups")["items"]
-        return {each["metadata"]["name"]: each.get("status", {}).get("phase") for each in found}
-
-    def stored(repository):
-        return sorted(
-            it.tag("backup=") for it in asyncio.run(repository_at(site.target / repository).snapshots())
-        )
-
     site.ok(vault)
+    check_a_refused_removal_gives_advice_that_works(site)
+    newest, names = check_retention_leaves_all_backups_in_place(site, tmp_path)
+    only_the_last = "prune-backups URL --keep-daily 0 --keep-weekly 0 --keep-monthly 0"
+    check_pruning_spares_recent_backups_and_asks_first(site, tmp_path, names, only_the_last)
+    check_pruning_removes_expired_failed_and_named_backups(site, tmp_path, newest, only_the_last)
+    check_the_cluster_forgets_pruned_backups(site, newest)
+    check_the_kept_backup_can_be_restored(site, newest)
+    check_the_last_backup_is_marked_failed_once_it_is_pruned(site, tmp_path, newest)
+
+
+def check_a_refused_removal_gives_advice_that_works(site):
     site.ok("backup create monday")
     assert "the target refuses to delete" in (refusal := site.fails("backup rm monday --force"))
-    assert "arning" not in site.ok(advised(refusal))
+    assert "warning" not in site.ok(advised(refusal)).lower()
     block_until(lambda: "cleanupProblem" not in site.get("backuptarget away")["status"])
     assert "Removing" not in site.ok("backup ls")
 
+
+def check_retention_leaves_all_backups_in_place(site, tmp_path):
     plain_restic(
         site.target / "volumes",
         *("backup", "--host", site.get("backuptarget away")["status"]["owner"]),
         *("--tag=backup=failed,uid=1", tmp_path / "pw"),
     )
     site.ok("backup target set away --keep-daily 1 --keep-weekly 0 --keep-monthly 0 --schedule", "@every 1s")
-    block_until(lambda: len(phases()) > 2)
+    block_until(lambda: len(backup_phases(site)) > 2)
     site.ok("patch backuptarget away --type merge -p", '{"spec": {"schedule": "never"}}')
     site.ok("backup verify monday")
-    block_until(lambda: set(phases().values()) == {"Complete"})
-    *_, newest, _ = names = sorted(phases())
+    block_until(lambda: set(backup_phases(site).values()) == {"Complete"})
+    *_, newest, _ = names = sorted(backup_phases(site))
     assert len(names) > 2
-    assert "arning" not in site.ok("backup target ls")
+    assert "warning" not in site.ok("backup target ls").lower()
+    return newest, names
 
-    only_the_last = "prune-backups URL --keep-daily 0 --keep-weekly 0 --keep-monthly 0"
-    assert f"0 of {len(names)} backups removed" in prune(only_the_last)
-    assert "remove " in prune(f"{only_the_last} --keep-within 0s --dry-run")
-    assert "Aborted" in prune(f"{only_the_last} --keep-within 0s", "n")
-    assert stored("cluster") == names
-    assert "failed" in stored("volumes")
-    prune(f"{only_the_last} --keep-within 0s")
-    assert stored("volumes") == [newest, newest, "monday", "monday"]
-    assert "1 of 2 backups removed" in prune(advised(site.fails("backup rm monday")))
-    assert stored("volumes") == [newest, newest]
 
-    assert "arning" not in site.ok("backup target set away") + site.ok("backup target ls")
-    assert phases() == {newest: "Complete"}
+def check_pruning_spares_recent_backups_and_asks_first(site, tmp_path, names, only_the_last):
+    assert f"0 of {len(names)} backups removed" in run_prune(site, tmp_path, only_the_last)
+    assert "remove " in run_prune(site, tmp_path, f"{only_the_last} --keep-within 0s --dry-run")
+    assert "Aborted" in run_prune(site, tmp_path, f"{only_the_last} --keep-within 0s", "n")
+    assert stored_backups(site, "cluster") == names
+    assert "failed" in stored_backups(site, "volumes")
+
+
+def check_pruning_removes_expired_failed_and_named_backups(site, tmp_path, newest, only_the_last):
+    run_prune(site, tmp_path, f"{only_the_last} --keep-within 0s")
+    assert stored_backups(site, "volumes") == [newest, newest, "monday", "monday"]
+    assert "1 of 2 backups removed" in run_prune(site, tmp_path, advised(site.fails("backup rm monday")))
+    assert stored_backups(site, "volumes") == [newest, newest]
+
+
+def check_the_cluster_forgets_pruned_backups(site, newest):
+    assert "warning" not in site.ok("backup target set away").lower()
+    assert "warning" not in site.ok("backup target ls").lower()
+    assert backup_phases(site) == {newest: "Complete"}
+
+
+def check_the_kept_backup_can_be_restored(site, newest):
     site.ok(f"backup restore {newest} --as copy")
     site.namespace = "copy"
     assert (site.folder("log") / "note").read_text() == "monday."
-    prune(f"prune-backups URL --backup {newest}")
+
+
+def check_the_last_backup_is_marked_failed_once_it_is_pruned(site, tmp_path, newest):
+    run_prune(site, tmp_path, f"prune-backups URL --backup {newest}")
     site.ok("backup target set away")
-    assert phases() == {newest: "Failed"}
+    assert backup_phases(site) == {newest: "Failed"}
+
+
+def run_prune(site, tmp_path, line, answer="y"):
+    arguments = [*line.replace("URL", str(site.target)).split(), f"--password-file={tmp_path}/pw"]
+    return CliRunner().invoke(cli, arguments, input=answer, catch_exceptions=False).output
+
+
+def backup_phases(site):
+    found = site.get("clusterbackups")["items"]
+    return {each["metadata"]["name"]: each.get("status", {}).get("phase") for each in found}
+
+
+def stored_backups(site, repository):
+    return sorted(
+        it.tag("backup=") for it in asyncio.run(repository_at(site.target / repository).snapshots())
+    )
 
 
 def test_a_new_cluster_is_founded_from_an_append_only_target(site, vault, tmp_path):

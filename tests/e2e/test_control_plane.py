@@ -89,18 +89,30 @@ async def test_a_leader_that_slept_serves_no_stale_read_and_accepts_no_write(rep
         answers = await asyncio.gather(*reads, return_exceptions=True)
         outcomes = await asyncio.gather(*writes, return_exceptions=True)
 
-        for answer in answers:
-            if isinstance(answer, api_pb2.GetResponse):
-                assert answer.object.mod_revision >= int(after.metadata.resource_version)
-            else:
-                assert isinstance(answer, grpc.aio.AioRpcError)
-        for outcome in outcomes:
-            assert isinstance(outcome, grpc.aio.AioRpcError), f"a write was accepted: {outcome}"
-        await await_control_plane(replicas)
-        names = [one.metadata.name for one in (await client.list(coordination_pb2.Lease, "default")).items]
-        assert names == ["register"]
-        stored = await client.get(coordination_pb2.Lease, "register", "default")
-        assert stored.spec.holder_identity == "after"
+        check_no_read_is_stale(after, answers)
+        check_no_write_is_accepted(outcomes)
+        await check_only_the_new_leaders_write_is_stored(replicas, client)
+
+
+def check_no_read_is_stale(after, answers):
+    for answer in answers:
+        if isinstance(answer, api_pb2.GetResponse):
+            assert answer.object.mod_revision >= int(after.metadata.resource_version)
+        else:
+            assert isinstance(answer, grpc.aio.AioRpcError)
+
+
+def check_no_write_is_accepted(outcomes):
+    for outcome in outcomes:
+        assert isinstance(outcome, grpc.aio.AioRpcError), f"a write was accepted: {outcome}"
+
+
+async def check_only_the_new_leaders_write_is_stored(replicas: LocalCluster, client):
+    await await_control_plane(replicas)
+    names = [one.metadata.name for one in (await client.list(coordination_pb2.Lease, "default")).items]
+    assert names == ["register"]
+    stored = await client.get(coordination_pb2.Lease, "register", "default")
+    assert stored.spec.holder_identity == "after"
 
 
 async def test_a_woken_leader_serves_fresh_reads_again(replicas: LocalCluster):

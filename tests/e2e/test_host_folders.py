@@ -69,29 +69,50 @@ def test_a_restore_fills_only_an_empty_folder_and_the_services_follow_it(site, f
     (home,) = nodes(site)
     (other,) = {"n1", "n2"} - {home}
     claim = host_folders.claim_name(str(folder))
+    check_the_plan_names_the_folder_as_an_only_copy(site, folder, home, claim)
+    check_a_backup_covers_the_folder(site, folder, claim)
+    check_a_restore_leaves_a_folder_with_files_alone(site, folder, claim)
+    check_the_services_follow_a_restore_to_another_node(site, folder, other)
+    check_removing_the_stack_keeps_the_folder(site, folder)
+    check_a_restore_brings_back_the_stack_and_the_folder(site, folder, home)
+
+
+def check_the_plan_names_the_folder_as_an_only_copy(site, folder, home, claim):
     block_until(lambda: site.get(f"pvc {claim}")["status"].get("phase") == "Bound")
     assert f"({folder}) has its only copy there" in " ".join(
         site.run(f"plan --without-node {home}").output.split()
     )
 
+
+def check_a_backup_covers_the_folder(site, folder, claim):
     site.ok("backup create monday")
     status = site.get("clusterbackup monday")["status"]
     assert [part["name"] for part in status["parts"] if part.get("namespace") == "notes"] == [claim]
     assert str(folder) not in " ".join(status["notCovered"])
+
+
+def check_a_restore_leaves_a_folder_with_files_alone(site, folder, claim):
     (folder / "part/note").write_text("tuesday")
     assert "has files, and was left as it is" in site.ok("backup restore monday --keep-existing")
     refused = site.run(f"backup restore monday --claim {claim}")
     assert f"{folder} has files, which a restore never replaces" in refused.output
     assert (folder / "part/note").read_text() == "tuesday"
 
+
+def check_the_services_follow_a_restore_to_another_node(site, folder, other):
     shutil.rmtree(folder)
     site.ok(f"backup restore monday --keep-existing --node {other}")
     assert (folder / "part/note").read_text() == "monday"
     block_until(lambda: nodes(site) == {other})
 
+
+def check_removing_the_stack_keeps_the_folder(site, folder):
     assert f"The folder {folder} stays" in site.ok("stack rm --volumes notes")
     assert (folder / "part/note").read_text() == "monday"
     block_until(lambda: not any(str(folder) in json.dumps(each) for each in site.get("pv")["items"]))
+
+
+def check_a_restore_brings_back_the_stack_and_the_folder(site, folder, home):
     shutil.rmtree(folder)
     site.ok(f"backup restore monday --node {home}")
     block_until(lambda: nodes(site) == {home})
@@ -146,6 +167,15 @@ def test_a_move_adopts_the_folder_and_leaves_it_as_it_was(site, folder):
     (other,) = {"n1", "n2"} - {home}
     site.ok("backup create before")
 
+    check_a_restored_copy_has_the_files(site)
+    check_a_move_is_refused_while_another_stack_mounts_the_folder(site, folder, other)
+    check_neither_push_nor_restore_writes_into_the_folder(site, folder)
+    check_the_services_follow_the_move(site, folder, home, other)
+    check_a_new_deploy_uses_the_volume_and_leaves_the_folder(site, folder, text)
+    check_a_backup_from_before_the_move_is_restored(site)
+
+
+def check_a_restored_copy_has_the_files(site):
     site.ok("backup restore before --as copy")
     site.namespace = "copy"
     site.ok("rollout status deployment/writer")
@@ -154,6 +184,8 @@ def test_a_move_adopts_the_folder_and_leaves_it_as_it_was(site, folder):
         == "monday!"
     )
 
+
+def check_a_move_is_refused_while_another_stack_mounts_the_folder(site, folder, other):
     site.namespace = "spy"
     site.ok("stack deploy -c - spy", stdin=compose(reader=f"{folder}/part:/mnt"))
     site.namespace = "shop"
@@ -161,20 +193,29 @@ def test_a_move_adopts_the_folder_and_leaves_it_as_it_was(site, folder):
     site.namespace = "spy"
     site.ok("stack rm --volumes spy")
 
+
+def check_neither_push_nor_restore_writes_into_the_folder(site, folder):
     site.namespace = "shop"
     site.ok(f"volume snapshot {host_folders.claim_name(str(folder))} early")
     assert "adopt it first" in site.fails(f"volume push {host_folders.claim_name(str(folder))} {folder}")
     assert "never replaces" in site.fails("volume restore early")
+
+
+def check_the_services_follow_the_move(site, folder, home, other):
     assert f"the folder {folder} stays on node {home}" in site.ok(f"volume move {folder} --node {other}")
     block_until(lambda: nodes(site) == {other} and len(running_pods(site)) == 2)
     site.ok("exec deployment/writer -- sh -c", "echo -n , tuesday >>/mnt/part/note")
     assert site.ok("exec deployment/saver -- cat /mnt/note") == "monday, tuesday"
 
+
+def check_a_new_deploy_uses_the_volume_and_leaves_the_folder(site, folder, text):
     site.ok("stack rm shop")
     site.ok("stack deploy -c - shop", stdin=text)
     assert site.ok("exec deployment/saver -- cat /mnt/note") == "monday, tuesday"
     assert (folder / "part/note").read_text() == "monday"
     assert "Up" in site.ok("why stack/shop")
 
+
+def check_a_backup_from_before_the_move_is_restored(site):
     site.ok("backup restore before --replace")
     block_until(lambda: site.run("exec deployment/saver -- cat /mnt/note").output == "monday")

@@ -169,37 +169,48 @@ async def test_eight_howbectls_change_the_same_objects_at_the_same_time(
         *(howbectl.run("create", "-f", "-", stdin=manifest) for _ in range(CLIENTS))
     )
     try:
-        assert sorted(done.code for done in created) == [0] + [1] * (CLIENTS - 1)
-        for done in created:
-            if done.code:
-                assert "AlreadyExists" in done.err
-                assert len(done.err.strip().splitlines()) == 1
-
-        async def user(number: int) -> None:
-            for turn in range(3):
-                sized = await howbectl.run("scale", "deployment", "web", f"--replicas={number % 3}")
-                applied = await howbectl.run("apply", "-f", "-", stdin=manifest)
-                labelled = await howbectl.run(
-                    "label", "deployment", "web", f"user-{number}={turn}", "--overwrite"
-                )
-                for done in (sized, applied, labelled):
-                    assert done.code == 0 or "Conflict" in done.err, done.err
-                    assert "Traceback" not in done.err
-                if labelled.code == 0:
-                    web = await howbectl.json("get", "deployment", "web")
-                    assert web["metadata"]["labels"][f"user-{number}"] == str(turn)
-
-        await asyncio.gather(*(user(number) for number in range(CLIENTS)))
-        web = await howbectl.json("get", "deployment", "web")
-        labels = {f"user-{number}": "2" for number in range(CLIENTS)}
-        assert labels.items() <= web["metadata"]["labels"].items()
-        await howbectl.ok("scale", "deployment", "web", "--replicas=2")
-        async with client_of(cluster) as client:
-            await await_ready_pods(client, "app=web", 2)
-            replica_sets = (await client.list(apps_pb2.ReplicaSet, "default", label_selector="app=web")).items
-            assert len(replica_sets) == 1
+        check_one_creation_wins_and_the_others_are_told_in_one_line(created)
+        await check_no_confirmed_change_is_lost(howbectl, manifest)
+        await check_the_deployment_settles_with_one_replica_set(cluster, howbectl)
     finally:
         await howbectl.ok("delete", "deployment", "web")
+
+
+def check_one_creation_wins_and_the_others_are_told_in_one_line(created):
+    assert sorted(done.code for done in created) == [0] + [1] * (CLIENTS - 1)
+    for done in created:
+        if done.code:
+            assert "AlreadyExists" in done.err
+            assert len(done.err.strip().splitlines()) == 1
+
+
+async def check_no_confirmed_change_is_lost(howbectl, manifest):
+    async def user(number: int) -> None:
+        for turn in range(3):
+            sized = await howbectl.run("scale", "deployment", "web", f"--replicas={number % 3}")
+            applied = await howbectl.run("apply", "-f", "-", stdin=manifest)
+            labelled = await howbectl.run(
+                "label", "deployment", "web", f"user-{number}={turn}", "--overwrite"
+            )
+            for done in (sized, applied, labelled):
+                assert done.code == 0 or "Conflict" in done.err, done.err
+                assert "Traceback" not in done.err
+            if labelled.code == 0:
+                web = await howbectl.json("get", "deployment", "web")
+                assert web["metadata"]["labels"][f"user-{number}"] == str(turn)
+
+    await asyncio.gather(*(user(number) for number in range(CLIENTS)))
+    web = await howbectl.json("get", "deployment", "web")
+    labels = {f"user-{number}": "2" for number in range(CLIENTS)}
+    assert labels.items() <= web["metadata"]["labels"].items()
+
+
+async def check_the_deployment_settles_with_one_replica_set(cluster: LocalCluster, howbectl):
+    await howbectl.ok("scale", "deployment", "web", "--replicas=2")
+    async with client_of(cluster) as client:
+        await await_ready_pods(client, "app=web", 2)
+        replica_sets = (await client.list(apps_pb2.ReplicaSet, "default", label_selector="app=web")).items
+        assert len(replica_sets) == 1
 
 
 async def test_a_restarted_howbelet_adopts_what_runs(

@@ -31,6 +31,20 @@ def image_with_volume(docker_cluster):
 
 
 async def test_folders_are_shared_pushed_and_pulled(project, tmp_path):
+    noise = make_local_folders(tmp_path)
+    services = {
+        "app": f"image: {BUSYBOX}, volumes: [./data:/data, ./single.db:/single.db]",
+        "reader": f"image: {BUSYBOX}, volumes: [./data/part:/part:ro, ./large:/large:ro, ./none:/none:ro]",
+    }
+    await check_the_first_deploy_copies_folders_into_claims(project, services)
+    await check_the_services_share_the_files(project, noise)
+    await check_a_local_change_is_reported(project, tmp_path, noise, services)
+    await check_pull_fetches_what_the_services_wrote(project, tmp_path)
+    await check_push_delivers_the_local_change(project, tmp_path, noise, services)
+    await check_a_deploy_that_drops_a_volume_is_refused(project, services)
+
+
+def make_local_folders(tmp_path):
     for folder in ("data/empty", "data/part", "large"):
         (tmp_path / folder).mkdir(parents=True)
     noise = os.urandom(3 * 2**20)
@@ -38,31 +52,43 @@ async def test_folders_are_shared_pushed_and_pulled(project, tmp_path):
         (tmp_path / name).write_bytes(content)
     (tmp_path / "data").chmod(0o750)
     (tmp_path / "data/link").symlink_to("part/a")
-    services = {
-        "app": f"image: {BUSYBOX}, volumes: [./data:/data, ./single.db:/single.db]",
-        "reader": f"image: {BUSYBOX}, volumes: [./data/part:/part:ro, ./large:/large:ro, ./none:/none:ro]",
-    }
+    return noise
+
+
+async def check_the_first_deploy_copies_folders_into_claims(project, services):
     first = await project.deploy(**services)
     assert first.code == 0, first.out + first.err
     assert "to folder-data: " in first.err
     assert "persistentvolumeclaim/folder-data created" in first.out
+
+
+async def check_the_services_share_the_files(project, noise):
     script = "stat -c %a /data; ls /data; echo 2 >> /data/link; echo two >> /single.db"
     assert (await project.shell("app", script)).split() == ["750", "empty", "link", "part"]
     script = "cat /part/a; wc -c < /large/noise; ls /none; touch /large/x || echo read-only"
     assert (await project.shell("reader", script)).split() == ["1", "2", str(len(noise)), "read-only"]
 
+
+async def check_a_local_change_is_reported(project, tmp_path, noise, services):
     (tmp_path / "data/new").write_bytes(noise)
     assert "data has changed since" in await project.up(**services)
+
+
+async def check_pull_fetches_what_the_services_wrote(project, tmp_path):
     await project.volume("pull", "folder-data", tmp_path / "out")
     await project.volume("pull", "file-single-db", tmp_path / "out.db")
     assert sorted(os.listdir(tmp_path / "out")) == ["empty", "link", "part"]
     assert (tmp_path / "out/link").read_text() == "1\n2\n"
     assert (tmp_path / "out.db").read_text() == "one\ntwo\n"
 
+
+async def check_push_delivers_the_local_change(project, tmp_path, noise, services):
     await project.volume("push", "folder-data", tmp_path / "data")
     assert "has changed since" not in await project.up(**services)
     assert (await project.shell("app", "wc -c < /data/new")).split() == [str(len(noise))]
 
+
+async def check_a_deploy_that_drops_a_volume_is_refused(project, services):
     refused = await project.deploy(**services | {"app": f"image: {BUSYBOX}"})
     assert refused.code == 1
     assert "service app would lose the volume folder-data" in refused.err

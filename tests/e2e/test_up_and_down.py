@@ -59,6 +59,21 @@ def cluster_in(state_dir: Path) -> LocalCluster:
 
 async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
     """The life of a cluster: up, up again, a process lost, down, up again, wiped."""
+    await check_up_starts_a_cluster_that_serves(state_dir)
+    cluster = cluster_in(state_dir)
+    check_the_kubeconfig_names_the_cluster(kubeconfig, cluster)
+    await check_forked_processes_are_told_apart(cluster)
+    howbectl = Howbectl(cluster)
+    await howbectl.ok("scale", "deployment", "hello", "--replicas=2")
+    uid = (await howbectl.json("get", "deployment", "hello"))["metadata"]["uid"]
+
+    await check_up_starts_only_what_is_missing(state_dir, cluster)
+    await check_down_stops_everything_and_keeps_the_kubeconfig(state_dir, kubeconfig, cluster)
+    await check_up_resumes_with_the_same_objects(state_dir, cluster, howbectl, uid)
+    await check_wipe_removes_the_state_and_the_kubeconfig(state_dir, kubeconfig)
+
+
+async def check_up_starts_a_cluster_that_serves(state_dir: Path):
     base_port = str(find_base_port(workers=2, rng=system_random()))
     options = ["--runtime", "process", "--base-port", base_port, "--state-dir", str(state_dir)]
     first = await script("up", *options)
@@ -66,9 +81,14 @@ async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
     assert first.out.count("Hello from hello-") == 3
     assert "running on process (as requested)" in first.out
     assert f"H9S_CONFIG={state_dir}/howbectl.yaml" in first.out
-    cluster = cluster_in(state_dir)
+
+
+def check_the_kubeconfig_names_the_cluster(kubeconfig: Path, cluster):
     assert "current-context: h9s-state\n" in kubeconfig.read_text()
     assert f"server: https://{cluster.layout.local_api_address}\n" in kubeconfig.read_text()
+
+
+async def check_forked_processes_are_told_apart(cluster):
     # Forked processes have their own command lines, and only their own metrics.
     scheduler = cluster.record("scheduler")
     assert scheduler is not None
@@ -78,10 +98,9 @@ async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
     )
     assert "h9s_scheduler_" in metrics
     assert "h9s_raft_has_leader" not in metrics
-    howbectl = Howbectl(cluster)
-    await howbectl.ok("scale", "deployment", "hello", "--replicas=2")
-    uid = (await howbectl.json("get", "deployment", "hello"))["metadata"]["uid"]
 
+
+async def check_up_starts_only_what_is_missing(state_dir: Path, cluster):
     cluster.kill("scheduler")
     # `up` waits for its answer.
     cluster.signal("r3", signal.SIGSTOP)
@@ -91,11 +110,15 @@ async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
     assert "started scheduler; already running r1 r2 r3" in second.out
     assert {name: cluster.record(name) for name in survivors} == survivors
 
+
+async def check_down_stops_everything_and_keeps_the_kubeconfig(state_dir: Path, kubeconfig: Path, cluster):
     down = await script("down", "--state-dir", str(state_dir))
     assert down.code == 0, down.out + down.err
     assert cluster.running() == []
     assert kubeconfig.exists()
 
+
+async def check_up_resumes_with_the_same_objects(state_dir: Path, cluster, howbectl, uid):
     third = await script("up", "--state-dir", str(state_dir))
     assert third.code == 0, third.out + third.err
     again = await howbectl.json("get", "deployment", "hello")
@@ -109,6 +132,8 @@ async def test_up_resumes_and_down_stops(state_dir: Path, kubeconfig: Path):
 
         await until(missing, "answers of both pods")
 
+
+async def check_wipe_removes_the_state_and_the_kubeconfig(state_dir: Path, kubeconfig: Path):
     wiped = await script("down", "--wipe", "--state-dir", str(state_dir))
     assert wiped.code == 0, wiped.out + wiped.err
     assert not state_dir.exists()

@@ -32,9 +32,19 @@ def served(kubectl):
 def test_install_upgrade_rollback_test_and_uninstall(helm, kubectl, flags):
     release = f"shop ./chart --set image={IMAGE} {flags}"
     roles = f"role,rolebinding,clusterrole,clusterrolebinding --field-selector=metadata.name={helm.namespace}"
+    check_a_dry_run_installs_nothing(helm, release)
+    address = check_install_runs_the_hook_and_serves(helm, kubectl, flags, release, roles)
+    check_upgrade_changes_the_release_and_keeps_its_address(helm, kubectl, release, address)
+    check_rollback_after_a_failed_upgrade_restores_the_first_release(helm, kubectl, flags, release)
+    check_uninstall_removes_the_release_and_runs_its_hook(helm, kubectl, roles)
+
+
+def check_a_dry_run_installs_nothing(helm, release):
     assert 'nodes: "2"' in helm(f"install {release} --dry-run=server")
     assert helm.json("list") == []
 
+
+def check_install_runs_the_hook_and_serves(helm, kubectl, flags, release, roles):
     helm(f"install {release}")
     # Helm 3 waits for the ReplicaSet. The Deployment's status follows in a later commit.
     assert kubectl.field("rs" if "legacy" in flags else "deploy", ".items[*].status.readyReplicas") == "1"
@@ -42,14 +52,18 @@ def test_install_upgrade_rollback_test_and_uninstall(helm, kubectl, flags):
     assert kubectl("logs job/migrate") == "revision 1\n"
     assert (len(kubectl.names(roles)), kubectl.names("pdb")) == (4, ["web"])
     block_until(lambda: served(kubectl) == "hello")
-    address = kubectl.field("service web", ".spec.clusterIP")
+    return kubectl.field("service web", ".spec.clusterIP")
 
+
+def check_upgrade_changes_the_release_and_keeps_its_address(helm, kubectl, release, address):
     helm(f"upgrade --install {release} --set greeting=welcome,budget=false")
     assert kubectl("logs job/migrate") == "revision 2\n"
     assert (kubectl.names("pdb"), kubectl.field("service web", ".spec.clusterIP")) == ([], address)
     block_until(lambda: served(kubectl) == "welcome")
     assert "page: welcome" in helm("test shop --logs")
 
+
+def check_rollback_after_a_failed_upgrade_restores_the_first_release(helm, kubectl, flags, release):
     assert "pre-upgrade hooks failed" in helm.fails(f"upgrade {release} --set-string migration=false")
     helm(f"rollback shop 1 {flags}")
     block_until(lambda: served(kubectl) == "hello")
@@ -63,6 +77,8 @@ def test_install_upgrade_rollback_test_and_uninstall(helm, kubectl, flags):
     assert helm.json("get values shop") == {"image": IMAGE}
     assert "UP-TO-DATE" in helm("status shop")
 
+
+def check_uninstall_removes_the_release_and_runs_its_hook(helm, kubectl, roles):
     helm("uninstall shop --wait")
     assert kubectl.names(roles) == kubectl.names("deploy,service,pdb,secret") == []
     assert "uninstalled" in kubectl.names("cm")

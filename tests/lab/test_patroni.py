@@ -198,22 +198,44 @@ def test_a_partition_of_the_primary_loses_no_confirmed_row(lab: Laboratory):
         try:
             await_writes_to(new, but_from=old.host.name)
             print(f"the others write again {time.monotonic() - cut:.0f} s after the cut")
-            assert new.host.noted("postgres", "leader") == standby
-            old.host.await_answer(old.address, "select pg_is_in_recovery()", "t")
-            assert "read-only transaction" in old.host.sql(old.address, "create table refused ()")
-            slices = new.host.get("endpointslices", "-l", "kubernetes.io/service-name in (postgres,primary)")
-            endpoints = [each for one in slices["items"] for each in one["endpoints"] or ()]
-            ready = [each["addresses"] for each in endpoints if each["conditions"]["ready"]]
-            assert ready == [[new.address]] * len(SERVICES)
-            for service in services:
-                # The standby may have confirmed one row just before the cut.
-                assert sum(each.confirmed > cut for each in writers[old.host.name, service].commits) <= 1
+            check_the_standby_leads_and_the_old_primary_refuses_writes(standby, old, new)
+            check_the_services_lead_only_to_the_new_primary(new)
+            check_the_old_primary_confirms_nothing_after_the_cut(services, old, writers, cut)
         finally:
             lab.mend(old.host.name)
         await_replication(new.host, services[0])
         await_writes_to(new)
 
+    check_no_confirmed_row_is_missing(writers)
+    check_the_old_primary_becomes_an_equal_standby(members, old, new)
+    lab.check_alive()
+    assert log.read_text().removeprefix(said_before).count("no apiserver accepts heartbeats") == 1
+
+
+def check_the_standby_leads_and_the_old_primary_refuses_writes(standby, old, new):
+    assert new.host.noted("postgres", "leader") == standby
+    old.host.await_answer(old.address, "select pg_is_in_recovery()", "t")
+    assert "read-only transaction" in old.host.sql(old.address, "create table refused ()")
+
+
+def check_the_services_lead_only_to_the_new_primary(new):
+    slices = new.host.get("endpointslices", "-l", "kubernetes.io/service-name in (postgres,primary)")
+    endpoints = [each for one in slices["items"] for each in one["endpoints"] or ()]
+    ready = [each["addresses"] for each in endpoints if each["conditions"]["ready"]]
+    assert ready == [[new.address]] * len(SERVICES)
+
+
+def check_the_old_primary_confirms_nothing_after_the_cut(services, old, writers, cut):
+    for service in services:
+        # The standby may have confirmed one row just before the cut.
+        assert sum(each.confirmed > cut for each in writers[old.host.name, service].commits) <= 1
+
+
+def check_no_confirmed_row_is_missing(writers):
     assert {key: writer.missing_rows() for key, writer in writers.items()} == {key: [] for key in writers}
+
+
+def check_the_old_primary_becomes_an_equal_standby(members, old, new):
     # The old primary has dropped the rows that only it had, and has got those that it missed.
     contents = "select md5(schema_to_xml('public', false, false, '')::text)"
     digest = new.host.sql(new.address, contents)
@@ -221,5 +243,3 @@ def test_a_partition_of_the_primary_loses_no_confirmed_row(lab: Laboratory):
     old.host.await_answer(old.address, contents, digest)
     assert old.host.sql(old.address, "select pg_is_in_recovery()") == "t"
     assert members_of(new.host) == members
-    lab.check_alive()
-    assert log.read_text().removeprefix(said_before).count("no apiserver accepts heartbeats") == 1

@@ -95,29 +95,41 @@ def test_each_way_to_suffer_from_a_lost_machine():
     async def _(cluster):
         before, plan = serving(cluster), await cluster.admin.plan(any_node=True)
         first, second, _, server = plan.losses
-        assert said(first) == {
-            "data": "Outage OnlyCopy",
-            **dict.fromkeys(("bare", "ordered", "db", "stays"), "Outage NotReplaced"),
-            "selects": "Outage DoesNotFit",
-            "pinned": "Outage CannotStart",
-            "apart": "Degraded DoesNotFit",
-            **dict.fromkeys(("single", "slow", "job"), "Notice Pauses"),
-        }
-        for words in (
-            "volume move -n default data --class replicated",
-            "after 35s",
-            "runs 2 of 3",
-            "anti-affinity preferred",
-        ):
-            assert words in text(first)
-        assert "n1 back" not in text(first)
-        assert said(second) == {"apart": "Degraded DoesNotFit"}
-        assert said(server) == {"": "Outage NoMajority"}
-        assert plans.verdict(plan.losses, any_node=True) == "Something would stop without n1 or server."
-        await cluster.power_off("n1")
-        await cluster.rest(35)
-        assert by_workload(serving(cluster)) == by_workload(expected_after(before, first))
-        assert sum(pod.metadata.labels["app"] == "pinned" for pod in cluster.objects(Pod)) == 1
+        check_each_workload_of_the_first_node_has_its_finding(first)
+        check_the_other_losses_and_the_verdict(plan, second, server)
+        await check_the_real_loss_matches_the_plan(cluster, before, first)
+
+
+def check_each_workload_of_the_first_node_has_its_finding(first):
+    assert said(first) == {
+        "data": "Outage OnlyCopy",
+        **dict.fromkeys(("bare", "ordered", "db", "stays"), "Outage NotReplaced"),
+        "selects": "Outage DoesNotFit",
+        "pinned": "Outage CannotStart",
+        "apart": "Degraded DoesNotFit",
+        **dict.fromkeys(("single", "slow", "job"), "Notice Pauses"),
+    }
+    for words in (
+        "volume move -n default data --class replicated",
+        "after 35s",
+        "runs 2 of 3",
+        "anti-affinity preferred",
+    ):
+        assert words in text(first)
+    assert "n1 back" not in text(first)
+
+
+def check_the_other_losses_and_the_verdict(plan, second, server):
+    assert said(second) == {"apart": "Degraded DoesNotFit"}
+    assert said(server) == {"": "Outage NoMajority"}
+    assert plans.verdict(plan.losses, any_node=True) == "Something would stop without n1 or server."
+
+
+async def check_the_real_loss_matches_the_plan(cluster, before, first):
+    await cluster.power_off("n1")
+    await cluster.rest(35)
+    assert by_workload(serving(cluster)) == by_workload(expected_after(before, first))
+    assert sum(pod.metadata.labels["app"] == "pinned" for pod in cluster.objects(Pod)) == 1
 
 
 def test_the_majority_counts_servers_that_are_away_already():

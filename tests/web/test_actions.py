@@ -26,6 +26,15 @@ def test_a_deployment_is_changed_restarted_paused_rolled_back_and_scaled(page, a
     manifest = deployment("web", replicas=0)
     manifest["metadata"]["annotations"] = {CHANGE_CAUSE: HOSTILE}
     web = api.create(manifest, namespace)
+    check_a_new_image_makes_a_new_revision(page, api, namespace, web)
+    api.patch(web, {"metadata": {"annotations": {CHANGE_CAUSE: "later"}}})
+
+    check_a_restart_needs_rollouts_to_be_resumed(page, api, web)
+    check_a_rollback_restores_the_template_and_its_change_cause(page, api, web)
+    check_scaling_names_the_autoscaler_and_refuses_a_negative_number(page, api, namespace, web)
+
+
+def check_a_new_image_makes_a_new_revision(page, api, namespace, web):
     page.goto(f"#/object/Deployment/{namespace}/web/yaml")
     expect(page.locator(".yaml-view")).to_contain_text('revision: "1"')
     dialog = act(page, "Change image", in_menu=True)
@@ -34,8 +43,9 @@ def test_a_deployment_is_changed_restarted_paused_rolled_back_and_scaled(page, a
     expect(actions(page).get_by_role("button", name="More")).to_be_focused()
     assert image_of(api.get(web)) == "h9s-hello:2"
     expect(page.locator(".yaml-view")).to_contain_text('revision: "2"')
-    api.patch(web, {"metadata": {"annotations": {CHANGE_CAUSE: "later"}}})
 
+
+def check_a_restart_needs_rollouts_to_be_resumed(page, api, web):
     act(page, "Pause rollouts", in_menu=True)
     expect(act(page, "Restart")).to_contain_text("Resume it first")
     page.keyboard.press("Escape")
@@ -43,6 +53,8 @@ def test_a_deployment_is_changed_restarted_paused_rolled_back_and_scaled(page, a
     confirm(act(page, "Restart"))
     assert "kubectl.kubernetes.io/restartedAt" in api.get(web)["spec"]["template"]["metadata"]["annotations"]
 
+
+def check_a_rollback_restores_the_template_and_its_change_cause(page, api, web):
     dialog = act(page, "Roll back", in_menu=True)
     dialog.get_by_role("radio", name=re.compile("Version 1.*h9s-hello:1.*Differs in.*restart")).check()
     check_no_markup(page)
@@ -54,6 +66,8 @@ def test_a_deployment_is_changed_restarted_paused_rolled_back_and_scaled(page, a
         HOSTILE,
     )
 
+
+def check_scaling_names_the_autoscaler_and_refuses_a_negative_number(page, api, namespace, web):
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     spec = {"scaleTargetRef": target, "minReplicas": 1, "maxReplicas": 4}
     autoscaler = {

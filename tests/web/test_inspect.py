@@ -129,29 +129,44 @@ def test_a_terminal_runs_commands_follows_its_size_and_lets_the_keyboard_go(
     expect(page.get_by_text("Connected", exact=True)).to_be_visible()
     expect(keys).to_be_focused()
 
-    def run(command: str) -> None:
-        keys.focus()
-        page.keyboard.insert_text(command)
-        page.keyboard.press("Enter")
+    check_output_is_shown_as_text_in_an_isolated_frame(page, frame, screen, keys)
+    check_the_terminal_follows_the_windows_size(page, screen, keys)
+    check_the_keyboard_reaches_a_new_shell_after_the_exit(page, keys)
+    check_an_image_without_a_shell_is_explained(page)
+    check_the_healthiest_pod_is_preferred(page)
 
-    run('echo "$TEXT" $((6 * 7))')
+
+def check_output_is_shown_as_text_in_an_isolated_frame(page: Page, frame, screen, keys):
+    type_command(page, keys, 'echo "$TEXT" $((6 * 7))')
     expect(screen).to_contain_text(re.compile('<b id="injected">.* 42'))
     expect(frame.locator("#injected, img")).to_have_count(0)
     assert page.frames[1].evaluate("origin") == "null"
-    run("until [ $(stty size | cut -d' ' -f2) -lt 60 ]; do sleep 0.05; done; echo narrow$?")
+
+
+def check_the_terminal_follows_the_windows_size(page: Page, screen, keys):
+    type_command(
+        page, keys, "until [ $(stty size | cut -d' ' -f2) -lt 60 ]; do sleep 0.05; done; echo narrow$?"
+    )
     page.set_viewport_size({"width": 360, "height": 800})
     expect(screen).to_contain_text("narrow0")
 
-    run("exit 3")
+
+def check_the_keyboard_reaches_a_new_shell_after_the_exit(page: Page, keys):
+    type_command(page, keys, "exit 3")
     expect(page.get_by_text("Ended with code 3")).to_be_visible()
     keys.press("Shift+Tab")
     expect(page.get_by_role("button", name="New shell")).to_be_focused()
     page.keyboard.press("Enter")
     expect(page.get_by_text("Connected", exact=True)).to_be_visible()
+
+
+def check_an_image_without_a_shell_is_explained(page: Page):
     page.get_by_label("Container").select_option("bare")
     expect(page.get_by_text("This container's image has no shell")).to_be_visible()
     check_accessibility(page)
 
+
+def check_the_healthiest_pod_is_preferred(page: Page):
     choices = page.evaluate("""async () => {
       const { preferredPod } = await import("./cluster/containers.js");
       const pod = (name, ready, metadata) =>
@@ -166,6 +181,12 @@ def test_a_terminal_runs_commands_follows_its_size_and_lets_the_keyboard_go(
       return cases.map(([length, last]) => preferredPod(pods.slice(0, length), last).metadata.name);
     }""")
     assert choices == ["ready", "unready", "terminating", "unready", "ready"]
+
+
+def type_command(page, keys, command: str) -> None:
+    keys.focus()
+    page.keyboard.insert_text(command)
+    page.keyboard.press("Enter")
 
 
 def test_a_viewer_sees_a_pods_usage_but_gets_no_terminal(open_page: Any, api: Api, namespace: str) -> None:

@@ -25,6 +25,14 @@ def names(page: Page) -> Locator:
 
 
 def test_lists_name_the_cause_of_each_problem_and_filter_by_it(page, api, namespace):
+    create_objects_with_problems(api, namespace)
+    no_node = check_workloads_show_their_causes_with_problems_first(page, namespace)
+    check_the_list_is_sorted_and_filtered(page)
+    check_the_other_views_name_the_causes(page, namespace, no_node)
+    check_a_past_revision_shows_the_cause_of_that_time(page, api, namespace)
+
+
+def create_objects_with_problems(api, namespace):
     job_pod = {"containers": [{"name": "main", "image": "h9s-hello:1", "command": ["sh", "-c", "exit 4"]}]}
     job = {"backoffLimit": 0, "template": {"spec": {**job_pod, "restartPolicy": "Never"}}}
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
@@ -40,6 +48,8 @@ def test_lists_name_the_cause_of_each_problem_and_filter_by_it(page, api, namesp
     ):
         api.create(each, namespace)
 
+
+def check_workloads_show_their_causes_with_problems_first(page, namespace):
     page.goto(f"#/workloads?namespace={namespace}")
     no_node = "pods find no node: both nodes have too little free cpu."
     for name, cause in {
@@ -52,6 +62,10 @@ def test_lists_name_the_cause_of_each_problem_and_filter_by_it(page, api, namesp
         expect(row(page, name)).to_contain_text(cause)
     expect(names(page)).to_have_text(["crash", "huge", "unknown", "unset", "calm"])
     check_accessibility(page)
+    return no_node
+
+
+def check_the_list_is_sorted_and_filtered(page):
     page.get_by_role("button", name="Name", exact=True).click()
     expect(names(page).first).to_have_text("calm")
     page.get_by_role("searchbox").fill("configmap")
@@ -60,6 +74,8 @@ def test_lists_name_the_cause_of_each_problem_and_filter_by_it(page, api, namesp
     page.get_by_role("button", name="Clear the filter").click()
     expect(names(page)).to_have_count(5)
 
+
+def check_the_other_views_name_the_causes(page, namespace, no_node):
     page.goto(f"#/pods?namespace={namespace}&q=app%3Dhuge")
     expect(page.get_by_text("No node can run it: both nodes have too little free cpu.")).to_have_count(2)
     page.set_viewport_size(PHONE)
@@ -74,6 +90,8 @@ def test_lists_name_the_cause_of_each_problem_and_filter_by_it(page, api, namesp
     expect(page.get_by_text(f"Nothing responds, because both {no_node}")).to_be_visible()
     expect(page.get_by_text("Next step: Lower the pod's cpu request from 9999 to")).to_be_visible()
 
+
+def check_a_past_revision_shows_the_cause_of_that_time(page, api, namespace):
     before = page.evaluate(REVISION)
     api.request("DELETE", f"/apis/apps/v1/namespaces/{namespace}/deployments/huge")
     expect(page.get_by_text("because no pod has the label app=huge.")).to_be_visible()

@@ -37,6 +37,17 @@ def doctor(cluster):
 
 
 def test_all_name_the_same_quota_and_the_same_only_copy(page, api, cluster, namespace):
+    create_an_only_copy_and_a_full_quota(api, cluster, namespace)
+
+    unwell = json.loads(howbectl(cluster, f"why -n {namespace} -o json"))["items"]
+    examined, plan = doctor(cluster), json.loads(howbectl(cluster, "plan --any-node -o json"))
+    page.goto(f"#/?namespace={namespace}")
+    note = check_all_name_the_quota(page, namespace, unwell, examined, plan)
+    check_plan_and_doctor_name_the_only_copy(namespace, examined, plan)
+    check_the_overview_repeats_the_plan(page, namespace, note)
+
+
+def create_an_only_copy_and_a_full_quota(api, cluster, namespace):
     def create(kind, name, **spec):
         return api.create(
             {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec}, namespace
@@ -60,9 +71,8 @@ def test_all_name_the_same_quota_and_the_same_only_copy(page, api, cluster, name
     # Until the event with the details arrives, the cause is the refusal's own text.
     block_until(lambda: "“small” allows only" in howbectl(cluster, f"why deploy/web -n {namespace}"))
 
-    unwell = json.loads(howbectl(cluster, f"why -n {namespace} -o json"))["items"]
-    examined, plan = doctor(cluster), json.loads(howbectl(cluster, "plan --any-node -o json"))
-    page.goto(f"#/?namespace={namespace}")
+
+def check_all_name_the_quota(page, namespace, unwell, examined, plan):
     problems = page.get_by_role("list", name="Problems")
     expect(problems.get_by_role("listitem")).to_have_count(len(unwell))
     for each in unwell:
@@ -71,7 +81,10 @@ def test_all_name_the_same_quota_and_the_same_only_copy(page, api, cluster, name
         assert line.lower() in examined.lower()
     (note,) = (each for each in plan["notes"] if namespace in each)
     assert ("replicaset/web-" in note, 'quota "small"' in note) == (True, True)
+    return note
 
+
+def check_plan_and_doctor_name_the_only_copy(namespace, examined, plan):
     assert [
         (loss["nodes"], each["object"]["name"])
         for loss in plan["losses"]
@@ -81,6 +94,9 @@ def test_all_name_the_same_quota_and_the_same_only_copy(page, api, cluster, name
     assert ["if n2 is lost" in line for line in examined.splitlines() if f"{namespace}/data" in line] == [
         True
     ]
+
+
+def check_the_overview_repeats_the_plan(page, namespace, note):
     survival = page.locator(".overview-survival")
     expect(survival).to_contain_text(note)
     expect(survival.locator("li", has_text=f"data in {namespace} has its only copy")).to_contain_text(

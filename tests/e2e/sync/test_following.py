@@ -13,14 +13,18 @@ CLAIM = "{accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}"
 WITH_VOLUME = stack({"volumes": {"data": {}}}, volumes=["data:/mnt"])
 
 
-def test_a_good_commit_a_broken_one_and_its_revert(site):
-    first = site.commit(
+def commit_three_folders(site):
+    return site.commit(
         {
             "shop/compose.yaml": stack(),
             "apps/wiki/docker-compose.yml": stack(),
             "plain/a.yaml": config_map("a"),
         }
     )
+
+
+def test_a_sync_that_the_user_declines_creates_nothing(site):
+    commit_three_folders(site)
     said = site.add(account="", stdin="y\nn\n")
     assert "become root on every machine" in said
     assert "deployment.apps/web created" in said
@@ -28,22 +32,40 @@ def test_a_good_commit_a_broken_one_and_its_revert(site):
         "syncs"
     )
     assert "shop" not in site.names("namespaces")
+
+
+def test_a_good_commit_a_broken_one_and_its_revert(site):
+    first = commit_three_folders(site)
     site.add()
+    check_every_folder_is_at_the_commit(site, first)
+    broken = site.push(
+        {"shop/compose.yaml": "services: [", "apps/wiki/docker-compose.yml": stack(command=["false"])}, code=1
+    )
+    check_only_the_broken_folders_fail(site, first)
+    check_why_and_history_name_the_commit(site, broken)
+    check_a_revert_and_the_removal_of_the_sync_restart_no_healthy_pod(site)
+
+
+def check_every_folder_is_at_the_commit(site, first):
     site.await_states()
     assert {path: it["commit"][:10] for path, it in site.folders().items()} == dict.fromkeys(
         ("shop", "apps/wiki", "plain"), first
     )
 
-    broken = site.push(
-        {"shop/compose.yaml": "services: [", "apps/wiki/docker-compose.yml": stack(command=["false"])}, code=1
-    )
+
+def check_only_the_broken_folders_fail(site, first):
     site.await_states(**{"shop": "Failed", "apps/wiki": "Unhealthy"})
     assert "shop/compose.yaml:" in site.folders()["shop"]["message"]
     assert site.folders()["plain"]["commit"][:10] == site.folders()["shop"]["deployedCommit"][:10] == first
-    assert f"ommit {broken} is not deployed from shop" in site.run("why")
+
+
+def check_why_and_history_name_the_commit(site, broken):
+    assert f"commit {broken} is not deployed from shop" in site.run("why").lower()
     assert f"from commit {broken} of sync {site.name}" in site.run("why stack/wiki")
     assert f"sync/{site.name}@{broken}" in site.run("history -n wiki deploy/web")
 
+
+def check_a_revert_and_the_removal_of_the_sync_restart_no_healthy_pod(site):
     pods = site.names("pods -n shop")
     site.server.git("revert", "--no-edit", "HEAD")
     site.sync("now")
@@ -176,6 +198,16 @@ def test_stacks_wait_for_their_proxy(site):
 
 
 def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
+    commit_stacks_and_manifests_with_data(site)
+    site.add()
+    site.push({"db": None, "bare": None, "m": None, "two/compose.yaml": stack()})
+    check_nothing_is_pruned_by_default(site)
+    check_pruning_removes_and_reports_what_left_the_repository(site)
+    check_claims_and_namespaces_stay(site)
+    check_a_stack_that_is_deployed_by_hand_is_not_pruned_again(site)
+
+
+def commit_stacks_and_manifests_with_data(site):
     data = (
         f"apiVersion: v1\nkind: Namespace\nmetadata: {{name: kept}}\n---\napiVersion: v1\nkind:"
         f" PersistentVolumeClaim\nmetadata: {{name: kept}}\nspec: {CLAIM}\n"
@@ -191,11 +223,15 @@ def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
             "m/gone.yaml": config_map("gone"),
         }
     )
-    site.add()
-    site.push({"db": None, "bare": None, "m": None, "two/compose.yaml": stack()})
+
+
+def check_nothing_is_pruned_by_default(site):
     site.await_states(db="Orphaned", bare="Orphaned", m="Orphaned")
     assert "service db; pruning is off" in site.folders()["two"]["message"]
     assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 4
+
+
+def check_pruning_removes_and_reports_what_left_the_repository(site):
     said = site.sync("set", "--prune")
     for what in (
         "stack/db in namespace db",
@@ -209,8 +245,14 @@ def test_pruning_is_optional_and_takes_no_claim_or_namespace(site):
     site.await_states(db="Orphaned", m="Orphaned")
     assert len(site.names("deployments -A -l 'h9s.io/stack in (db,bare,two)'")) == 1
     assert "gone" not in site.names("configmaps")
+
+
+def check_claims_and_namespaces_stay(site):
     assert {"db", "bare", "kept"} <= {*site.names("namespaces")}
     assert [site.names(f"pvc -n {it}") for it in ("db", "two", "default")] == [["data"], ["data"], ["kept"]]
+
+
+def check_a_stack_that_is_deployed_by_hand_is_not_pruned_again(site):
     site.run("stack deploy -d -c - db", stdin=WITH_VOLUME)
     site.sync("now")
     assert site.names("deployments -n db") == ["web"]
@@ -328,32 +370,53 @@ def test_an_empty_unreachable_or_rewritten_repository_removes_nothing(site):
     site.commit(files)
     site.add("--prune")
 
-    def left():
-        return "".join(name[5:] for name in site.names("configmaps") if name.startswith("kept-"))
+    check_a_removed_folder_is_pruned_after_many_commits(site)
+    check_an_unreachable_repository_is_reported(site)
+    check_an_empty_commit_stops_pruning_until_the_files_return(site, files)
+    check_a_rewritten_branch_stops_pruning(site)
+    check_a_confirmation_holds_only_for_the_rewrite_that_was_seen(site)
 
+
+def check_a_removed_folder_is_pruned_after_many_commits(site):
     for _ in range(12):
         site.commit({})
     site.push({"d": None})
-    assert left() == "abc"
+    assert kept_folders(site) == "abc"
+
+
+def check_an_unreachable_repository_is_reported(site):
     away = site.server.tree.rename(site.server.folder / "away")
     assert "does not appear to be a git repository" in site.sync("now", code=1)
     away.rename(site.server.tree)
+
+
+def check_an_empty_commit_stops_pruning_until_the_files_return(site, files):
     site.push(dict.fromkeys("abc"), code=1)
     assert "has no Compose file and no manifest" in site.sync("ls")
     site.push({"a/a.yaml": files["a/a.yaml"]})
-    assert left() == "abc"
+    assert kept_folders(site) == "abc"
     site.push(files)
     assert "nothing is pruned" not in site.sync("ls")
+
+
+def check_a_rewritten_branch_stops_pruning(site):
     site.push({"b": None}, "--amend")
     site.push({"README.md": ""})
-    assert left() == "abcd"
+    assert kept_folders(site) == "abcd"
     assert "the branch was rewritten" in site.run(f"why sync/{site.name}")
+
+
+def check_a_confirmation_holds_only_for_the_rewrite_that_was_seen(site):
     # The user has not seen this one.
     site.commit({"README.md": "again"}, "--amend")
     assert "the branch was rewritten" in site.sync("now", "--confirm-prune")
-    assert left() == "abcd"
+    assert kept_folders(site) == "abcd"
     site.sync("now", "--confirm-prune")
-    assert left() == "acd"
+    assert kept_folders(site) == "acd"
+
+
+def kept_folders(site):
+    return "".join(name[5:] for name in site.names("configmaps") if name.startswith("kept-"))
 
 
 def test_a_writable_mount_is_overwritten_only_if_the_options_say_so(site):

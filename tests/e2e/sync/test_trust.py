@@ -146,6 +146,16 @@ def test_a_folder_that_needs_too_much_fails_alone_until_a_commit_repairs_it(site
 
 
 def test_decrypted_values_reach_the_containers_through_secrets(site):
+    encrypt = site.key.encrypt
+    password, variables = commit_encrypted_files(site)
+    site.add()
+    check_the_container_gets_the_decrypted_values(site, password)
+    check_encrypted_manifests_become_secrets(site)
+    check_encrypting_the_same_values_again_restarts_nothing(site, encrypt, variables)
+    check_a_changed_value_reaches_the_container(site, encrypt, variables)
+
+
+def commit_encrypted_files(site):
     encrypt, password = site.key.encrypt, f'{HIDDEN} $(A) $$ "ü'
     service = stack(
         {"secrets": {"key": {"file": "key.bin"}}, "configs": {"c": {"content": "c=${WORD}"}}},
@@ -188,18 +198,30 @@ def test_decrypted_values_reach_the_containers_through_secrets(site):
             ),
         }
     )
-    site.add()
+    return password, variables
+
+
+def check_the_container_gets_the_decrypted_values(site, password):
     assert site.inside(
         "safe", "printenv URL WORD MORE DERIVED; cat /srv/argument /srv/key /mnt/a.yaml /srv/c"
     ).splitlines() == [
         *(f"db://{password}@db", f"{HIDDEN}1", HIDDEN, f"{HIDDEN}1!", f"--password={password}"),
         *(HIDDEN, f"a: {HIDDEN}", f"c={HIDDEN}1"),
     ]
+
+
+def check_encrypted_manifests_become_secrets(site):
     for name in ("part", "whole", "json"):
         assert base64.b64decode(site.get(f"secret {name}")["data"]["a"]).decode() == HIDDEN
+
+
+def check_encrypting_the_same_values_again_restarts_nothing(site, encrypt, variables):
     template = site.get("-n safe deploy/web")["spec"]["template"]
     site.push({"safe/.env": encrypt(f"{variables}1\n")})
     assert site.get("-n safe deploy/web")["spec"]["template"] == template
+
+
+def check_a_changed_value_reaches_the_container(site, encrypt, variables):
     site.push({"safe/.env": encrypt(f"{variables}2\n")})
     assert site.inside("safe", "printenv WORD") == f"{HIDDEN}2\n"
     assert "secret/whole" in site.run("diff --from 1h", code=None)

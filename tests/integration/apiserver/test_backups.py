@@ -43,6 +43,23 @@ async def test_a_cluster_that_was_backed_up_while_it_worked_is_restored_elsewher
     await old.init()
     await old.start(*old.ids)
     file = tmp_path / "cluster.backup"
+    before, after, follower_revision = await back_up_during_writes(old, file)
+    await old.kill()
+
+    new = clusters("new", cluster_id="other")
+    for name in new.ids:
+        code, output = await new.run("restore", name, file)
+        assert code == 0, output
+        assert "of cluster test" in output
+    await new.start(*new.ids)
+    async with new.client() as client:
+        await check_a_whole_revision_is_restored_and_takes_writes(client, before, after)
+        await check_an_old_watch_must_begin_anew(client, follower_revision)
+        await check_the_replicas_have_the_new_cluster_id(new)
+    await check_a_restore_never_overwrites_a_replica(file, new)
+
+
+async def back_up_during_writes(old, file):
     acknowledged: list[str] = []
     async with old.client() as client:
 
@@ -62,25 +79,29 @@ async def test_a_cluster_that_was_backed_up_while_it_worked_is_restored_elsewher
         after = len(acknowledged) + 20
         writing.cancel()
         follower_revision = (await client.list(Lease)).revision
-    await old.kill()
+    return before, after, follower_revision
 
-    new = clusters("new", cluster_id="other")
-    for name in new.ids:
-        code, output = await new.run("restore", name, file)
-        assert code == 0, output
-        assert "of cluster test" in output
-    await new.start(*new.ids)
-    async with new.client() as client:
-        found = sorted(await names_of(client))
-        assert found == [f"l{i:05}" for i in range(len(found))], "a whole revision, without a gap"
-        assert len(before) <= len(found) <= after
-        await client.create(lease("later"))
-        # Who followed the old cluster is told to begin anew.
-        async with aclosing(client.watch(Lease, after_revision=follower_revision)) as watch:
-            with pytest.raises(CompactedError):
-                await anext(watch)
-        statuses = [await new.answer_of(name) for name in new.ids]
-        assert {status.cluster_id for status in statuses} == {"other"}
+
+async def check_a_whole_revision_is_restored_and_takes_writes(client, before, after):
+    found = sorted(await names_of(client))
+    assert found == [f"l{i:05}" for i in range(len(found))], "a whole revision, without a gap"
+    assert len(before) <= len(found) <= after
+    await client.create(lease("later"))
+
+
+async def check_an_old_watch_must_begin_anew(client, follower_revision):
+    # Who followed the old cluster is told to begin anew.
+    async with aclosing(client.watch(Lease, after_revision=follower_revision)) as watch:
+        with pytest.raises(CompactedError):
+            await anext(watch)
+
+
+async def check_the_replicas_have_the_new_cluster_id(new):
+    statuses = [await new.answer_of(name) for name in new.ids]
+    assert {status.cluster_id for status in statuses} == {"other"}
+
+
+async def check_a_restore_never_overwrites_a_replica(file, new):
     code, output = await new.run("restore", "r1", file)
     assert (code, "already initialized" in output) == (2, True)
 
@@ -95,14 +116,28 @@ async def test_a_past_revision_can_be_backed_up_and_every_file_be_verified(clust
         revision = int((await client.create(lease("b"))).metadata.resource_version)
         await client.create(lease("c"))
         await client.delete(Lease, "a", "default")
-        code, output = await replicas.howbectl("cluster", "state-snapshot", file, "--revision", revision)
-        assert code == 0, output
-        assert f"revision {revision}" in output
-        code, output = await replicas.howbectl(
-            "cluster", "state-snapshot", file, "--revision", revision + 1000
-        )
-        assert code == 1, output
-        assert "revision" in output
+        await check_a_past_revision_is_backed_up(replicas, file, revision)
+        await check_a_future_revision_is_refused(replicas, file, revision)
+    broken = await check_verify_tells_an_intact_file_from_a_damaged_one(tmp_path, file, revision)
+
+    restored = clusters("two", count=1)
+    await check_a_damaged_file_restores_nothing(broken, restored)
+    await check_the_past_revision_is_restored(file, restored)
+
+
+async def check_a_past_revision_is_backed_up(replicas, file, revision):
+    code, output = await replicas.howbectl("cluster", "state-snapshot", file, "--revision", revision)
+    assert code == 0, output
+    assert f"revision {revision}" in output
+
+
+async def check_a_future_revision_is_refused(replicas, file, revision):
+    code, output = await replicas.howbectl("cluster", "state-snapshot", file, "--revision", revision + 1000)
+    assert code == 1, output
+    assert "revision" in output
+
+
+async def check_verify_tells_an_intact_file_from_a_damaged_one(tmp_path, file, revision):
     code, output = await run_command(howbe_apiserver, "verify", file)
     assert (code, f"intact: revision {revision}" in output) == (0, True), output
     data = bytearray(file.read_bytes())
@@ -111,10 +146,15 @@ async def test_a_past_revision_can_be_backed_up_and_every_file_be_verified(clust
     broken.write_bytes(data)
     code, output = await run_command(howbe_apiserver, "verify", broken)
     assert (code, f"{broken}: offset" in output) == (1, True), output
+    return broken
 
-    restored = clusters("two", count=1)
+
+async def check_a_damaged_file_restores_nothing(broken, restored):
     assert (await restored.run("restore", "r1", broken))[0] == 1
     assert not restored.data_dir("r1").exists()
+
+
+async def check_the_past_revision_is_restored(file, restored):
     assert (await restored.run("restore", "r1", file))[0] == 0
     await restored.start("r1")
     async with restored.client() as client:

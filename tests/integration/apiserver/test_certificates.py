@@ -179,28 +179,45 @@ async def test_the_authority_is_replaced_without_a_stop(files, tmp_path):
             await until(lambda: reads > before + 1 or reading.done())
             assert not reading.done(), reading.exception()
 
-        files.ca.write_bytes(old.certificate + new.certificate)
-        identity.reload(files)
-        await everybody_trusts(old, new)
-        assert (
-            CertificateInfo.of(client.config.certificate).authority_key_id == infos(old.certificate)[0].key_id
+        await check_a_second_authority_is_trusted_but_does_not_sign(
+            files, identity, old, new, client, everybody_trusts
         )
-
-        files.ca.write_bytes(new.certificate + old.certificate)
-        with pytest.raises(UsageError):
-            identity.reload(files)
-        files.ca_key.write_bytes(new.key)
-        identity.reload(files)
-        new_id = infos(new.certificate)[0].key_id
-        await until(lambda: CertificateInfo.of(client.config.certificate).authority_key_id == new_id)
-        await everybody_trusts(old, new)
-
-        files.ca.write_bytes(new.certificate)
-        identity.reload(files)
-        await everybody_trusts(new)
+        new_id = await check_the_first_authority_signs_once_its_key_is_there(
+            files, identity, old, new, client, everybody_trusts
+        )
+        await check_the_old_authority_is_dropped(files, identity, new, everybody_trusts)
         reading.cancel()
         assert CertificateInfo.of(identity.current.credential.certificate).authority_key_id == new_id
         assert client.config == ClientConfig.load(path)
+
+
+async def check_a_second_authority_is_trusted_but_does_not_sign(
+    files, identity, old, new, client, everybody_trusts
+):
+    files.ca.write_bytes(old.certificate + new.certificate)
+    identity.reload(files)
+    await everybody_trusts(old, new)
+    assert CertificateInfo.of(client.config.certificate).authority_key_id == infos(old.certificate)[0].key_id
+
+
+async def check_the_first_authority_signs_once_its_key_is_there(
+    files, identity, old, new, client, everybody_trusts
+):
+    files.ca.write_bytes(new.certificate + old.certificate)
+    with pytest.raises(UsageError):
+        identity.reload(files)
+    files.ca_key.write_bytes(new.key)
+    identity.reload(files)
+    new_id = infos(new.certificate)[0].key_id
+    await until(lambda: CertificateInfo.of(client.config.certificate).authority_key_id == new_id)
+    await everybody_trusts(old, new)
+    return new_id
+
+
+async def check_the_old_authority_is_dropped(files, identity, new, everybody_trusts):
+    files.ca.write_bytes(new.certificate)
+    identity.reload(files)
+    await everybody_trusts(new)
 
 
 async def test_an_administrator_sees_whose_certificates_end(files):

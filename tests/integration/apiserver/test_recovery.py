@@ -60,12 +60,24 @@ async def test_the_newest_replica_continues_and_others_are_added_to_it(replicas)
     await replicas.stop(behind)
     await write(replicas, "c", "d")
 
-    # With the leader there is a majority: start `behind` instead of giving the others up.
-    code, output = await replicas.run("recover", behind)
-    assert (code, f"{leader}, {lost} can be reached" in output or lost in output) == (2, True), output
+    await check_recovery_is_refused_while_a_majority_is_left(replicas, leader, behind, lost)
     await replicas.kill()
     shutil.rmtree(replicas.data_dir(lost))
 
+    await check_the_preview_names_the_newest_replica_and_what_is_lost(replicas, leader, behind, lost)
+    await check_the_recovered_replica_has_all_writes_and_votes_alone(replicas, leader)
+    await check_a_replica_of_the_old_cluster_stops(replicas, behind)
+    await write(replicas, "f")
+    await check_an_emptied_replica_joins_and_votes(replicas, leader, behind)
+
+
+async def check_recovery_is_refused_while_a_majority_is_left(replicas, leader, behind, lost):
+    # With the leader there is a majority: start `behind` instead of giving the others up.
+    code, output = await replicas.run("recover", behind)
+    assert (code, f"{leader}, {lost} can be reached" in output or lost in output) == (2, True), output
+
+
+async def check_the_preview_names_the_newest_replica_and_what_is_lost(replicas, leader, behind, lost):
     folders = [replicas.data_dir(name) for name in (behind, leader)]
     code, output = await run_command(howbe_apiserver, "recover", "--preview", *folders)
     assert code == 0, output
@@ -76,6 +88,8 @@ async def test_the_newest_replica_continues_and_others_are_added_to_it(replicas)
     found = re.search(rf"Writes after revision \d+, .* would be lost .*no data is left from {gone}", output)
     assert found, output
 
+
+async def check_the_recovered_replica_has_all_writes_and_votes_alone(replicas, leader):
     code, output = await replicas.run("recover", leader)
     assert code == 0, output
     (aside,) = (replicas.data_dir(leader) / "set-aside").iterdir()
@@ -89,11 +103,15 @@ async def test_the_newest_replica_continues_and_others_are_added_to_it(replicas)
     status = await replicas.status(leader)
     assert [(member.id, member.voter) for member in status.replicas] == [(leader, True)]
 
+
+async def check_a_replica_of_the_old_cluster_stops(replicas, behind):
     # The one that was behind is of the old cluster: it is told so, and stops.
     await replicas.start(behind)
     assert await replicas.processes.pop(behind).wait() == 1
     assert "it was removed from the cluster" in replicas.logs()
-    await write(replicas, "f")
+
+
+async def check_an_emptied_replica_joins_and_votes(replicas, leader, behind):
     addresses = next(
         (replica["apiAddress"], replica["peerAddress"])
         for replica in replicas.members

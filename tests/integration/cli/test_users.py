@@ -16,7 +16,7 @@ from tests.integration.cli.conftest import Howbectl, Run
 from tests.integration.cli.support import DEFINITION, make_user, widget
 
 
-def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: Run) -> None:
+def test_a_new_user_gets_private_files_and_advice_on_rights(run: Run) -> None:
     said = run("user create alice --group dev --group ops -n shop --address gate.example.com:443")
     assert "howbectl create rolebinding alice-edit --clusterrole=edit --user=alice -n shop" in said
     modes = {
@@ -30,18 +30,28 @@ def test_a_new_user_has_files_that_work_until_revoked(howbectl: Howbectl, run: R
     assert base64.b64decode(kubeconfig["users"][0]["user"]["client-key-data"]) == config.key
     assert kubeconfig["clusters"][0]["cluster"]["server"] == "https://gate.example.com:443"
     assert config.namespace == "shop"
-    me = json.loads(run("--config alice/howbectl.yaml auth whoami -o json"))["status"]["userInfo"]
-    assert (me["username"], set(me["groups"])) == ("alice", {"dev", "ops", "system:authenticated"})
+
+
+def test_a_new_user_is_known_by_name_and_groups(run: Run) -> None:
+    run("user create nora --group dev --group ops")
+    me = json.loads(run("--config nora/howbectl.yaml auth whoami -o json"))["status"]["userInfo"]
+    assert (me["username"], set(me["groups"])) == ("nora", {"dev", "ops", "system:authenticated"})
     assert "dev,ops" in run("user list")
-    assert run("user token alice").count(".") == 2
-    run("user issue alice --dir second")
+    assert run("user token nora").count(".") == 2
+
+
+def test_all_files_of_a_user_work_until_revoked(howbectl: Howbectl, run: Run) -> None:
+    run("user create rita")
+    config = ClientConfig.load("rita/howbectl.yaml")
+    assert "rita" in run("--config rita/howbectl.yaml auth whoami")
+    run("user issue rita --dir second")
     assert ClientConfig.load("second/howbectl.yaml").key != config.key
     run("--config second/howbectl.yaml cluster renew-certificate")
-    assert "alice" in run("--config second/howbectl.yaml auth whoami")
-    assert run("user revoke alice") == "user.h9s.io/alice revoked\n"
-    for folder in ("alice", "second"):
+    assert "rita" in run("--config second/howbectl.yaml auth whoami")
+    assert run("user revoke rita") == "user.h9s.io/rita revoked\n"
+    for folder in ("rita", "second"):
         assert "Unauthenticated" in howbectl(f"--config {folder}/howbectl.yaml auth whoami").stderr
-    assert howbectl("user revoke alice").exit_code == 1
+    assert howbectl("user revoke rita").exit_code == 1
 
 
 def test_web_prints_a_new_link_for_whoever_asks(howbectl: Howbectl, run: Run) -> None:

@@ -29,41 +29,69 @@ async def schemas(https):
     return {path: entry["serverRelativeURL"] for path, entry in paths.items()}
 
 
-async def test_authorized_requests_reach_the_service_with_their_user(
-    gateway, client, https, extension, monkeypatch
-):
+@pytest.fixture
+async def registered(https, extension, monkeypatch):
+    """Register the extension's APIService, and wait until it is available."""
     monkeypatch.setattr(forwarding, "_CHECK_SECONDS", 0.01)
     assert (await register(https, api_service(port=extension.port)))["status"] == "True"
+
+
+@pytest.fixture
+async def bob(registered, gateway, client):
+    """A connection of the user bob, who may create and watch flunders."""
+    await allow(client, "bob", "create watch", "flunders")
+    async with gateway.https(await create_user(client, "bob", "dev")) as bob:
+        yield bob
+
+
+async def test_an_available_service_is_discovered(registered, https):
     assert await discovered(https) == ("Current", ["flunders"])
     assert (await https.get("/apis/wardle.example.com")).json["preferredVersion"]["version"] == "v1"
+
+
+async def test_a_websocket_reaches_the_service(registered, https):
     async with https.session.ws_connect(f"{FLUNDERS}/a/shell") as socket:
         await socket.send_str("hello")
         assert await socket.receive_str() == "HELLO"
+
+
+async def test_every_user_reads_the_services_resources_and_schema(https, bob):
+    assert await discovered(https) == ("Current", ["flunders"])
     urls = await schemas(https)
     assert urls["apis/apps/v1"] != "/openapi/v3/apis/apps/v1?hash=A1"
-    await allow(client, "bob", "create watch", "flunders")
-    async with gateway.https(await create_user(client, "bob", "dev")) as bob:
-        assert (await bob.get(BASE)).json["resources"][0]["name"] == "flunders"
-        assert (await bob.get(urls[BASE[1:]])).json["info"]["title"] == f"/openapi/v3{BASE}?hash=A1"
-        assert 'cannot list resource "flunders"' in (await bob.get(FLUNDERS)).json["message"]
-        forged = {
-            "X-Remote-User": "root",
-            "X_Remote_Group": "system:masters",
-            "Authorization": "Bearer secret",
-        }
-        asked = (await bob.post(FLUNDERS, {"a": 1}, headers={**forged, "Connection": "X-Remote-User"})).json
-        assert (asked["client"], asked["body"]) == (pki.FRONT_PROXY_NAME, '{"a": 1}')
-        assert [pair for pair in asked["headers"] if "remote" in pair[0].lower() or pair[0] in forged] == [
-            ["X-Remote-User", "bob"],
-            ["X-Remote-Uid", (await client.get(User, "bob")).metadata.uid],
-            ["X-Remote-Group", "dev"],
-            ["X-Remote-Group", "system:authenticated"],
-        ]
-        async with bob.session.get(f"{FLUNDERS}?watch=1") as watch:
-            assert await watch.content.readline() == b"first\n"
-            await client.delete(User, "bob")
-            with pytest.raises(aiohttp.ClientPayloadError):
-                await watch.read()
+    assert (await bob.get(BASE)).json["resources"][0]["name"] == "flunders"
+    assert (await bob.get(urls[BASE[1:]])).json["info"]["title"] == f"/openapi/v3{BASE}?hash=A1"
+
+
+async def test_a_verb_that_is_not_granted_is_refused(bob):
+    assert 'cannot list resource "flunders"' in (await bob.get(FLUNDERS)).json["message"]
+
+
+async def test_the_service_is_told_the_real_user_whatever_the_headers_say(client, bob):
+    forged = {
+        "X-Remote-User": "root",
+        "X_Remote_Group": "system:masters",
+        "Authorization": "Bearer secret",
+    }
+    asked = (await bob.post(FLUNDERS, {"a": 1}, headers={**forged, "Connection": "X-Remote-User"})).json
+    assert (asked["client"], asked["body"]) == (pki.FRONT_PROXY_NAME, '{"a": 1}')
+    assert [pair for pair in asked["headers"] if "remote" in pair[0].lower() or pair[0] in forged] == [
+        ["X-Remote-User", "bob"],
+        ["X-Remote-Uid", (await client.get(User, "bob")).metadata.uid],
+        ["X-Remote-Group", "dev"],
+        ["X-Remote-Group", "system:authenticated"],
+    ]
+
+
+async def test_a_watch_ends_when_its_user_is_deleted(client, bob):
+    async with bob.session.get(f"{FLUNDERS}?watch=1") as watch:
+        assert await watch.content.readline() == b"first\n"
+        await client.delete(User, "bob")
+        with pytest.raises(aiohttp.ClientPayloadError):
+            await watch.read()
+
+
+async def test_a_path_that_can_be_read_in_two_ways_is_refused(registered, https):
     for path in ("flunders/a%2Fb", "flunders/%2e%2e/others", "%6eamespaces/a/flunders", "flunders/a//b"):
         assert (await https.get(URL(f"{BASE}/{path}", encoded=True))).status == 400, path
 

@@ -49,41 +49,61 @@ async def test_only_the_pages_name_gets_its_certificate(apiserver, client, tmp_p
     public, own = client_context(ca=PUBLIC_CA), client_context()
     async with started(apiserver, gateway_config(apiserver.address), tmp_path) as (_, gateway):
         status = partial(status_for, gateway.port)
-        await set_name(client, "Cluster.Home.Example.")
-        address, note = await named_address(client, "192.0.2.1:7404", is_fixed=False)
-        assert (address, "no certificate yet" in note) == ("192.0.2.1:7404", True)
+        await check_the_name_is_not_advised_without_a_certificate(client)
+        secret = await check_the_certificate_is_served_for_the_pages_name_alone(client, public, own, status)
+        secret = await check_a_damaged_certificate_changes_nothing(client, tmp_path, public, status, secret)
+        renewed = await check_a_renewed_certificate_is_served(client, status, secret)
+        await check_the_page_cannot_take_a_name_of_the_gateway(client, own, status, renewed)
 
-        # Whoever writes the Secret must not take the names by which other clients know the gateway.
-        secret = await client.create(certificate_for("*.home.example", "kubernetes"))
-        assert await until(partial(status, NAME, public)) == 200
-        assert await status(NAME, public, "/api/v1/namespaces") == 200
-        assert await status("other.home.example", public) is None
-        for name in ("kubernetes", "127.0.0.1"):
-            assert await status(name, own, "/api/v1/namespaces") == 200
-        assert await named_address(client, "192.0.2.1:7404", is_fixed=False) == (f"{NAME}:7404", "")
-        assert (await named_address(client, "192.0.2.1:7404", is_fixed=True))[0] == "192.0.2.1:7404"
 
-        # A damaged one changes nothing, and a renewed one is shown.
-        secret.data["tls.key"] = CA.key
-        secret = await client.update(secret)
-        await until(lambda: PAGE_SECRET in (tmp_path / "log").read_text())
-        assert await status(NAME, public) == 200
-        next_ca = pki.create_ca("next")
-        secret.data.update(certificate_for(NAME, "kubernetes", ca=next_ca).data)
-        await client.update(secret)
-        renewed = client_context(ca=next_ca)
-        assert await until(partial(status, NAME, renewed)) == 200
+async def check_the_name_is_not_advised_without_a_certificate(client):
+    await set_name(client, "Cluster.Home.Example.")
+    address, note = await named_address(client, "192.0.2.1:7404", is_fixed=False)
+    assert (address, "no certificate yet" in note) == ("192.0.2.1:7404", True)
 
-        # A kubeconfig may use any name of the gateway's own certificate.
-        ingress = await client.get(networking_pb2.Ingress, PAGE_INGRESS, NAMESPACE)
-        ingress.spec.tls[0].hosts[:] = ["kubernetes"]
-        await client.update(ingress)
 
-        async def is_gone():
-            return await status(NAME, renewed) is None
+async def check_the_certificate_is_served_for_the_pages_name_alone(client, public, own, status):
+    # Whoever writes the Secret must not take the names by which other clients know the gateway.
+    secret = await client.create(certificate_for("*.home.example", "kubernetes"))
+    assert await until(partial(status, NAME, public)) == 200
+    assert await status(NAME, public, "/api/v1/namespaces") == 200
+    assert await status("other.home.example", public) is None
+    for name in ("kubernetes", "127.0.0.1"):
+        assert await status(name, own, "/api/v1/namespaces") == 200
+    assert await named_address(client, "192.0.2.1:7404", is_fixed=False) == (f"{NAME}:7404", "")
+    assert (await named_address(client, "192.0.2.1:7404", is_fixed=True))[0] == "192.0.2.1:7404"
+    return secret
 
-        await until(is_gone)
-        assert await status("kubernetes", own, "/api/v1/namespaces") == 200
+
+async def check_a_damaged_certificate_changes_nothing(client, tmp_path, public, status, secret):
+    # A damaged one changes nothing, and a renewed one is shown.
+    secret.data["tls.key"] = CA.key
+    secret = await client.update(secret)
+    await until(lambda: PAGE_SECRET in (tmp_path / "log").read_text())
+    assert await status(NAME, public) == 200
+    return secret
+
+
+async def check_a_renewed_certificate_is_served(client, status, secret):
+    next_ca = pki.create_ca("next")
+    secret.data.update(certificate_for(NAME, "kubernetes", ca=next_ca).data)
+    await client.update(secret)
+    renewed = client_context(ca=next_ca)
+    assert await until(partial(status, NAME, renewed)) == 200
+    return renewed
+
+
+async def check_the_page_cannot_take_a_name_of_the_gateway(client, own, status, renewed):
+    # A kubeconfig may use any name of the gateway's own certificate.
+    ingress = await client.get(networking_pb2.Ingress, PAGE_INGRESS, NAMESPACE)
+    ingress.spec.tls[0].hosts[:] = ["kubernetes"]
+    await client.update(ingress)
+
+    async def is_gone():
+        return await status(NAME, renewed) is None
+
+    await until(is_gone)
+    assert await status("kubernetes", own, "/api/v1/namespaces") == 200
 
 
 async def test_a_link_does_not_have_a_name_whose_certificate_has_ended(client):

@@ -19,6 +19,16 @@ KEY = api_pb2.ObjectKey(kind="Secret", namespace="default")
 
 
 async def test_past_values_need_their_own_right(client, gateway):
+    then, token = await change_and_delete_secrets(client)
+    credential = await create_user(client, "eve")
+    await allow(client, "eve", "get list watch", "secrets history")
+
+    async with client_with(client, credential) as eve, gateway.https(credential) as https:
+        exact = await check_the_right_to_history_shows_no_past_value(then, token, eve, https)
+        await check_the_right_to_secret_history_shows_them(client, then, token, eve, https, exact)
+
+
+async def change_and_delete_secrets(client):
     for name in "abc":
         secret = config_pb2.Secret(metadata=named(name, "default"), data={"k": b"former"})
         secret.metadata.annotations["copy"] = "former"
@@ -28,41 +38,44 @@ async def test_past_values_need_their_own_right(client, gateway):
     await client.update(config_pb2.Secret(metadata=named("b", "default"), data={"k": b"new"}))
     await client.delete(config_pb2.Secret, "c", "default")
     await client.delete(config_pb2.Secret, "a", "default")
-    credential = await create_user(client, "eve")
-    await allow(client, "eve", "get list watch", "secrets history")
+    return then, token
 
-    async with client_with(client, credential) as eve, gateway.https(credential) as https:
 
-        async def past():
-            watch = eve.stored.watch(api_pb2.WatchRequest(key=KEY, after_revision=1, previous=True))
-            events = await anext(watch)
-            await watch.aclose()
-            diff = history_pb2.DiffRequest(from_revision=then, filter=history_pb2.HistoryFilter())
-            return [
-                events,
-                await eve.stored.page(api_pb2.ListRequest(key=KEY, continue_token=token)),
-                await eve.stored.page(
-                    api_pb2.ListRequest(
-                        key=api_pb2.ObjectKey(kind="Secret"), revision=then, permitted_only=True
-                    )
-                ),
-                await eve.history.revisions_page(history_pb2.RevisionsRequest(key=KEY)),
-                await eve.history.differences_page(diff),
-            ]
+async def check_the_right_to_history_shows_no_past_value(then, token, eve, https):
+    answers = await read_the_past(then, token, eve)
+    assert [b"former" in each.SerializeToString() for each in answers] == [False] * 5
+    types = [api_pb2.WatchEvent.Type.Name(each.type) for each in answers[0].events]
+    assert types == ["MODIFIED", "DELETED", "DELETED"]
+    assert [b"new" in each.value.value for each in answers[1].objects] == [True]
+    with pytest.raises(ForbiddenError, match="secrethistory"):
+        await eve.get(config_pb2.Secret, "b", "default", revision=then)
+    exact = {"resourceVersion": then, "resourceVersionMatch": "Exact"}
+    assert (await https.get(SECRETS, params=exact)).status == 410
+    return exact
 
-        answers = await past()
-        assert [b"former" in each.SerializeToString() for each in answers] == [False] * 5
-        types = [api_pb2.WatchEvent.Type.Name(each.type) for each in answers[0].events]
-        assert types == ["MODIFIED", "DELETED", "DELETED"]
-        assert [b"new" in each.value.value for each in answers[1].objects] == [True]
-        with pytest.raises(ForbiddenError, match="secrethistory"):
-            await eve.get(config_pb2.Secret, "b", "default", revision=then)
-        exact = {"resourceVersion": then, "resourceVersionMatch": "Exact"}
-        assert (await https.get(SECRETS, params=exact)).status == 410
 
-        await allow(client, "eve", "get", "secrethistory")
-        assert [b"former" in each.SerializeToString() for each in await past()] == [True] * 5
-        assert (await https.get(SECRETS, params=exact)).status == 200
+async def check_the_right_to_secret_history_shows_them(client, then, token, eve, https, exact):
+    await allow(client, "eve", "get", "secrethistory")
+    assert [b"former" in each.SerializeToString() for each in await read_the_past(then, token, eve)] == [
+        True
+    ] * 5
+    assert (await https.get(SECRETS, params=exact)).status == 200
+
+
+async def read_the_past(then, token, eve):
+    watch = eve.stored.watch(api_pb2.WatchRequest(key=KEY, after_revision=1, previous=True))
+    events = await anext(watch)
+    await watch.aclose()
+    diff = history_pb2.DiffRequest(from_revision=then, filter=history_pb2.HistoryFilter())
+    return [
+        events,
+        await eve.stored.page(api_pb2.ListRequest(key=KEY, continue_token=token)),
+        await eve.stored.page(
+            api_pb2.ListRequest(key=api_pb2.ObjectKey(kind="Secret"), revision=then, permitted_only=True)
+        ),
+        await eve.history.revisions_page(history_pb2.RevisionsRequest(key=KEY)),
+        await eve.history.differences_page(diff),
+    ]
 
 
 async def test_a_repeated_request_id_shows_no_past_value(client, monkeypatch):

@@ -89,30 +89,49 @@ async def test_the_leader_is_killed_once_and_another_replica_records_by_whom(thr
         serving_gateway(three.servers["r1"], kill_command=three.command) as gateway,
         gateway.https() as https,
     ):
-        rows = (await https.get(REPLICAS, headers=TABLE)).json["rows"]
-        assert [row["cells"][:3] for row in rows] == [
-            ["r1", "Leader", "1"],
-            ["r2", "Follower", "1"],
-            ["r3", "Follower", "1"],
-        ]
-        assert (await https.get(f"{REPLICAS}/r1")).json["spec"]["killable"]
-        assert (await https.post(f"{FAILOVERS}?dryRun=All", KILL)).status == 201
-        assert (await https.post(FAILOVERS, {"spec": {"kill": "r3"}})).status == 409
-        assert not three.killed.exists()
-
-        created = await https.post(FAILOVERS, KILL)
-        assert (created.status, created.json["status"]["to"]) == (201, "r2")
-        again = await https.post(FAILOVERS, KILL)
-        assert (again.status, again.json["message"].rpartition(": ")[2]) == (
-            409,
-            "it is not the leader, r2 is",
-        )
-        # What was read cannot be sent back.
-        stored = (await https.get(f"{FAILOVERS}/term-2")).json
-        assert (await https.post(FAILOVERS, stored)).status == 422
-        (row,) = (await https.get(FAILOVERS, headers=TABLE)).json["rows"]
-        assert row["cells"][:5] == ["term-2", "r1", "r2", "Unknown", "31ms"]
+        await check_the_replicas_are_listed_with_their_roles(https)
+        await check_a_dry_run_and_a_request_for_a_follower_kill_nothing(three, https)
+        await check_the_same_request_kills_only_once(https)
+        await check_the_failover_is_listed_and_cannot_be_repeated(https)
     assert three.killed.read_text() == "r1\n"
+    await check_another_replica_audits_the_kill(three)
+
+
+async def check_the_replicas_are_listed_with_their_roles(https):
+    rows = (await https.get(REPLICAS, headers=TABLE)).json["rows"]
+    assert [row["cells"][:3] for row in rows] == [
+        ["r1", "Leader", "1"],
+        ["r2", "Follower", "1"],
+        ["r3", "Follower", "1"],
+    ]
+    assert (await https.get(f"{REPLICAS}/r1")).json["spec"]["killable"]
+
+
+async def check_a_dry_run_and_a_request_for_a_follower_kill_nothing(three, https):
+    assert (await https.post(f"{FAILOVERS}?dryRun=All", KILL)).status == 201
+    assert (await https.post(FAILOVERS, {"spec": {"kill": "r3"}})).status == 409
+    assert not three.killed.exists()
+
+
+async def check_the_same_request_kills_only_once(https):
+    created = await https.post(FAILOVERS, KILL)
+    assert (created.status, created.json["status"]["to"]) == (201, "r2")
+    again = await https.post(FAILOVERS, KILL)
+    assert (again.status, again.json["message"].rpartition(": ")[2]) == (
+        409,
+        "it is not the leader, r2 is",
+    )
+
+
+async def check_the_failover_is_listed_and_cannot_be_repeated(https):
+    # What was read cannot be sent back.
+    stored = (await https.get(f"{FAILOVERS}/term-2")).json
+    assert (await https.post(FAILOVERS, stored)).status == 422
+    (row,) = (await https.get(FAILOVERS, headers=TABLE)).json["rows"]
+    assert row["cells"][:5] == ["term-2", "r1", "r2", "Unknown", "31ms"]
+
+
+async def check_another_replica_audits_the_kill(three):
     await until(lambda: bool(three.audited()))
     ((witness, line),) = three.audited()
     assert witness != "r1"

@@ -174,27 +174,42 @@ async def test_a_name_its_wildcard_and_a_delegated_host_get_one_certificate(tmp_
             await world.create(ingress("bad", "router.fixed.example", "web", tls="bad-tls"))
             await world.start(*pebble.settings.arguments())
             try:
-                trust = await pebble.trust()
-                assert await until(partial(secure_answer, world.https, "any.home.example", trust)) == "web"
-                (issued,) = (await until(partial(world.events, "site"))).values()
-                assert "for *.home.example, home.example, shop.fixed.example until" in issued
-                assert pebble.certificates_issued() == 1
-
-                async def has_removed():
-                    name = secret_name(pebble.settings.server)
-                    state = state_in(await client.get(config_pb2.Secret, name, NAMESPACE))
-                    return all(one.zone == "fixed.example" for one in state.records.values())
-
-                await until(has_removed)
-                assert (await bind.texts(NAME), await bind.texts("shop.proofs.example")) == ({"mine"}, set())
-                assert await until(partial(world.events, "bad")) == {
-                    "CertificateFailed": "router.fixed.example: cannot add a TXT record to the zone "
-                    f"fixed.example: {bind.address} answers REFUSED: it must have the zone, and let the key "
-                    "change this record"
-                }
+                await check_one_certificate_covers_all_names(world, pebble)
+                await check_only_its_own_records_are_removed(bind, client, pebble)
+                await check_a_refusing_zone_is_explained(bind, world)
             finally:
                 await world.stop()
                 await upstream.stop()
+    check_the_log_has_the_refusal_but_not_the_key(capfd)
+
+
+async def check_one_certificate_covers_all_names(world, pebble):
+    trust = await pebble.trust()
+    assert await until(partial(secure_answer, world.https, "any.home.example", trust)) == "web"
+    (issued,) = (await until(partial(world.events, "site"))).values()
+    assert "for *.home.example, home.example, shop.fixed.example until" in issued
+    assert pebble.certificates_issued() == 1
+
+
+async def check_only_its_own_records_are_removed(bind, client, pebble):
+    async def has_removed():
+        name = secret_name(pebble.settings.server)
+        state = state_in(await client.get(config_pb2.Secret, name, NAMESPACE))
+        return all(one.zone == "fixed.example" for one in state.records.values())
+
+    await until(has_removed)
+    assert (await bind.texts(NAME), await bind.texts("shop.proofs.example")) == ({"mine"}, set())
+
+
+async def check_a_refusing_zone_is_explained(bind, world):
+    assert await until(partial(world.events, "bad")) == {
+        "CertificateFailed": "router.fixed.example: cannot add a TXT record to the zone "
+        f"fixed.example: {bind.address} answers REFUSED: it must have the zone, and let the key "
+        "change this record"
+    }
+
+
+def check_the_log_has_the_refusal_but_not_the_key(capfd):
     log = capfd.readouterr().err
     assert "answers REFUSED" in log
     assert KEY not in log

@@ -72,40 +72,54 @@ async def test_pods_that_work_outlast_the_engine_and_those_that_do_not_are_given
             container_id = dying.status.container_statuses[0].container_id.rpartition("/")[2]
             pid = client.inspect_container(container_id)["State"]["Pid"]
 
-        async def node_says(kind: str, status: str) -> bool:
-            found = conditions.get((await live.client.get(core_pb2.Node, "n1")).status.conditions, kind)
-            return found is not None and found.status == status
-
-        async def assert_unharmed() -> None:
-            # Time for several checks, and for a restart that one would cause.
-            try:
-                await live.exec("well", "sleep", "4")
-            finally:
-                events = [each.message for each in (await live.client.list(core_pb2.Event, "default")).items]
-                assert (await live.pod("well")).status == well.status, events
-
-        for pid_file in (folder / "exec/containerd/containerd.pid", folder / "docker.pid"):
-            # An engine uses the machine's containerd if systemd runs one.
-            if pid_file.exists():
-                with frozen(pid_file):
-                    await asyncio.sleep(FREEZE_SECONDS)
-                await assert_unharmed()
+        await check_a_frozen_engine_harms_no_pod(live, folder, well)
 
         await engine.stop()
         try:
-            await until(lambda: node_says(RUNTIME_READY, "False"))
-            await live.stop()
-            await live.start()
-            os.kill(pid, signal.SIGKILL)
-            await live.until_pod(
-                "dying", lambda pod: any(each.reason == RUNTIME_UNAVAILABLE for each in pod.status.conditions)
-            )
-            await live.client.delete(core_pb2.Pod, "dying")
-            await live.gone("dying")
-            assert await node_says("Ready", "True")
-            assert (await live.pod("well")).status == well.status
+            await check_only_the_dead_pod_is_given_up_without_an_engine(live, well, pid)
         finally:
             await engine.start(live_restore=True)
-        await until(lambda: node_says(RUNTIME_READY, "True"))
-        await assert_unharmed()
-        assert is_ready(await live.run(checked_pod("new")))
+        await check_the_node_works_again_with_the_engine(live, well)
+
+
+async def check_a_frozen_engine_harms_no_pod(live, folder, well):
+    for pid_file in (folder / "exec/containerd/containerd.pid", folder / "docker.pid"):
+        # An engine uses the machine's containerd if systemd runs one.
+        if pid_file.exists():
+            with frozen(pid_file):
+                await asyncio.sleep(FREEZE_SECONDS)
+            await assert_unharmed(live, well)
+
+
+async def check_only_the_dead_pod_is_given_up_without_an_engine(live, well, pid):
+    await until(lambda: node_says(live, RUNTIME_READY, "False"))
+    await live.stop()
+    await live.start()
+    os.kill(pid, signal.SIGKILL)
+    await live.until_pod(
+        "dying", lambda pod: any(each.reason == RUNTIME_UNAVAILABLE for each in pod.status.conditions)
+    )
+    await live.client.delete(core_pb2.Pod, "dying")
+    await live.gone("dying")
+    assert await node_says(live, "Ready", "True")
+    assert (await live.pod("well")).status == well.status
+
+
+async def check_the_node_works_again_with_the_engine(live, well):
+    await until(lambda: node_says(live, RUNTIME_READY, "True"))
+    await assert_unharmed(live, well)
+    assert is_ready(await live.run(checked_pod("new")))
+
+
+async def node_says(live, kind: str, status: str) -> bool:
+    found = conditions.get((await live.client.get(core_pb2.Node, "n1")).status.conditions, kind)
+    return found is not None and found.status == status
+
+
+async def assert_unharmed(live, well) -> None:
+    # Time for several checks, and for a restart that one would cause.
+    try:
+        await live.exec("well", "sleep", "4")
+    finally:
+        events = [each.message for each in (await live.client.list(core_pb2.Event, "default")).items]
+        assert (await live.pod("well")).status == well.status, events

@@ -46,30 +46,41 @@ async def test_a_restart_leaves_pods_alone_and_a_shutdown_ends_them(tmp_path):
         pod = await live.run(pod)
         container_id = pod.status.container_statuses[0].container_id.removeprefix("docker://")
         started_at = engine.inspect_container(container_id)["State"]["StartedAt"]
-        assert await live.stop() == 0
-        assert engine.inspect_container(container_id)["State"]["Running"]
-        await live.start()
-        await until(lambda: is_serving(live))
-
-        howbelet, live.howbelet = live.howbelet, None
-        assert howbelet is not None
-        howbelet.send_signal(signal.SIGUSR1)
-        assert await howbelet.wait() == 0, live.log.read_text()
-        ended = engine.inspect_container(container_id)["State"]
-        assert (ended["StartedAt"], ended["Running"], ended["ExitCode"]) == (started_at, False, 0)
-        pod = await live.pod("web")
-        assert (pod.status.phase, pod.status.reason) == ("Failed", "Terminated")
-        assert await ready_reason(live) == "False NodeShutdown"
-
-        # The scheduler did not know it yet.
-        await live.client.create(pod_on_n1("new", sleeper()))
-        await live.start()
-        await live.until_pod("new", lambda pod: pod.status.phase == "Running")
-
-        async def is_removed() -> bool:
-            found = {"label": f"{labels.POD_UID}={pod.metadata.uid}"}
-            return not engine.containers(all=True, filters=found)
-
-        await until(is_removed)
-        assert (await live.pod("web")).status.phase == "Failed"
+        await check_a_restart_leaves_the_container_running(engine, live, container_id)
+        pod = await check_a_shutdown_ends_the_pod_gracefully(engine, live, container_id, started_at)
+        await check_the_next_start_runs_new_pods_but_not_the_ended_one(engine, live, pod)
     engine.close()
+
+
+async def check_a_restart_leaves_the_container_running(engine, live, container_id):
+    assert await live.stop() == 0
+    assert engine.inspect_container(container_id)["State"]["Running"]
+    await live.start()
+    await until(lambda: is_serving(live))
+
+
+async def check_a_shutdown_ends_the_pod_gracefully(engine, live, container_id, started_at):
+    howbelet, live.howbelet = live.howbelet, None
+    assert howbelet is not None
+    howbelet.send_signal(signal.SIGUSR1)
+    assert await howbelet.wait() == 0, live.log.read_text()
+    ended = engine.inspect_container(container_id)["State"]
+    assert (ended["StartedAt"], ended["Running"], ended["ExitCode"]) == (started_at, False, 0)
+    pod = await live.pod("web")
+    assert (pod.status.phase, pod.status.reason) == ("Failed", "Terminated")
+    assert await ready_reason(live) == "False NodeShutdown"
+    return pod
+
+
+async def check_the_next_start_runs_new_pods_but_not_the_ended_one(engine, live, pod):
+    # The scheduler did not know it yet.
+    await live.client.create(pod_on_n1("new", sleeper()))
+    await live.start()
+    await live.until_pod("new", lambda pod: pod.status.phase == "Running")
+
+    async def is_removed() -> bool:
+        found = {"label": f"{labels.POD_UID}={pod.metadata.uid}"}
+        return not engine.containers(all=True, filters=found)
+
+    await until(is_removed)
+    assert (await live.pod("web")).status.phase == "Failed"

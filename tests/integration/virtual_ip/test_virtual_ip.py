@@ -126,26 +126,17 @@ def test_the_address_leaves_machines_that_are_frozen_or_cut_off(
     for machine, config in zip(machines, configs, strict=True):
         machine.start(config)
 
-    def holders() -> list[Host]:
-        found = [machine for machine in machines if machine.has_address]
-        assert len(found) < 2, "both machines have the address"
-        return found
-
-    def watch(seconds: float, expected: Host) -> None:
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            assert holders() == [expected]
-
-    def answering() -> str | None:
-        """Who answers ARP requests for the address."""
-        address = IPv4Address(VIP)
-        found = client.namespace.call(lambda: arp.find_users("eth0", {address}, clock=SystemClock()))
-        return found.get(address)
-
-    block_until(lambda: bool(holders()))
-    (first,) = holders()
+    block_until(lambda: bool(holders_among(machines)))
+    (first,) = holders_among(machines)
     second = next(machine for machine in machines if machine is not first)
-    assert answering() == first.hardware_address
+    check_the_holder_answers_for_the_address(client, first)
+    check_the_address_leaves_a_frozen_machine_for_good(machines, client, first, second)
+    check_the_address_leaves_a_machine_that_is_cut_off_for_good(machines, first, second)
+    check_a_stopped_holder_gives_the_address_up(machines, first, second)
+
+
+def check_the_holder_answers_for_the_address(client, first):
+    assert answering_arp(client) == first.hardware_address
     error = client.namespace.call(lambda: virtual_ip_error(VIP, interface="eth0", is_new=True))
     assert first.hardware_address in error
     # From now on the client knows the holder's hardware address.
@@ -153,24 +144,49 @@ def test_the_address_leaves_machines_that_are_frozen_or_cut_off(
         client.namespace.call(lambda: connect(VIP))
     assert first.hardware_address in client.namespace.run("ip", "neighbour", "show", VIP)
 
+
+def check_the_address_leaves_a_frozen_machine_for_good(machines, client, first, second):
     first.signal(signal.SIGSTOP)
-    block_until(lambda: holders() == [second])
+    block_until(lambda: holders_among(machines) == [second])
     # The client sends nothing meanwhile, so only an announcement can tell it.
     block_until(lambda: second.hardware_address in client.namespace.run("ip", "neighbour", "show", VIP))
-    assert answering() == second.hardware_address
+    assert answering_arp(client) == second.hardware_address
     first.signal(signal.SIGCONT)
-    watch(1.5, second)
+    assert_address_stays(machines, 1.5, second)
 
+
+def check_the_address_leaves_a_machine_that_is_cut_off_for_good(machines, first, second):
     second.switch.run("ip", "link", "set", second.port, "nomaster")
-    block_until(lambda: holders() == [first])
+    block_until(lambda: holders_among(machines) == [first])
     second.switch.run("ip", "link", "set", second.port, "master", "lan")
-    watch(1.5, first)
+    assert_address_stays(machines, 1.5, first)
 
+
+def check_a_stopped_holder_gives_the_address_up(machines, first, second):
     first.signal(signal.SIGTERM)
     assert first.process is not None
     assert first.process.wait(TIMEOUT_SECONDS) == 0
     assert not first.has_address
-    block_until(lambda: holders() == [second])
+    block_until(lambda: holders_among(machines) == [second])
+
+
+def holders_among(machines) -> list[Host]:
+    found = [machine for machine in machines if machine.has_address]
+    assert len(found) < 2, "both machines have the address"
+    return found
+
+
+def assert_address_stays(machines, seconds: float, expected: Host) -> None:
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        assert holders_among(machines) == [expected]
+
+
+def answering_arp(client) -> str | None:
+    """Who answers ARP requests for the address."""
+    address = IPv4Address(VIP)
+    found = client.namespace.call(lambda: arp.find_users("eth0", {address}, clock=SystemClock()))
+    return found.get(address)
 
 
 def connect(address: str) -> None:

@@ -76,6 +76,15 @@ def status(site):
 
 
 def test_three_machines_follow_a_repository(site, server, tmp_path):
+    visitor = check_the_first_commit_is_deployed_and_serves(site, server, tmp_path)
+    check_a_poll_finds_a_new_commit(site, server)
+    check_a_broken_folder_fails_alone(site, server, visitor)
+    check_a_revert_mends_the_folder(site, server)
+    check_another_server_finishes_a_commit_after_a_power_cut(site, server, visitor)
+    check_no_secret_is_shown_or_logged(site)
+
+
+def check_the_first_commit_is_deployed_and_serves(site, server, tmp_path):
     site.run("install -D known-hosts /root/.ssh/known_hosts")
     options = (
         "--key-file deploy-key --age-key-file age-key --create-service-account --prune --interval 20s --yes"
@@ -89,20 +98,30 @@ def test_three_machines_follow_a_repository(site, server, tmp_path):
     visitor.discovered()
     site.run("howbectl volume move -n notes /srv/notes --class replicated")
     await_equal(lambda: not_synced(site), {})
+    return visitor
 
+
+def check_a_poll_finds_a_new_commit(site, server):
     # A poll finds the good commit.
     server.commit({"shop/.env": "VERSION=2"})
     await_equal(lambda: site.ask("shop"), (200, "2\nin stock"))
 
+
+def check_a_broken_folder_fails_alone(site, server, visitor):
     broken = server.commit({"wiki/compose.yaml": "services: [", "shop/.env": "VERSION=3"})
     print(site.run("! howbectl sync now home"))
     await_equal(lambda: (not_synced(site), site.ask("shop")), ({"wiki": "Failed"}, (200, "3\nin stock")))
-    assert f"ommit {broken} is not deployed from wiki" in site.run("howbectl why")
+    assert f"commit {broken} is not deployed from wiki" in site.run("howbectl why").lower()
     visitor.write("while-broken")
+
+
+def check_a_revert_mends_the_folder(site, server):
     server.git("revert", "--no-edit", "HEAD")
     print(site.run("howbectl sync now home"))
     await_equal(lambda: (not_synced(site), site.ask("shop")), ({}, (200, "2\nin stock")))
 
+
+def check_another_server_finishes_a_commit_after_a_power_cut(site, server, visitor):
     await_equal(lambda: site.run('said=$(howbectl plan --any-node) || echo "$said"'), "")
     lost = status(site)["server"]
     site.run("howbectl sync pause home")
@@ -124,6 +143,9 @@ def test_three_machines_follow_a_repository(site, server, tmp_path):
     visitor.await_answers()
     await_equal(lambda: not_synced(site), {})
     print(site.run("howbectl sync ls"))
+
+
+def check_no_secret_is_shown_or_logged(site):
     shown = site.run("howbectl get all,configmaps,events,syncs -A -o yaml; journalctl -u h9s")
     assert "made-up" not in shown
     assert "made.up.16.bytes" not in shown

@@ -101,16 +101,7 @@ def start(lab: BareLaboratory, host: str, program: str, arguments: list[str], *,
 
 async def test_servers_and_workers_are_adopted_while_the_cluster_serves(hosts: BareLaboratory):
     cluster = OldCluster(hosts, SERVERS)
-    for replica in SERVERS:
-        cluster.write_server(replica)
-    hosts.run(WORKER, "mkdir", "-p", FOLDER)
-    cluster.write_client(WORKER, "node.yaml", WORKER, pki.ROLE_NODE)
-    cluster.write_client("h1", "admin.yaml", "admin", pki.ROLE_ADMIN)
-    for host in hosts.topology.hosts:
-        is_server = host in SERVERS.values()
-        commands = cluster.server_commands(host) if is_server else cluster.worker_commands(host)
-        for program, arguments in commands.items():
-            start(hosts, host, program, arguments, is_service=host == "h1")
+    start_the_programs_by_hand(hosts, cluster)
 
     async with open_client(cluster) as client:
         await until(lambda: missing_from_control_plane(client, cluster.addresses), "the old servers")
@@ -122,22 +113,46 @@ async def test_servers_and_workers_are_adopted_while_the_cluster_serves(hosts: B
         writer = new_writer(client)
         async with asyncio.TaskGroup() as group:
             group.create_task(writer.run())
-            for (replica, host), address in zip(SERVERS.items(), cluster.addresses, strict=True):
-                await run_on(hosts, host, *SERVER, "--adopt", f"{FOLDER}/apiserver.yaml")
-                # It is asked only once. If the command ended too early, the next one would cost the majority.
-                async with open_client(cluster) as asker:
-                    status = await asker.cluster_status(address, timeout=TIMEOUT_SECONDS)
-                assert status.replica_id == replica
-                await await_writes(writer, 40)
-            await run_on(hosts, WORKER, "h9s", "agent", "--install", "--adopt", "/srv/howbelet")
+            await check_each_server_answers_as_soon_as_it_is_taken_over(hosts, cluster, writer)
             writer.stop()
         await require_all_stored(client, writer)
         assert {host: containers(hosts, host) for host in hosts.topology.hosts} == before
+    await check_the_machines_are_installed_like_new_ones(hosts)
+    await check_uninstalling_keeps_the_folder_that_was_taken_over(hosts)
+
+
+def start_the_programs_by_hand(hosts: BareLaboratory, cluster):
+    for replica in SERVERS:
+        cluster.write_server(replica)
+    hosts.run(WORKER, "mkdir", "-p", FOLDER)
+    cluster.write_client(WORKER, "node.yaml", WORKER, pki.ROLE_NODE)
+    cluster.write_client("h1", "admin.yaml", "admin", pki.ROLE_ADMIN)
+    for host in hosts.topology.hosts:
+        is_server = host in SERVERS.values()
+        commands = cluster.server_commands(host) if is_server else cluster.worker_commands(host)
+        for program, arguments in commands.items():
+            start(hosts, host, program, arguments, is_service=host == "h1")
+
+
+async def check_each_server_answers_as_soon_as_it_is_taken_over(hosts: BareLaboratory, cluster, writer):
+    for (replica, host), address in zip(SERVERS.items(), cluster.addresses, strict=True):
+        await run_on(hosts, host, *SERVER, "--adopt", f"{FOLDER}/apiserver.yaml")
+        # It is asked only once. If the command ended too early, the next one would cost the majority.
+        async with open_client(cluster) as asker:
+            status = await asker.cluster_status(address, timeout=TIMEOUT_SECONDS)
+        assert status.replica_id == replica
+        await await_writes(writer, 40)
+    await run_on(hosts, WORKER, "h9s", "agent", "--install", "--adopt", "/srv/howbelet")
+
+
+async def check_the_machines_are_installed_like_new_ones(hosts: BareLaboratory):
     tokens = {hosts.run(host, "cat", "/var/lib/h9s/server/join-tokens.yaml") for host in SERVERS.values()}
     assert len(tokens) == 1
     assert WORKER in await nodes_seen_on(hosts, "h1", roots_kubeconfig(hosts, "h1"))
     assert "howbe" not in hosts.run("h1", "systemctl", "list-unit-files", "--state=enabled")
 
+
+async def check_uninstalling_keeps_the_folder_that_was_taken_over(hosts: BareLaboratory):
     # The program itself stays for the next test.
     hosts.run(WORKER, "sh", "-c", "cp -a /opt/h9s /opt/kept; cp -a /usr/local/bin /opt/kept-bin")
     said = await run_on(hosts, WORKER, "h9s", "uninstall", "--yes")

@@ -30,58 +30,80 @@ def lab():
 
 
 def test_it_says_so_and_leaves_the_restored_cluster_alone(lab):
-    def shell(host, line, **options):
-        return lab.run(host, "sh", "-c", line, timeout=scaled(300), **options)
-
-    def run_pod(host, name):
-        shell(host, "howbectl apply -f -", text=POD.replace("NAME", name))
-        block_until(lambda: "Running" in shell(host, f"howbectl get pod {name}"))
-        shell(host, f"howbectl exec {name} -- touch /mark")
-
-    def is_worker_well():
-        return "well" in shell(WORKER, "h9s status >&2 && echo well || true")
-
-    vip = lab.topology.free_address
-    shell(OLD, f"h9s server --install --vip {vip} --ingress --max-header-size 64k")
-    token = shell(OLD, "sed -n 's/^server: //p' /var/lib/h9s/server/join-tokens.yaml")
-    shell(WORKER, f"h9s agent --install --join {vip} --token-file -", text=token)
-    config = "/var/lib/h9s/howbelet/howbelet.yaml"
-    shell(WORKER, f"sed -i '/^servers:/a - {vip}:{Ports().api}' {config}; systemctl restart h9s")
-    backup = shell(OLD, "cd /var/lib/h9s; h9s backup >&2; base64 $(ls -t backups/* | head -1); sync")
+    vip, token, backup = install_and_back_up(lab)
     lab.lose_power(OLD)
-    shell(NEW, "base64 -d >/root/backup", text=backup)
+    shell(lab, NEW, "base64 -d >/root/backup", text=backup)
     restore = f"h9s server --install --restore /root/backup --node-name {OLD} --token-file -"
     took_over = f"inherited the cluster's --vip {vip} --ingress --max-header-size 64k"
-    assert took_over in shell(NEW, restore, text=token)
-    block_until(is_worker_well)
-    run_pod(NEW, "after")
+    assert took_over in shell(lab, NEW, restore, text=token)
+    block_until(lambda: is_worker_well(lab))
+    run_pod(lab, NEW, "after")
 
+    check_the_old_server_says_that_it_was_replaced(lab)
+    check_the_old_server_gets_neither_the_worker_nor_the_address(lab, vip)
+    check_uninstalling_the_old_server_leaves_the_cluster_alone(lab)
+    check_the_old_machine_can_join_as_a_new_server(lab, took_over)
+
+
+def install_and_back_up(lab):
+    vip = lab.topology.free_address
+    shell(lab, OLD, f"h9s server --install --vip {vip} --ingress --max-header-size 64k")
+    token = shell(lab, OLD, "sed -n 's/^server: //p' /var/lib/h9s/server/join-tokens.yaml")
+    shell(lab, WORKER, f"h9s agent --install --join {vip} --token-file -", text=token)
+    config = "/var/lib/h9s/howbelet/howbelet.yaml"
+    shell(lab, WORKER, f"sed -i '/^servers:/a - {vip}:{Ports().api}' {config}; systemctl restart h9s")
+    backup = shell(lab, OLD, "cd /var/lib/h9s; h9s backup >&2; base64 $(ls -t backups/* | head -1); sync")
+    return vip, token, backup
+
+
+def check_the_old_server_says_that_it_was_replaced(lab):
     lab.start_host(OLD)
     lab.await_boot(OLD)
     with pytest.raises(MachineError, match="was replaced"):
-        shell(OLD, "h9s server --install")
+        shell(lab, OLD, "h9s server --install")
     for command in ("h9s status", "h9s doctor"):
-        assert "was replaced" in shell(OLD, f"! {command}")
+        assert "was replaced" in shell(lab, OLD, f"! {command}")
     readyz = f"curl --silent --insecure https://127.0.0.1:{Ports().gateway}/readyz || true"
-    block_until(lambda: "was replaced" in shell(OLD, readyz))
+    block_until(lambda: "was replaced" in shell(lab, OLD, readyz))
 
+
+def check_the_old_server_gets_neither_the_worker_nor_the_address(lab, vip):
     # Now the old server is the only one, and the virtual address is free.
-    shell(NEW, "systemctl stop h9s")
-    shell(WORKER, "systemctl restart h9s")
-    block_until(lambda: "is not a server of this cluster" in shell(WORKER, "h9s doctor || true"))
-    assert vip not in shell(OLD, "ip address")
-    shell(NEW, "h9s server --install")
-    shell(OLD, "h9s uninstall --force --keep-copies --yes")
-    shell(NEW, f"howbectl get node {OLD}")
-    run_pod(NEW, "last")
-    shell(NEW, "howbectl exec after -- ls /mark")
-    block_until(is_worker_well)
+    shell(lab, NEW, "systemctl stop h9s")
+    shell(lab, WORKER, "systemctl restart h9s")
+    block_until(lambda: "is not a server of this cluster" in shell(lab, WORKER, "h9s doctor || true"))
+    assert vip not in shell(lab, OLD, "ip address")
 
+
+def check_uninstalling_the_old_server_leaves_the_cluster_alone(lab):
+    shell(lab, NEW, "h9s server --install")
+    shell(lab, OLD, "h9s uninstall --force --keep-copies --yes")
+    shell(lab, NEW, f"howbectl get node {OLD}")
+    run_pod(lab, NEW, "last")
+    shell(lab, NEW, "howbectl exec after -- ls /mark")
+    block_until(lambda: is_worker_well(lab))
+
+
+def check_the_old_machine_can_join_as_a_new_server(lab, took_over):
     install(lab, [OLD])
-    join = shell(NEW, "h9s join-command").splitlines()[0]
+    join = shell(lab, NEW, "h9s join-command").splitlines()[0]
     assert join.endswith("--token-file -")
-    assert took_over in shell(OLD, f"{join} --node-name returned")
-    shell(OLD, "h9s server --install --no-ingress; systemctl restart h9s")
+    assert took_over in shell(lab, OLD, f"{join} --node-name returned")
+    shell(lab, OLD, "h9s server --install --no-ingress; systemctl restart h9s")
     block_until(
-        lambda: "that does not run the ingress controller: returned" in shell(NEW, "h9s doctor || true")
+        lambda: "that does not run the ingress controller: returned" in shell(lab, NEW, "h9s doctor || true")
     )
+
+
+def shell(lab, host, line, **options):
+    return lab.run(host, "sh", "-c", line, timeout=scaled(300), **options)
+
+
+def is_worker_well(lab):
+    return "well" in shell(lab, WORKER, "h9s status >&2 && echo well || true")
+
+
+def run_pod(lab, host, name):
+    shell(lab, host, "howbectl apply -f -", text=POD.replace("NAME", name))
+    block_until(lambda: "Running" in shell(lab, host, f"howbectl get pod {name}"))
+    shell(lab, host, f"howbectl exec {name} -- touch /mark")

@@ -107,32 +107,10 @@ async def test_all_machines_are_upgraded_from_the_last_release_while_the_cluster
         writer = new_writer(client)
         async with asyncio.TaskGroup() as group:
             group.create_task(writer.run())
-            await asyncio.to_thread(lab.run, "h2", "h9s", "upgrade", wheel, timeout=TIMEOUT_SECONDS)
-            assert [version == NEW_VERSION for version in running_versions(lab)] == [
-                False,
-                True,
-                False,
-                False,
-            ]
-            await callers.await_all_paths()
-            # A new server gets the address from the ClusterSettings.
-            assert "--vip" not in await asyncio.to_thread(lab.run, "h2", "h9s", "join-command")
-
-            upgrade = ("h9s", "upgrade", "--all", wheel)
-            print(await asyncio.to_thread(lab.run, "h1", *upgrade, timeout=scaled(300)))
-            assert running_versions(lab) == [NEW_VERSION] * 4
-            assert "h9s: scheduler controller-manager notifier backups" in lab.run("h1", "ps", "axww")
-
-            with pytest.raises(MachineError, match="apiserver keeps crashing") as failure:
-                await asyncio.to_thread(lab.run, "h2", "h9s", "upgrade", broken, timeout=TIMEOUT_SECONDS)
-            print(failure.value.message)
-            assert running_versions(lab) == [NEW_VERSION, BROKEN_VERSION, NEW_VERSION, NEW_VERSION]
-            warnings = lab.run("h2", "journalctl", "-u", "h9s", "-p", "warning", "-o", "cat")
-            assert "apiserver exited" in warnings
-            assert " INFO " not in warnings
-            (back,) = re.findall(r"`(\S+ upgrade --back)`", failure.value.message)
-            print(await asyncio.to_thread(lab.run, "h2", *back.split(), timeout=TIMEOUT_SECONDS))
-            assert running_versions(lab) == [NEW_VERSION] * 4
+            await check_one_machine_is_upgraded_alone(lab, wheel, callers)
+            await check_all_machines_are_upgraded(lab, wheel)
+            failure = await check_a_broken_version_is_reported(lab, broken)
+            await check_the_advised_command_goes_back(lab, failure)
             await await_writes(writer, 100)
             writer.stop()
         await require_all_stored(client, writer)
@@ -141,3 +119,40 @@ async def test_all_machines_are_upgraded_from_the_last_release_while_the_cluster
     assert [call for call in calls if call != "ok"] == []
     assert containers(lab) == before
     assert vip in lab.run("h1", "howbectl", "get", "clustersettings")
+
+
+async def check_one_machine_is_upgraded_alone(lab: BareLaboratory, wheel, callers):
+    await asyncio.to_thread(lab.run, "h2", "h9s", "upgrade", wheel, timeout=TIMEOUT_SECONDS)
+    assert [version == NEW_VERSION for version in running_versions(lab)] == [
+        False,
+        True,
+        False,
+        False,
+    ]
+    await callers.await_all_paths()
+    # A new server gets the address from the ClusterSettings.
+    assert "--vip" not in await asyncio.to_thread(lab.run, "h2", "h9s", "join-command")
+
+
+async def check_all_machines_are_upgraded(lab: BareLaboratory, wheel):
+    upgrade = ("h9s", "upgrade", "--all", wheel)
+    print(await asyncio.to_thread(lab.run, "h1", *upgrade, timeout=scaled(300)))
+    assert running_versions(lab) == [NEW_VERSION] * 4
+    assert "h9s: scheduler controller-manager notifier backups" in lab.run("h1", "ps", "axww")
+
+
+async def check_a_broken_version_is_reported(lab: BareLaboratory, broken):
+    with pytest.raises(MachineError, match="apiserver keeps crashing") as failure:
+        await asyncio.to_thread(lab.run, "h2", "h9s", "upgrade", broken, timeout=TIMEOUT_SECONDS)
+    print(failure.value.message)
+    assert running_versions(lab) == [NEW_VERSION, BROKEN_VERSION, NEW_VERSION, NEW_VERSION]
+    warnings = lab.run("h2", "journalctl", "-u", "h9s", "-p", "warning", "-o", "cat")
+    assert "apiserver exited" in warnings
+    assert " INFO " not in warnings
+    return failure
+
+
+async def check_the_advised_command_goes_back(lab: BareLaboratory, failure):
+    (back,) = re.findall(r"`(\S+ upgrade --back)`", failure.value.message)
+    print(await asyncio.to_thread(lab.run, "h2", *back.split(), timeout=TIMEOUT_SECONDS))
+    assert running_versions(lab) == [NEW_VERSION] * 4

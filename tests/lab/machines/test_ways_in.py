@@ -163,6 +163,21 @@ def set_network(lab: BareLaboratory, **spec: object) -> None:
 
 
 async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_behind_nat(lab):
+    join = install_with_and_without_firewalls(lab)
+    lab.run("h1", "howbectl", "apply", "-f", "-", text=APPLICATION)
+    await require_all_reach_all(lab, 3)
+    await require_table(lab)
+
+    await check_a_trusted_network_gets_routed_access(lab)
+    await check_wireguard_opens_nothing_more_and_reaches_behind_nat(lab, join)
+    await check_logs_exec_and_images_reach_behind_nat(lab)
+    await check_the_doctor_finds_nothing(lab)
+    check_a_reload_with_bad_settings_stops_nothing(lab)
+    await check_tunnels_return_without_a_server(lab)
+    await check_uninstalling_leaves_nothing_in_the_kernel(lab)
+
+
+def install_with_and_without_firewalls(lab):
     with ThreadPoolExecutor() as pool:
         founded = pool.submit(
             lab.run, "h1", "h9s", "server", "--install", "--ingress", timeout=TIMEOUT_SECONDS
@@ -176,10 +191,10 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
                 ("h2", "h3"),
             )
         )
-    lab.run("h1", "howbectl", "apply", "-f", "-", text=APPLICATION)
-    await require_all_reach_all(lab, 3)
-    await require_table(lab)
+    return join
 
+
+async def check_a_trusted_network_gets_routed_access(lab):
     set_network(lab, trustedNetworks=[lab.topology.neighbour_address + "/32"])
     for name, wanted in table_of_page().items():
         trusted = {way: is_open or "127.0.0.1" not in way for way, is_open in wanted.items()}
@@ -189,20 +204,29 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
             f"routed access to {name}", lambda n=name, t=trusted: ways_in(lab, n).items() ^ t.items()
         )
 
+
+async def check_wireguard_opens_nothing_more_and_reaches_behind_nat(lab, join):
     set_network(lab, transport="wireguard", trustedNetworks=None)
     await asyncio.to_thread(lab.run, BEHIND_NAT, "sh", "-c", join, timeout=TIMEOUT_SECONDS)
     await require_all_reach_all(lab, 4)
     await require_table(lab)
 
+
+async def check_logs_exec_and_images_reach_behind_nat(lab):
     name, _ = pods(lab)[BEHIND_NAT]
     assert lab.run("h1", "howbectl", "logs", name).strip() == name
     assert lab.run("h1", "howbectl", "exec", name, "--", "cat", "/sys/class/net/eth0/mtu").strip() == "1420"
     load = "docker tag busybox moved:1 && docker save moved:1 | howbectl image load -"
     await asyncio.to_thread(lab.run, "h1", "sh", "-c", load, timeout=TIMEOUT_SECONDS)
     await eventually("the image", lambda: not lab.run(BEHIND_NAT, "docker", "images", "--quiet", "moved:1"))
+
+
+async def check_the_doctor_finds_nothing(lab):
     for host in lab.topology.hosts:
         await eventually(f"the doctor of {host}", lambda host=host: not lab.run(host, "h9s", "doctor"))
 
+
+def check_a_reload_with_bad_settings_stops_nothing(lab):
     supervisor = ("systemctl", "show", "--property=MainPID,NRestarts,ActiveState", "h9s")
     before = lab.run("h2", *supervisor)
     lab.run("h2", "sh", "-c", "echo 'evictionHard: memory.available<lots' >>/etc/h9s/config.yaml")
@@ -210,6 +234,8 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
         lab.run("h2", "systemctl", "reload", "h9s")
     assert lab.run("h2", *supervisor) == before
 
+
+async def check_tunnels_return_without_a_server(lab):
     # Without any server, a machine that starts anew has its tunnels again.
     other = pods(lab)["h2"][1]
     lab.lose_power("h1")
@@ -218,6 +244,8 @@ async def test_only_what_is_published_answers_also_over_wireguard_with_a_worker_
     ask = ("curl", "--fail", "--silent", "--max-time", ATTEMPT, f"{other}:8080")
     await eventually("the tunnel", lambda: not lab.run(BEHIND_NAT, *ask))
 
+
+async def check_uninstalling_leaves_nothing_in_the_kernel(lab):
     await asyncio.to_thread(lab.run, BEHIND_NAT, "h9s", "uninstall", "--yes", timeout=TIMEOUT_SECONDS)
     left = lab.run(BEHIND_NAT, "sh", "-c", "ip link; ip rule; nft list ruleset; ls /sys/fs/cgroup/*/")
     assert not re.search("h9[svwp]", left)

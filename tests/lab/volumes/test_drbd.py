@@ -207,6 +207,13 @@ def assert_refused(one: Copy, other: Copy, *options_of_other: str) -> None:
 
 def test_a_primary_goes_on_alone_only_with_leave_and_its_peer_catches_up(pair: list[Copy]):
     a, b = pair
+    generation = check_a_cut_off_primary_is_frozen_while_leave_is_denied(a, b)
+    check_it_writes_alone_once_leave_is_granted(a, generation)
+    check_it_leads_after_a_reboot_and_its_peer_is_outdated(pair, a, b)
+    check_an_interrupted_catch_up_is_finished(pair, a, b)
+
+
+def check_a_cut_off_primary_is_frozen_while_leave_is_denied(a, b):
     assert (a.write(1), b.digits()) == (CONFIRMED, "1")  # 1
     generation = a.generation()
     b.be_patient()
@@ -218,6 +225,10 @@ def test_a_primary_goes_on_alone_only_with_leave_and_its_peer_catches_up(pair: l
     assert b.state().disk == "UpToDate"
     a.answer(DENIED)  # 4
     assert (a.state().is_frozen, a.outcome(2), a.generation()) == (True, PENDING, generation)
+    return generation
+
+
+def check_it_writes_alone_once_leave_is_granted(a, generation):
     a.answer(GRANTED)
     a.disconnect()
     a.await_calls(2)  # 3
@@ -225,6 +236,8 @@ def test_a_primary_goes_on_alone_only_with_leave_and_its_peer_catches_up(pair: l
     assert a.await_outcome(2) == CONFIRMED
     assert a.generation() != generation
 
+
+def check_it_leads_after_a_reboot_and_its_peer_is_outdated(pair: list[Copy], a, b):
     for each in pair:
         each.reboot()
     assert (a.state().disk, b.state().disk) == ("UpToDate", "Consistent")  # 7
@@ -235,6 +248,9 @@ def test_a_primary_goes_on_alone_only_with_leave_and_its_peer_catches_up(pair: l
     b.reaches(disk="Outdated")  # 11, 14
     a.reaches(connection="WFBitMapS")
     assert (a.write(3), b.digits()) == (CONFIRMED, "1")
+
+
+def check_an_interrupted_catch_up_is_finished(pair: list[Copy], a, b):
     a.run("rm hold")
     b.reaches(disk="Inconsistent")
     a.reaches(peer_disk="Inconsistent")

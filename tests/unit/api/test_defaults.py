@@ -158,8 +158,10 @@ spec: {template: {metadata: {labels: {app: pi}}, spec: {restartPolicy: Never, co
 """
 
 
-def test_a_pod_has_kubernetes_defaults_throughout():
-    spec = complete("""
+@pytest.fixture
+def spec():
+    """The spec of a pod that leaves most fields out, with the defaults filled in."""
+    return complete("""
 kind: Pod
 metadata: {name: a}
 spec:
@@ -177,17 +179,33 @@ spec:
   - {name: key, secret: {secretName: s, defaultMode: 256}}
   - {name: all, projected: {sources: [{serviceAccountToken: {path: t}}]}}
 """).spec
+
+
+def test_a_pod_has_kubernetes_defaults_for_dns_scheduler_and_service_links(spec):
     assert (spec.dns_policy, spec.scheduler_name) == ("ClusterFirst", "default-scheduler")
     assert spec.enable_service_links
+
+
+def test_the_old_field_for_the_service_account_fills_the_new_one(spec):
     assert spec.service_account_name == "robot"
+
+
+def test_containers_have_kubernetes_defaults(spec):
     init, container = spec.init_containers[0], spec.containers[0]
     assert (init.image_pull_policy, init.ports[0].host_port) == ("IfNotPresent", 1)
     assert container.termination_message_path == "/dev/termination-log"
+
+
+def test_probes_and_hooks_have_kubernetes_defaults(spec):
+    container = spec.containers[0]
     probe = container.liveness_probe
     assert (probe.timeout_seconds, probe.period_seconds) == (1, 10)
     assert (probe.success_threshold, probe.failure_threshold) == (1, 3)
     assert (probe.http_get.path, probe.http_get.scheme) == ("/", "HTTP")
     assert container.lifecycle.pre_stop.http_get.scheme == "HTTP"
+
+
+def test_volumes_have_kubernetes_defaults(spec):
     assert spec.volumes[0].HasField("empty_dir")
     assert spec.volumes[1].config_map.default_mode == 0o644
     assert spec.volumes[2].secret.default_mode == 0o400

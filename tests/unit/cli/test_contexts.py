@@ -34,29 +34,48 @@ def test_set_context_changes_the_namespace(cluster: FakeCluster, howbectl: Howbe
     assert _config().contexts == {}  # still a file that earlier versions read
 
 
-def test_contexts_are_created_renamed_and_deleted(
-    cluster: FakeCluster, howbectl: Howbectl, tmp_path: Path
-) -> None:
+@pytest.fixture
+def contexts(cluster: FakeCluster, howbectl: Howbectl, tmp_path: Path) -> None:
+    """Create the contexts `team` and `prod`, each of which sees one pod."""
     cluster.put(reported_pod("web", namespace="team"))
     cluster.put(reported_pod("shop", namespace="shop"))
     other = tmp_path / "prod.yaml"
     ClientConfig(servers=cluster.servers, ca=b"", certificate=b"", key=b"", namespace="shop").save(other)
     assert howbectl("config set-context team -n team").stdout == 'Context "team" created.\n'
     assert howbectl("config set-context prod --cluster prod.yaml").stdout == 'Context "prod" created.\n'
-    own = os.environ["H9S_CONFIG"]
+
+
+def test_created_contexts_are_listed(contexts, howbectl: Howbectl, tmp_path: Path) -> None:
+    own, other = os.environ["H9S_CONFIG"], tmp_path / "prod.yaml"
     assert [line.split() for line in howbectl("config get-contexts").lines] == [
         ["CURRENT", "NAME", "CLUSTER", "NAMESPACE"],
         ["*", "default", own, "default"],
         ["team", own, "team"],
         ["prod", str(other)],
     ]
+
+
+def test_an_option_chooses_the_context_of_one_command(contexts, howbectl: Howbectl) -> None:
     assert howbectl("get pods -o name --context=team").stdout == "pod/web\n"
     assert howbectl("--context prod get pods -o name").stdout == "pod/shop\n"
+
+
+def test_the_context_in_use_gives_the_default_namespace(contexts, howbectl: Howbectl) -> None:
     assert howbectl("config use-context team").exit_code == 0
     assert howbectl("get pods -o name").stdout == "pod/web\n"
     assert howbectl("get pods -o name -n shop").stdout == "pod/shop\n"
+
+
+def test_a_renamed_context_stays_in_use(contexts, howbectl: Howbectl) -> None:
+    assert howbectl("config use-context team").exit_code == 0
     assert howbectl("config rename-context team mine").stdout == 'Context "team" renamed to "mine".\n'
     assert howbectl("config current-context").stdout == "mine\n"
+
+
+def test_after_the_context_in_use_is_deleted_another_must_be_chosen(contexts, howbectl: Howbectl) -> None:
+    own = os.environ["H9S_CONFIG"]
+    assert howbectl("config use-context team").exit_code == 0
+    assert howbectl("config rename-context team mine").exit_code == 0
     gone = howbectl("config delete-context mine")
     assert gone.stdout == f"deleted context mine from {own}\n"
     assert "that was the current context" in gone.stderr

@@ -2,6 +2,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from h9s._pb import apps_pb2, coordination_pb2, core_pb2, meta_pb2
 from h9s.cli.describe.description import Section
 from h9s.syntax.names import LAST_APPLIED
@@ -43,7 +45,9 @@ def test_each_section_is_aligned_separately() -> None:
     ]
 
 
-def test_a_failing_pod_with_its_events(cluster: FakeCluster, howbectl: Howbectl) -> None:
+@pytest.fixture
+def failing_pod(cluster: FakeCluster) -> None:
+    """Store the pod `web`, whose container keeps crashing."""
     web = reported_pod("web", labels={"app": "web"})
     web.metadata.annotations.update({"note": "two\nlines", LAST_APPLIED: "{}"})
     container = web.spec.containers[0]
@@ -60,9 +64,9 @@ def test_a_failing_pod_with_its_events(cluster: FakeCluster, howbectl: Howbectl)
     status.last_state.terminated.exit_code = 3
     status.last_state.terminated.reason = "Error"
     cluster.put(web)
-    cluster.put(event("late", reason="BackOff", message="again", seconds_ago=5, type="Warning", count=4))
-    cluster.put(event("early", reason="Scheduled", message="to n1", seconds_ago=60))
-    cluster.put(event("other", about="another"))
+
+
+def test_a_failing_pod_is_described_with_its_container(failing_pod, howbectl: Howbectl) -> None:
     stdout = howbectl("describe pod web").stdout
     lines = _squeezed(stdout)
     for line in (
@@ -83,7 +87,19 @@ def test_a_failing_pod_with_its_events(cluster: FakeCluster, howbectl: Howbectl)
     ):
         assert any(line in each for each in lines), line
     assert "(status.podIP)" in stdout
+
+
+def test_the_last_applied_manifest_is_left_out(failing_pod, howbectl: Howbectl) -> None:
+    stdout = howbectl("describe pod web").stdout
+    assert "note: two lines" in stdout
     assert LAST_APPLIED not in stdout
+
+
+def test_a_pod_has_its_own_events_oldest_first(failing_pod, cluster: FakeCluster, howbectl: Howbectl) -> None:
+    cluster.put(event("late", reason="BackOff", message="again", seconds_ago=5, type="Warning", count=4))
+    cluster.put(event("early", reason="Scheduled", message="to n1", seconds_ago=60))
+    cluster.put(event("other", about="another"))
+    stdout = howbectl("describe pod web").stdout
     assert stdout.index("Scheduled") < stdout.index("BackOff  ")
     assert "5s (x4 over 3m5s)" in stdout
     assert "another" not in stdout

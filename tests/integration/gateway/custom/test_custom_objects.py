@@ -39,11 +39,14 @@ async def apply(https, manager, document, path=WIDGET):
     return await patch(https, path, document, "apply-patch+yaml", fieldManager=manager)
 
 
-async def test_each_verb_works_in_each_served_version(https):
+async def test_an_object_of_one_version_is_read_in_the_other(https):
     made = await created(https, OLD_WIDGETS, widget(version="v1beta1", size=1))
     assert (made["apiVersion"], made["spec"]) == ("example.com/v1beta1", {"colour": "red", "size": 1})
     assert (await https.get(WIDGET)).json == made | {"apiVersion": "example.com/v1"}
 
+
+async def test_a_replacement_needs_the_current_resource_version(https):
+    made = await created(https, OLD_WIDGETS, widget(version="v1beta1", size=1))
     replaced = await https.request("PUT", f"{OLD_WIDGETS}/a", json=made | {"spec": {"size": 2}})
     assert (replaced.json["spec"]["size"], replaced.json["metadata"]["generation"]) == (2, 2)
     assert "example.com/v1beta1 Widget is deprecated; use example.com/v1" in replaced.headers["Warning"]
@@ -54,11 +57,17 @@ async def test_each_verb_works_in_each_served_version(https):
         True,
     )
 
+
+async def test_json_and_merge_patches_work_but_strategic_ones_do_not(https):
+    await created(https, OLD_WIDGETS, widget(version="v1beta1", size=1))
     operations = [{"op": "replace", "path": "/spec/size", "value": 3}]
     assert (await patch(https, WIDGET, operations, "json-patch+json")).json["spec"]["size"] == 3
     assert (await patch(https, WIDGET, {"spec": {"size": None}})).json["spec"] == {"colour": "red"}
     assert (await patch(https, WIDGET, {}, "strategic-merge-patch+json")).status == 415
 
+
+async def test_a_list_is_selected_by_a_field_of_the_spec(https):
+    await created(https, OLD_WIDGETS, widget(version="v1beta1", size=1))
     await created(https, WIDGETS, widget("b", colour="blue"))
     listed = (
         await https.get("/apis/example.com/v1/widgets", params={"fieldSelector": "spec.colour=blue"})
@@ -68,6 +77,11 @@ async def test_each_verb_works_in_each_served_version(https):
         ["b"],
         "Widget",
     )
+
+
+async def test_objects_are_deleted_singly_and_all_at_once_in_either_version(https):
+    await created(https, OLD_WIDGETS, widget(version="v1beta1", size=1))
+    await created(https, WIDGETS, widget("b", colour="blue"))
     assert (await https.request("DELETE", WIDGET)).json["details"]["kind"] == "widgets"
     assert (await https.get(WIDGET)).json["message"] == 'widgets.example.com "a" not found'
     assert names_in((await https.request("DELETE", OLD_WIDGETS)).json) == ["b"]

@@ -56,8 +56,7 @@ async def test_the_transport_changes_under_running_pods_and_nothing_else_is_on_t
         first, second = new_node(one, 1), new_node(two, 2, address="192.0.2.2")
         await both(first, second)
         (a, a_address), (b, b_address) = await first.connect(), await second.connect()
-        add_service(one, "10.96.0.20", b_address)
-        add_service(one, "10.96.0.21", "192.0.2.2")
+        add_services(one, b_address)
         on_host = Echo(two.path)
         with (
             run_inside(b.path, lambda: socket.create_server(("", 9001))) as listener,
@@ -72,50 +71,77 @@ async def test_the_transport_changes_under_running_pods_and_nothing_else_is_on_t
                 first.configure(second.peer)
                 second.configure(first.peer)
                 await until_in_thread(lambda: mtu(a) == mtu(b) == size and a.ask(b_address))  # noqa: B023
-                with wire(one, "eth0") as seen:
-                    assert b.ask(a_address, kind=TCP) == b_address
-                    assert a.ask("10.96.0.20", kind=TCP) == a_address
-                    assert one.ask("10.96.0.20", kind=TCP) == one.ask(b_address) == "10.244.1.1"
-                    if transport == "wireguard":
-                        assert a.ask("192.0.2.2", kind=TCP) == a.ask("10.96.0.21", kind=TCP) == a_address
-                        assert one.ask("10.96.0.21", kind=TCP) == "10.244.1.1"
-                assert seen == {("192.0.2.1", "192.0.2.2", port), ("192.0.2.2", "192.0.2.1", port)}
-                # The connection from before the change carries full packets.
-                client.sendall(bytes(30_000))
-                with server.makefile("rb") as received:
-                    assert await asyncio.to_thread(received.read, 30_000) == bytes(30_000)
+                check_only_the_tunnel_is_on_the_wire(one, a, a_address, b, b_address, transport, port)
+                await check_an_open_connection_survives(client, server)
         assert one.ask("192.0.2.2") == "192.0.2.1", "the machine's own traffic stays outside"
 
-        first.private_key = new_key()
-        first.configure(second.peer)
-        await until_in_thread(lambda: a.is_ignored(b_address))
-        second.configure(first.peer)
-        await until_in_thread(lambda: a.ask(b_address))
-
-        # While its tunnel is missing, a machine sends nothing in the clear. Then the tunnel returns.
-        await first.stop()
-        one.run("ip", "link", "del", addresses.tunnel_name(CLUSTER, first.name))
-        one.run("ip", "route", "add", "default", "via", "192.0.2.2")
-        with wire(one, "eth0") as seen:
-            assert all(
-                await asyncio.gather(
-                    *(asyncio.to_thread(a.is_ignored, to) for to in (b_address, "192.0.2.2"))
-                )
-            )
-        assert {port for _, _, port in seen} <= {8473}
-        again = new_node(one, 1, transport="wireguard")
-        again.private_key = first.private_key
-        await again.start(second.peer)
-        assert await asyncio.to_thread(sent_bytes, a, b, b_address) == 1 << 20
+        await check_a_new_key_works_once_the_peer_knows_it(first, second, a, b_address)
+        again = await check_nothing_is_sent_in_the_clear_until_the_tunnel_returns(
+            new_node, one, first, second, a, b, b_address
+        )
 
         on_host.end()
-        for words in ("nft delete table ip services", "ip route del default", "ip route flush dev lo"):
-            one.run(*words.split())
-        assert await again.clean_up()
-        assert await second.clean_up()
-        one.run("ip", "neigh", "flush", "all")
-        assert one.state() == before
-        assert "8473" not in one.run("ip", "rule")
+        await check_cleaning_up_leaves_the_machine_as_it_was(one, before, second, again)
+
+
+def add_services(one, b_address):
+    add_service(one, "10.96.0.20", b_address)
+    add_service(one, "10.96.0.21", "192.0.2.2")
+
+
+def check_only_the_tunnel_is_on_the_wire(one, a, a_address, b, b_address, transport, port):
+    with wire(one, "eth0") as seen:
+        assert b.ask(a_address, kind=TCP) == b_address
+        assert a.ask("10.96.0.20", kind=TCP) == a_address
+        assert one.ask("10.96.0.20", kind=TCP) == one.ask(b_address) == "10.244.1.1"
+        if transport == "wireguard":
+            assert a.ask("192.0.2.2", kind=TCP) == a.ask("10.96.0.21", kind=TCP) == a_address
+            assert one.ask("10.96.0.21", kind=TCP) == "10.244.1.1"
+    assert seen == {("192.0.2.1", "192.0.2.2", port), ("192.0.2.2", "192.0.2.1", port)}
+
+
+async def check_an_open_connection_survives(client, server):
+    # The connection from before the change carries full packets.
+    client.sendall(bytes(30_000))
+    with server.makefile("rb") as received:
+        assert await asyncio.to_thread(received.read, 30_000) == bytes(30_000)
+
+
+async def check_a_new_key_works_once_the_peer_knows_it(first, second, a, b_address):
+    first.private_key = new_key()
+    first.configure(second.peer)
+    await until_in_thread(lambda: a.is_ignored(b_address))
+    second.configure(first.peer)
+    await until_in_thread(lambda: a.ask(b_address))
+
+
+async def check_nothing_is_sent_in_the_clear_until_the_tunnel_returns(
+    new_node, one, first, second, a, b, b_address
+):
+    # While its tunnel is missing, a machine sends nothing in the clear. Then the tunnel returns.
+    await first.stop()
+    one.run("ip", "link", "del", addresses.tunnel_name(CLUSTER, first.name))
+    one.run("ip", "route", "add", "default", "via", "192.0.2.2")
+    with wire(one, "eth0") as seen:
+        assert all(
+            await asyncio.gather(*(asyncio.to_thread(a.is_ignored, to) for to in (b_address, "192.0.2.2")))
+        )
+    assert {port for _, _, port in seen} <= {8473}
+    again = new_node(one, 1, transport="wireguard")
+    again.private_key = first.private_key
+    await again.start(second.peer)
+    assert await asyncio.to_thread(sent_bytes, a, b, b_address) == 1 << 20
+    return again
+
+
+async def check_cleaning_up_leaves_the_machine_as_it_was(one, before, second, again):
+    for words in ("nft delete table ip services", "ip route del default", "ip route flush dev lo"):
+        one.run(*words.split())
+    assert await again.clean_up()
+    assert await second.clean_up()
+    one.run("ip", "neigh", "flush", "all")
+    assert one.state() == before
+    assert "8473" not in one.run("ip", "rule")
 
 
 @pytest.fixture

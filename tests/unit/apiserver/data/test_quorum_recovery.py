@@ -59,29 +59,41 @@ def test_an_interrupted_exchange_is_finished_and_nothing_is_lost(tmp_path, monke
             break
         identity = data_dir.read(folder)
         if identity != NEW:
-            assert not finish_interrupted(folder, identity, clock=SystemClock())
-            report = inspect(folder, cluster_id="c1", replica_id="r1")
-            assert (report.machine.revision, report.problems) == (4, [])
+            check_the_old_data_is_untouched(folder, identity)
             continue
-        again = 1
-        while cut_short(
-            monkeypatch,
-            "rename",
-            again,
-            lambda folder=folder: finish_interrupted(folder, NEW, clock=SystemClock()),
-        ):
-            again += 1
-        assert not finish_interrupted(folder, NEW, clock=SystemClock())
-        report = inspect(folder, cluster_id="c1", replica_id="r1")
-        assert (report.machine.revision, report.last, report.problems) == (10**9 + 4, (2, 5), [])
-        assert report.configuration is not None
-        assert report.configuration.voter_incarnations == {MemberIncarnation("r1", 4711)}
-        assert sorted(path.name for path in folder.iterdir()) == [
-            "identity.yaml",
-            "journal",
-            "set-aside",
-            "snapshots",
-        ]
-        kept = [path.read_bytes() for path in (folder / "set-aside").glob("*/journal/*")]
-        assert sorted(kept) == before
+        check_the_exchange_is_finished_despite_more_interruptions(monkeypatch, folder)
+        check_the_old_journal_is_set_aside_whole(folder, before)
     assert after > 3
+
+
+def check_the_old_data_is_untouched(folder, identity):
+    assert not finish_interrupted(folder, identity, clock=SystemClock())
+    report = inspect(folder, cluster_id="c1", replica_id="r1")
+    assert (report.machine.revision, report.problems) == (4, [])
+
+
+def check_the_exchange_is_finished_despite_more_interruptions(monkeypatch, folder):
+    again = 1
+    while cut_short(
+        monkeypatch,
+        "rename",
+        again,
+        lambda folder=folder: finish_interrupted(folder, NEW, clock=SystemClock()),
+    ):
+        again += 1
+    assert not finish_interrupted(folder, NEW, clock=SystemClock())
+    report = inspect(folder, cluster_id="c1", replica_id="r1")
+    assert (report.machine.revision, report.last, report.problems) == (10**9 + 4, (2, 5), [])
+    assert report.configuration is not None
+    assert report.configuration.voter_incarnations == {MemberIncarnation("r1", 4711)}
+
+
+def check_the_old_journal_is_set_aside_whole(folder, before):
+    assert sorted(path.name for path in folder.iterdir()) == [
+        "identity.yaml",
+        "journal",
+        "set-aside",
+        "snapshots",
+    ]
+    kept = [path.read_bytes() for path in (folder / "set-aside").glob("*/journal/*")]
+    assert sorted(kept) == before
