@@ -37,7 +37,7 @@ from h9s.errors import (
     UnauthenticatedError,
 )
 from h9s.kubelet.rpc.peers import peer_channel
-from h9s.restic import guard
+from h9s.restic import dead_mans_switch
 from h9s.restic.credentials import CLUSTER, access_to
 from h9s.restic.repository import Repository
 
@@ -45,8 +45,8 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: After so long, a job's restic has ended: the node notices the silence, or else the guard does.
-DEAD_SECONDS = 2.0 * guard.SILENCE_SECONDS + guard.CLEANUP_SECONDS
+#: After so long, a job's restic has ended: the node notices the silence, or else the dead man's switch does.
+DEAD_SECONDS = 2.0 * dead_mans_switch.SILENCE_SECONDS + dead_mans_switch.CLEANUP_SECONDS
 #: restic itself gives up a lock that it could not renew for so long.
 _ABANDONED_SECONDS = 30 * 60.0
 _LOCK_CHECK_SECONDS, _STATE_SECONDS = 5.0, 60.0

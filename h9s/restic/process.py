@@ -20,7 +20,7 @@ from h9s._pb.cluster_backups_pb2 import ResticRepository
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import UnsupportedError
 from h9s.programs.runner import start_program
-from h9s.restic import failures, guard
+from h9s.restic import dead_mans_switch, failures
 
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
 _BEAT_SECONDS = 0.5
@@ -81,7 +81,8 @@ class Run:
         with ExitStack() as files:
             command = (require_program(), *_options(self.repository, files), *self.arguments)
             process = await start_program(
-                *(sys.executable, "-I", "-S", guard.__file__, str(self.folder), str(self.nice), *command),
+                *(sys.executable, "-I", "-S", dead_mans_switch.__file__),
+                *(str(self.folder), str(self.nice), *command),
                 stdin=PIPE,
                 stdout=self.output or PIPE,
                 stderr=PIPE,
@@ -98,7 +99,7 @@ class Run:
             finally:
                 process.stdin.close()
                 await cancel_and_wait(*readers)
-                await asyncio.wait([ending], timeout=guard.CLEANUP_SECONDS + 1)
+                await asyncio.wait([ending], timeout=dead_mans_switch.CLEANUP_SECONDS + 1)
                 if process.returncode is None or process.returncode < 0:
                     with suppress(ProcessLookupError):
                         os.killpg(process.pid, signal.SIGKILL)

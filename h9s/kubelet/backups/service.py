@@ -17,7 +17,7 @@ from h9s.errors import H9sError, UnavailableError
 from h9s.kubelet.backups.transfers import NodeStorage, Transfers
 from h9s.kubelet.images.store import disk_error
 from h9s.kubelet.rpc.calls import Context, abort, require_apiserver
-from h9s.restic.guard import SILENCE_SECONDS
+from h9s.restic.dead_mans_switch import SILENCE_SECONDS
 from h9s.restic.process import require_program
 from h9s.restic.repository import Repository
 

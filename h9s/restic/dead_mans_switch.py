@@ -1,4 +1,5 @@
-"""A program: `guard.py FOLDER NICE COMMAND...` runs the command for as long as bytes arrive on its input.
+"""A program: `dead_mans_switch.py FOLDER NICE COMMAND...` runs the command for as long as bytes arrive on its
+input.
 
 So restic never outlives the job that it works for, even if that is killed or stopped, and is always asked to
 remove its lock first. It writes the command's process id to standard error.
