@@ -33,11 +33,11 @@ def test_a_new_user_gets_private_files_and_advice_on_rights(run: Run) -> None:
 
 
 def test_a_new_user_is_known_by_name_and_groups(run: Run) -> None:
-    run("user create nora --group dev --group ops")
-    me = json.loads(run("--config nora/howbectl.yaml auth whoami -o json"))["status"]["userInfo"]
-    assert (me["username"], set(me["groups"])) == ("nora", {"dev", "ops", "system:authenticated"})
+    run("user create wilma --group dev --group ops")
+    me = json.loads(run("--config wilma/howbectl.yaml auth whoami -o json"))["status"]["userInfo"]
+    assert (me["username"], set(me["groups"])) == ("wilma", {"dev", "ops", "system:authenticated"})
     assert "dev,ops" in run("user list")
-    assert run("user token nora").count(".") == 2
+    assert run("user token wilma").count(".") == 2
 
 
 def test_all_files_of_a_user_work_until_revoked(howbectl: Howbectl, run: Run) -> None:
