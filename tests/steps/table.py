@@ -371,7 +371,7 @@ AREAS = (
     ),
     Step("clones", "machines that are cloned or rolled back", (_machines("clones"),), _HOSTS),
     Step(
-        "upgrade", "upgrades from released versions", (_machines("upgrade adoption ingress_changes"),), _HOSTS
+        "upgrade", "upgrades from released versions", (_machines("upgrade takeover ingress_changes"),), _HOSTS
     ),
     _POWER_CUT,
     Step("benchmarks", "the benchmarks run and report", (Tests("e2e/test_benchmarks.py"),), _DOCKER),

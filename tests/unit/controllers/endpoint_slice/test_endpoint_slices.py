@@ -17,7 +17,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.endpoint_slice.controller import EndpointSliceController
 from h9s.controllers.endpoint_slice.decide import decide_slices
 from h9s.testing.fake_api import FakeApi
-from tests.unit.controllers.endpoint_slice_world import SliceWorld, service, serving_pod, world
+from tests.unit.controllers.endpoint_slice.endpoint_slice_world import SliceWorld, service, serving_pod, world
 
 Op = api_pb2.Operation
 

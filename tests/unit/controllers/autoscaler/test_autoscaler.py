@@ -18,7 +18,7 @@ from h9s.config import ClientConfig
 from h9s.controllers.autoscaler.controller import AutoscalerController
 from h9s.controllers.cluster import Cluster
 from h9s.testing.fake_api import FakeApi
-from tests.unit.controllers.autoscaler_world import AutoscalerWorld, average_metric, cpu_metric
+from tests.unit.controllers.autoscaler.autoscaler_world import AutoscalerWorld, average_metric, cpu_metric
 
 Behavior = autoscaling_pb2.HorizontalPodAutoscalerBehavior
 

@@ -10,7 +10,7 @@ from h9s._pb import core_pb2, services_pb2
 from h9s.apiserver.nodes.endpoint_withdrawals import EndpointWithdrawals
 from h9s.controllers.endpoint_slice import packing
 from h9s.controllers.endpoint_slice.decide import decide_slices
-from tests.unit.controllers.endpoint_slice_world import SliceWorld, service, serving_pod
+from tests.unit.controllers.endpoint_slice.endpoint_slice_world import SliceWorld, service, serving_pod
 
 NAME = st.sampled_from(["p0", "p1", "p2"])
 PROXY = st.integers(0, 1)

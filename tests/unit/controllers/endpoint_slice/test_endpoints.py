@@ -6,7 +6,7 @@ import copy
 
 from h9s._pb import meta_pb2, services_pb2
 from h9s.controllers.endpoint_slice.decide import FROM_ENDPOINTS
-from tests.unit.controllers.endpoint_slice_world import SliceWorld, service, serving_pod, world
+from tests.unit.controllers.endpoint_slice.endpoint_slice_world import SliceWorld, service, serving_pod, world
 
 
 def endpoints(cluster: SliceWorld) -> services_pb2.Endpoints:

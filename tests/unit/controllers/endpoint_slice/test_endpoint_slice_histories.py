@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from h9s._pb import core_pb2, services_pb2
 from h9s.controllers.endpoint_slice import packing
 from h9s.controllers.endpoint_slice.decide import decide_slices
-from tests.unit.controllers.endpoint_slice_world import SliceWorld, service, serving_pod
+from tests.unit.controllers.endpoint_slice.endpoint_slice_world import SliceWorld, service, serving_pod
 
 NAMES = [f"p{number}" for number in range(8)]
 NAME = st.sampled_from(NAMES)
