@@ -620,15 +620,30 @@ def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
     site.ok("backup create monday")
     site.write("tuesday")
     damage_largest_pack(site.target / "volumes")
+    check_a_damaged_backup_replaces_nothing(site)
+    check_a_failed_copy_leaves_nothing_behind(site)
+    check_the_damage_is_recorded_on_the_target(site)
+    check_the_next_backup_is_whole(site)
+    check_the_mark_stays_until_all_suspect_backups_are_removed(site)
+    check_a_backup_of_a_missing_folder_fails(site)
+
+
+def check_a_damaged_backup_replaces_nothing(site):
     refusal = site.fails("backup restore monday --replace")
     assert "claim shop/log-db-0" in refusal
     assert "the target has damaged data" in refusal
     assert refusal.endswith("Nothing was restored")
     assert (site.folder("data") / "note").read_text() == "tuesday "
     assert site.get("pod db-0")["status"]["containerStatuses"][0]["restartCount"] == 0
+
+
+def check_a_failed_copy_leaves_nothing_behind(site):
     site.fails("backup restore monday --as copy")
     block_until(lambda: "copy" not in site.ok("get namespaces"))
     block_until(lambda: len(list(site.cluster.layout.state_dir.glob("n*/local-path/pvc-*"))) == 2)
+
+
+def check_the_damage_is_recorded_on_the_target(site):
     assert "is DAMAGED" in site.fails("backup verify monday")
     # The target knows it too.
     with pytest.raises(RefusedError, match="the newest backup monday is DAMAGED"):
@@ -637,13 +652,22 @@ def test_a_damaged_pack_restores_nothing_and_the_next_backup_is_whole(site):
     block_until(lambda: not site.get("clusterbackups")["items"])
     site.ok(site.adding)
     assert site.get("clusterbackup monday")["status"]["phase"] == "Damaged"
+
+
+def check_the_next_backup_is_whole(site):
     site.ok("backup create tuesday")
     site.ok("backup verify tuesday")
     assert "may share data with a damaged backup: sunday\n" in site.ok("backup ls")
+
+
+def check_the_mark_stays_until_all_suspect_backups_are_removed(site):
     for name, is_marked in (("monday", True), ("sunday", False)):
         site.ok(f"backup rm {name}")
         block_until(lambda: "unswept" not in site.get("backuptarget away")["status"])
         assert (b"damaged=" in plain_restic(site.target / "volumes", "snapshots", "--no-lock")) == is_marked
+
+
+def check_a_backup_of_a_missing_folder_fails(site):
     shutil.rmtree(site.folder("log"))
     assert "is gone: is its disk mounted?" in site.fails("backup create wednesday")
 

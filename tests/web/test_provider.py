@@ -153,6 +153,13 @@ def test_howbectl_signs_in_and_kubectl_gets_its_tokens(
     howbectl, layout = ("howbectl", "--config", tmp_path / "howbectl.yaml"), cluster.layout
     options = ("--ca", layout.pki_dir / "ca.crt", "--no-browser", f"--port={redirect_port}", "-n", namespace)
     page = open_page(None)
+    check_howbectl_signs_in_through_the_browser(redirect_port, howbectl, layout, options, page)
+    check_kubectl_refreshes_an_expired_token(tmp_path, howbectl)
+    check_every_server_accepts_the_token(howbectl, layout)
+    check_howbectl_signs_in_with_a_device_code(howbectl, page)
+
+
+def check_howbectl_signs_in_through_the_browser(redirect_port, howbectl, layout, options, page):
     with started(*howbectl, "login", layout.local_api_address, *options) as login:
         url = read_until(login, r"https://\S+")
         assert page.request.get(f"http://127.0.0.1:{redirect_port}/?code=other&state=guessed").status == 400
@@ -165,6 +172,8 @@ def test_howbectl_signs_in_and_kubectl_gets_its_tokens(
         )
     assert 'User "oidc:bob@example.com" cannot' in run(*howbectl, "delete", "configmap", "prices", fails=True)
 
+
+def check_kubectl_refreshes_an_expired_token(tmp_path, howbectl):
     (tmp_path / "kubeconfig").write_text(run(*howbectl, "kubeconfig"))
     file = tmp_path / "howbectl.yaml.tokens"
     before = json.loads(file.read_text())
@@ -173,9 +182,14 @@ def test_howbectl_signs_in_and_kubectl_gets_its_tokens(
     assert run(*kubectl, "get", "configmap", "prices", "-o", "name") == "configmap/prices\n"
     assert json.loads(file.read_text())["refresh_token"] != before["refresh_token"]
     assert file.stat().st_mode & 0o777 == 0o600
+
+
+def check_every_server_accepts_the_token(howbectl, layout):
     for server in ClientConfig.load(layout.admin_config).servers:
         assert "prices" in run(*howbectl, "--server", server, "get", "configmaps")
 
+
+def check_howbectl_signs_in_with_a_device_code(howbectl, page):
     page.context.clear_cookies()
     with started(*howbectl, "login", "--device") as login:
         page.goto(read_until(login, r"https://\S+"))

@@ -17,6 +17,13 @@ pytestmark = needs_root
 def test_a_claim_shows_its_space_and_gets_a_snapshot(page, api, namespace, console):
     console.allow("status of 422")
     used_claim(api, namespace)
+    check_the_list_shows_free_space_at_every_width(page, namespace)
+    check_the_claim_offers_its_actions(page)
+    other = check_a_snapshot_is_taken_on_the_other_node(page, api, namespace)
+    check_deleting_a_snapshot_needs_its_name(page, api, namespace, other)
+
+
+def check_the_list_shows_free_space_at_every_width(page, namespace):
     page.goto("#/storage")
     expect(row(page, "data").filter(has_text=namespace)).to_contain_text("free")
     for width in (620, 1024, 1200):
@@ -28,9 +35,14 @@ def test_a_claim_shows_its_space_and_gets_a_snapshot(page, api, namespace, conso
     expect(row(page, "data")).to_contain_text(re.compile(r"B free on the disk of n\d.*One copy"))
     check_accessibility(page)
 
+
+def check_the_claim_offers_its_actions(page):
     row(page, "data").get_by_role("link", name="data", exact=True).click()
     expect(fact(page, "Last backup")).to_have_text("None")
     expect(actions(page).get_by_role("button")).to_have_text(["Make replicated", "Take snapshot", "Delete"])
+
+
+def check_a_snapshot_is_taken_on_the_other_node(page, api, namespace):
     other = "n1" if "n2" in fact(page, "Copies").inner_text() else "n2"
     dialog = act(page, "Take snapshot")
     expect(dialog).to_contain_text("the snapshot is lost together with the volume's node")
@@ -47,7 +59,10 @@ def test_a_claim_shows_its_space_and_gets_a_snapshot(page, api, namespace, conso
     assert int(snapshot["status"]["sizeBytes"]) > 0
     page.set_viewport_size(PHONE)
     check_accessibility(page)
+    return other
 
+
+def check_deleting_a_snapshot_needs_its_name(page, api, namespace, other):
     row(page, "monday").get_by_role("link").click()
     expect(fact(page, "Kept on")).to_contain_text(other)
     dialog = act(page, "Delete")

@@ -209,8 +209,8 @@ async def test_a_webhook_for_another_version_gets_that_one(hooks, client, https)
     assert names(hooks.requests["exact"]) == ["old"]
 
 
-async def test_subresources_are_shown_as_their_own_kinds(hooks, client, https):
-    _, waiting, _ = [await client.create(each) for each in (replica_set(), pod(), node())]
+async def test_a_change_of_scale_is_shown_as_a_scale(hooks, client, https):
+    await client.create(replica_set())
     hooks.handlers["double"] = lambda request: patch(
         put("/spec/replicas", 2 * request["object"]["spec"]["replicas"])
     )
@@ -223,16 +223,25 @@ async def test_subresources_are_shown_as_their_own_kinds(hooks, client, https):
         json={"spec": {"replicas": 3}},
         headers={"Content-Type": "application/merge-patch+json"},
     )
+
+    assert (await client.get(apps_pb2.ReplicaSet, "web", "default")).spec.replicas == 6
+    (scale,) = hooks.requests["double"]
+    assert scale["kind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
+    assert (scale["resource"]["resource"], scale["oldObject"]["spec"]) == ("replicasets", {"replicas": 1})
+    assert not hooks.requests["whole"]
+
+
+async def test_subresources_of_pods_are_shown_as_their_own_kinds(hooks, client):
+    waiting = await client.create(pod())
+    await client.create(node())
+    await client.create(validating(hooks.webhook("parts", "pods/*"), hooks.webhook("whole", "*")))
+
     waiting.spec.node_name = "n1"
     bound = await client.update(waiting)
     bound.status.phase = "Running"
     await client.update_status(bound)
     await client.commit([operations.evict(bound, grace_period_seconds=7)])
 
-    assert (await client.get(apps_pb2.ReplicaSet, "web", "default")).spec.replicas == 6
-    (scale,) = hooks.requests["double"]
-    assert scale["kind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
-    assert (scale["resource"]["resource"], scale["oldObject"]["spec"]) == ("replicasets", {"replicas": 1})
     binding, status, eviction = hooks.requests["parts"]
     shown = [
         (each["operation"], each["subResource"], each["object"]["kind"]) for each in hooks.requests["parts"]

@@ -118,11 +118,24 @@ def is_unchanged(result):
 
 def test_new_stacks_go_to_the_proxy_and_deployed_ones_when_they_are_handed_over(stacks):
     stacks.deploy("old", wiki())
+    check_deploying_the_proxy_names_the_stacks_to_hand_over(stacks)
+    check_a_new_stack_goes_to_the_proxy(stacks)
+    check_a_deployed_stack_keeps_its_ingresses_until_it_is_handed_over(stacks)
+    check_the_loss_of_the_proxy_is_reported(stacks)
+    check_a_stack_can_return_to_ingresses(stacks)
+
+
+def check_deploying_the_proxy_names_the_stacks_to_hand_over(stacks):
     assert "with --routing proxy: old -n old-" in stacks.deploy("edge", traefik_stack(), CLUSTER).stderr
     assert is_unchanged(stacks.deploy("edge", traefik_stack()))
+
+
+def check_a_new_stack_goes_to_the_proxy(stacks):
     assert stacks.deploy("new", wiki({LONG: "x@file"}), stacks.editor("new")).stderr == ""
     assert stacks.ingress("new") is None
 
+
+def check_a_deployed_stack_keeps_its_ingresses_until_it_is_handed_over(stacks):
     kept = stacks.deploy("old", wiki())
     assert "keeps its Ingresses until --routing proxy" in kept.stderr
     assert "deployment.apps/web unchanged" in kept.lines
@@ -130,12 +143,17 @@ def test_new_stacks_go_to_the_proxy_and_deployed_ones_when_they_are_handed_over(
     stacks.deploy("old", wiki(), "--routing proxy")
     assert stacks.ingress("old") is None
 
+
+def check_the_loss_of_the_proxy_is_reported(stacks):
     assert (
         "have no routes" in stacks.deploy("edge", traefik_stack(), "--docker-socket machine --prune").stderr
     )
     assert "docker-socket" not in stacks.run("get clusterrolebindings,serviceaccounts -A")
     assert "LOST FUNCTION" in stacks.deploy("old", wiki()).stderr
     assert stacks.ingress("old") is None
+
+
+def check_a_stack_can_return_to_ingresses(stacks):
     stacks.deploy("old", wiki(), "--routing ingress")
     assert stacks.ingress("old") is not None
     assert stacks.at("old", "get secrets -o name") == ""

@@ -47,24 +47,35 @@ async def test_new_machines_wait_for_the_defaults_and_get_their_labels(machines,
         assert load_settings(other.configuration).ingress
         assert [load_settings(each.configuration).requests for each in (other, outer)] == [REQUESTS] * 2
 
-        stored = await read_cluster_settings(admin)
-        stored.status.former_nodes.add(name="m3", labels=LABELS)
-        stored = await admin.update_status(stored)
-        async with client_of(outer.client_config(HOWBELET)) as node, asyncio.timeout(TIMEOUT_SECONDS):
-            with pytest.raises(ForbiddenError):
-                await node.update_status(stored)
-            created = await node.create(Node(metadata={"name": "m3", "labels": {"disk": "nvme"}}))
-            assert created.metadata.labels == {**LABELS, "disk": "nvme"}
-            reporting = group.create_task(report_settings(node, worker, third, outer))
-            while len(reports := await read_machine_reports(node, stored)) < 2:
-                await asyncio.sleep(0.05)
-            reporting.cancel()
-        assert [(each.name, each.shared.ingress) for each in reports] == [("m1", True), ("m3", True)]
+        await check_a_returning_node_gets_its_labels_and_reports(third, outer, admin, group, worker)
+        await check_the_former_node_is_forgotten(first, layout, admin)
+        await check_an_unchanged_report_writes_nothing(monkeypatch, first, layout, admin)
 
-        assert await store_report(admin, server_report(first, layout))
-        assert not (await read_cluster_settings(admin)).status.former_nodes
-        monkeypatch.setattr(type(admin), "commit", lambda *_, **__: pytest.fail("nothing has changed"))
-        assert await store_report(admin, server_report(first, layout))
+
+async def check_a_returning_node_gets_its_labels_and_reports(third, outer, admin, group, worker):
+    stored = await read_cluster_settings(admin)
+    stored.status.former_nodes.add(name="m3", labels=LABELS)
+    stored = await admin.update_status(stored)
+    async with client_of(outer.client_config(HOWBELET)) as node, asyncio.timeout(TIMEOUT_SECONDS):
+        with pytest.raises(ForbiddenError):
+            await node.update_status(stored)
+        created = await node.create(Node(metadata={"name": "m3", "labels": {"disk": "nvme"}}))
+        assert created.metadata.labels == {**LABELS, "disk": "nvme"}
+        reporting = group.create_task(report_settings(node, worker, third, outer))
+        while len(reports := await read_machine_reports(node, stored)) < 2:
+            await asyncio.sleep(0.05)
+        reporting.cancel()
+    assert [(each.name, each.shared.ingress) for each in reports] == [("m1", True), ("m3", True)]
+
+
+async def check_the_former_node_is_forgotten(first, layout, admin):
+    assert await store_report(admin, server_report(first, layout))
+    assert not (await read_cluster_settings(admin)).status.former_nodes
+
+
+async def check_an_unchanged_report_writes_nothing(monkeypatch, first, layout, admin):
+    monkeypatch.setattr(type(admin), "commit", lambda *_, **__: pytest.fail("nothing has changed"))
+    assert await store_report(admin, server_report(first, layout))
 
 
 async def test_new_machines_leave_the_ports_to_a_proxy(machines, monkeypatch, capsys):

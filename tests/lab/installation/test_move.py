@@ -27,17 +27,29 @@ def site(request):
 
 def test_an_installation_moves_unchanged_and_outlives_the_machine_of_its_proxy(site, tmp_path):
     files, visitor = site.run(CHECKSUMS), Visitor(site, tmp_path / "cookies")
+    checked, names = check_every_stack_would_run(site)
+    discovered = run_under_compose(site, visitor, names)
+    check_the_move_changes_neither_answers_nor_files(site, files, visitor, checked, names, discovered)
+    check_the_installation_outlives_the_machine_of_its_proxy(site, visitor, discovered)
+
+
+def check_every_stack_would_run(site):
     checked = json.loads(site.run("howbectl stack check -o json"))
     assert checked["summary"] == {"runs": 12, "loses": 0, "refused": 0}
     names = [each["name"] for each in checked["stacks"]]
+    return checked, names
 
+
+def run_under_compose(site, visitor, names):
     for name in names:
         site.run(f"cd {name}; docker-compose up --detach")
     visitor.sign_in()
     visitor.write("under-compose")
     visitor.await_answers()
-    discovered = visitor.discovered()
+    return visitor.discovered()
 
+
+def check_the_move_changes_neither_answers_nor_files(site, files, visitor, checked, names, discovered):
     site.install("--default-storage replicated")
     for name in reversed(names):
         site.run(f"cd {name}; docker-compose stop")
@@ -52,6 +64,8 @@ def test_an_installation_moves_unchanged_and_outlives_the_machine_of_its_proxy(s
     assert visitor.discovered() == discovered
     assert site.run(CHECKSUMS) == files
 
+
+def check_the_installation_outlives_the_machine_of_its_proxy(site, visitor, discovered):
     for count in range(2):
         await_equal(lambda: site.run('said=$(howbectl plan --any-node) || echo "$said"'), "")
         visitor.write(f"before-cut-{count}")

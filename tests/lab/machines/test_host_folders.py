@@ -124,6 +124,16 @@ def test_among_several_machines_with_files_only_a_placement_chooses(site):
 def test_a_stack_from_before_is_tied_where_it_runs_and_then_adopted(site):
     """Applying what `--print` writes makes the objects that earlier versions deployed."""
     services = {"writer": service("/srv/old:/data"), "saver": service("/srv/old:/source:ro")}
+    run_untied_services_on_two_machines(site, services)
+    assert "Not tied" in site.run("howbectl why stack/old")
+
+    check_a_deploy_ties_each_service_where_it_runs(site, services)
+    move = check_a_move_is_refused_while_the_services_are_apart(site)
+    check_a_constraint_brings_the_services_together(site, services)
+    check_a_move_takes_the_files_along_and_leaves_the_folder(site, services, move)
+
+
+def run_untied_services_on_two_machines(site, services):
     printed = site.run(
         "howbectl stack deploy --print -c - old 2>/dev/null", text=json.dumps({"services": services})
     )
@@ -135,18 +145,28 @@ def test_a_stack_from_before_is_tied_where_it_runs_and_then_adopted(site):
     site.run("howbectl uncordon h1 h2; howbectl rollout status -n old deployment/writer")
     site.run("howbectl rollout status -n old deployment/saver")
     site.put("h2", "/srv/old/note", "old")
-    assert "Not tied" in site.run("howbectl why stack/old")
 
+
+def check_a_deploy_ties_each_service_where_it_runs(site, services):
     before = {pod["metadata"]["uid"] for pod in site.pods("old").values()}
     assert "service saver stays on node h3" in site.deploy("old", services)
     assert {pod["metadata"]["uid"] for pod in site.pods("old").values()} == before
     assert "Apart" in site.run("howbectl why stack/old")
+
+
+def check_a_move_is_refused_while_the_services_are_apart(site):
     move = "howbectl volume move -n old /srv/old --node h1"
     assert "service saver has its own on node h3" in site.run(f"! {move}")
+    return move
+
+
+def check_a_constraint_brings_the_services_together(site, services):
     site.deploy("old", services | {"saver": service("/srv/old:/source:ro", on="h2")})
     site.deploy("old", services)
     assert site.read("old", "saver", "/source/note") == "old"
 
+
+def check_a_move_takes_the_files_along_and_leaves_the_folder(site, services, move):
     print(site.run(move))
     block_until(lambda: site.nodes("old") == {"writer": "h1", "saver": "h1"})
     site.deploy("old", services)

@@ -56,14 +56,26 @@ async def test_a_config_map_is_shown_and_followed_but_not_where_a_part_of_it_is_
                   items: [{{ key: colour, path: a/b/colour, mode: 0444 }}, {{ key: size, path: s }}] }}
 """,
     )
+    await check_keys_are_files_with_their_modes(live)
+    await check_the_files_are_read_only(live)
+    await check_a_volume_that_misses_a_key_stays_as_it_was(live)
+    await check_volumes_follow_a_change_but_a_sub_path_does_not(live)
+
+
+async def check_keys_are_files_with_their_modes(live):
     assert await sh(live, "follower", "cd /all; ls; cat colour size") == "colour\nraw\nsize\nredxl"
     assert (await sh(live, "follower", "od -An -tx1 /all/raw")).strip() == "ff"
     modes = await sh(live, "follower", "cd /some; stat -L -c %a a/b/colour s /all/size; cat a/b/colour /one")
     assert modes == "444\n600\n644\nredred"
+
+
+async def check_the_files_are_read_only(live):
     _, refusal, code = await shell(live, "follower", "echo x >/all/colour")
     assert code != 0
     assert b"Read-only" in refusal
 
+
+async def check_a_volume_that_misses_a_key_stays_as_it_was(live):
     changed = await live.client.get(config_pb2.ConfigMap, "followed")
     changed.data["colour"], changed.data["new"] = "green", "1"
     del changed.data["size"]
@@ -71,6 +83,9 @@ async def test_a_config_map_is_shown_and_followed_but_not_where_a_part_of_it_is_
     # A volume that asks for a key that is gone stays as it was.
     await until_event(live, "follower", "FailedMount")
     assert await sh(live, "follower", "cat /one; cat /some/a/b/colour") == "redred"
+
+
+async def check_volumes_follow_a_change_but_a_sub_path_does_not(live):
     changed = await live.client.get(config_pb2.ConfigMap, "followed")
     changed.data["size"] = "s"
     await live.client.update(changed)
