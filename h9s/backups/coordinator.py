@@ -24,7 +24,7 @@ from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.election import LeaderElection, LeaseTimings
 from h9s.client.events import EventRecorder
-from h9s.client.informer import Informer, follow_new_kind
+from h9s.client.informer import Informer
 from h9s.concurrency.imports import load_modules
 from h9s.concurrency.named_tasks import Tasks
 from h9s.concurrency.time_limit import is_set_within
@@ -64,7 +64,7 @@ class Coordinator:
             while True:
                 self._changed.clear()
                 for informer in self._informers:
-                    tasks.start(informer.cls.__name__, partial(follow_new_kind, informer))
+                    tasks.start(informer.cls.__name__, informer.run)
                 if any(informer.items() for informer in self._informers):
                     tasks.start(LEASE, partial(election.run, self._lead))
                 else:

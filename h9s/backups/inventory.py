@@ -15,6 +15,7 @@ from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec, Volume
 from h9s.api import conditions
 from h9s.api.backups import backups
+from h9s.api.cluster import releases
 from h9s.api.images import loaded_images
 from h9s.api.objects import controller_of
 from h9s.api.stacks.stack_labels import STACK_LABEL
@@ -51,8 +52,8 @@ def node_problem(node: Node | None, name: str) -> str:
         return f"there is no node {name!r}"
     if not conditions.is_true(node.status.conditions, "Ready"):
         return f"node {name!r} is not ready"
-    if backups.NODE_FEATURE not in node.status.declared_features:
-        return f"node {name!r} runs a version of h9s without backups: upgrade it"
+    if too_old := releases.node_problem(node):
+        return f"node {name!r} {too_old}"
     return ""
 
 

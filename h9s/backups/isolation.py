@@ -21,7 +21,7 @@ from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import Volume
 from h9s.api import conditions
 from h9s.api.backups import backups, restore_steps
-from h9s.api.cluster.components import RUNTIME_READY, SERVICE_PROXY_READY
+from h9s.api.cluster.components import SERVICE_PROXY_READY
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.codec import to_dict
 from h9s.api.objects import object_name
@@ -158,12 +158,6 @@ def gaps(nodes: Collection[Node], others: Iterable[NetworkPolicy]) -> list[str]:
         "nothing keeps the copy from the original on nodes that cannot enforce network policies": unprotected,
         "these policies of the copy's namespace may let it reach more": [
             each.metadata.name for each in others if _leads_out(each) and not is_policy(each)
-        ],
-        # A machine's proxy has the version of its howbelet, and that feature came with `GUARD_MACHINE`.
-        "its pods still reach their own machine, and the original through it, on nodes with an older h9s": [
-            each.metadata.name
-            for each in nodes
-            if each.status.node_info.kubelet_version and RUNTIME_READY not in each.status.declared_features
         ],
     }
     return [f"{text}: {_some(names)}" for text, names in found.items() if names]

@@ -33,7 +33,6 @@ from h9s.backups.restore_plan import RestorePlan
 from h9s.backups.restore_status import RestoreStatus
 from h9s.backups.state import SavedState
 from h9s.client.client import Client
-from h9s.client.objects.served_objects import list_if_known
 from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import AdmissionError, DamagedError, NotFoundError, RefusedError
@@ -69,7 +68,7 @@ class ClusterRestore:
         await self._release_workloads()
 
         if not plan.missing and not self._unfilled:
-            await read_merge_write(client, partial(list_if_known, client, Sync), self._resume_syncs)
+            await read_merge_write(client, self._read_syncs, self._resume_syncs)
         if self._problems:
             raise RefusedError("; ".join(records.at_most(self._problems, 5)))
 
@@ -160,6 +159,9 @@ class ClusterRestore:
     async def _remove_annotation(self, workload: ApiObject) -> None:
         workload.metadata.annotations.pop(GATE, "")
         await self._client.update(workload)
+
+    async def _read_syncs(self) -> list[Sync]:
+        return (await self._client.list(Sync)).items
 
     async def _resume_syncs(self, syncs: Sequence[Sync]) -> None:
         for sync in syncs:

@@ -127,8 +127,6 @@ class ClusterView:
     def learners(self) -> frozenset[str]:
         """The replicas without a vote, according to the leader."""
         replicas = self.leader.replicas if self.leader else ()
-        if not any(replica.voter for replica in replicas):
-            return frozenset()  # the version before does not say
         return frozenset(replica.id for replica in replicas if not replica.voter)
 
     def rows(self) -> list[list[str]]:

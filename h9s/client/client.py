@@ -41,7 +41,7 @@ from h9s.client.results import Listing, WatchBatch, decode_batch, decode_mixed_b
 from h9s.client.retry import DEFAULT_POLICY, RequestIds, RetryPolicy
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.errors import InvalidError, NotFoundError, RequestExpiredError, UnsupportedError
+from h9s.errors import InvalidError, NotFoundError, RequestExpiredError
 
 if TYPE_CHECKING:
     # It imports cryptography, without which commands start faster.
@@ -499,14 +499,11 @@ class Client:
         """Return what would happen after the operations, and then without these machines or any one. Raises
         UnsupportedError if an apiserver is too old for that."""
         request = plans_pb2.PlanRequest(operations=operations, without_nodes=without_nodes, any_node=any_node)
-        try:
-            # The empty request finds the leader in the usual time, or fails.
-            found = await self._calls.call_leader(methods.PLAN, plans_pb2.PlanRequest())
-            if not request.ByteSize():
-                return found
-            return await self._calls.call_leader(methods.PLAN, request, timeout=_PLAN_SECONDS, patient=True)
-        except UnsupportedError as error:
-            raise UnsupportedError("the cluster is too old for plans: upgrade all its servers") from error
+        # The empty request finds the leader in the usual time, or fails.
+        found = await self._calls.call_leader(methods.PLAN, plans_pb2.PlanRequest())
+        if not request.ByteSize():
+            return found
+        return await self._calls.call_leader(methods.PLAN, request, timeout=_PLAN_SECONDS, patient=True)
 
     async def find_folders(
         self, namespace: str, pods: Iterable[core_pb2.Pod]

@@ -139,8 +139,6 @@ def distribution(image: LoadedImage, nodes: Sequence[core_pb2.Node]) -> Distribu
             found.kept[name] = report.message
         elif name not in ready:
             found.away.append(name)
-        elif not loaded_images.takes_images(node):
-            found.failed[name] = "its howbelet is too old for loaded images: upgrade it"
         elif report is not None and report.state == FAILED:
             found.failed[name] = report.message
         else:

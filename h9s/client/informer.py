@@ -15,20 +15,19 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
 from contextlib import aclosing
 from types import MappingProxyType
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Generic, NoReturn, TypeVar
 
-from h9s.api.kinds import M, is_unknown_kind, kind_of
+from h9s.api.kinds import M, kind_of
 from h9s.api.objects import Key as Key
 from h9s.api.objects import key_of as key_of
 from h9s.client.client import Client
 from h9s.client.connection import metrics
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy, is_retriable
-from h9s.errors import CompactedError, FutureRevisionError, H9sError, InvalidError
+from h9s.errors import CompactedError, FutureRevisionError, H9sError
 
 logger = logging.getLogger(__name__)
 
-_UPGRADE_SECONDS = 10.0
 V = TypeVar("V", bound=Hashable)
 
 
@@ -327,15 +326,3 @@ class Informer(Collection[M]):
             for obj in self.items():
                 for handler in self._handlers:
                     handler(obj, obj)
-
-
-async def follow_new_kind(informer: Informer[Any]) -> NoReturn:
-    """Run the informer, also while apiservers of an earlier version do not know its kind."""
-    while True:
-        try:
-            await informer.run()
-        except InvalidError as error:
-            if not is_unknown_kind(error):
-                raise
-            logger.debug("the apiservers do not know %s yet", informer.cls.__name__)
-        await asyncio.sleep(_UPGRADE_SECONDS)

@@ -31,7 +31,6 @@ from h9s.api.cluster.components import (
     HOWBELET_STOPPED,
     NODE_SHUTDOWN,
     READY,
-    RUNTIME_READY,
     RUNTIME_UNAVAILABLE,
 )
 from h9s.api.details import NO_DETAILS, Details
@@ -287,12 +286,9 @@ def _case_of(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod, *, 
 
 
 def _takes_explanations(node: core_pb2.Node) -> bool:
-    """Return whether a pod that stays on the node may say so in its status.
-
-    A howbelet that runs says it better, and one of an earlier version would not take it out again.
-    """
-    is_older = node.status.node_info.kubelet_version and RUNTIME_READY not in node.status.declared_features
-    return not is_older and why_not_ready(node) != RUNTIME_UNAVAILABLE
+    """Return whether a pod that stays on the node may say so in its status. A howbelet that runs says it
+    better."""
+    return why_not_ready(node) != RUNTIME_UNAVAILABLE
 
 
 def _timeout(observed: ObservedNode, pod: core_pb2.Pod, reason: str) -> float:

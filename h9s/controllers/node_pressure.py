@@ -9,7 +9,6 @@ from typing import ClassVar
 
 from h9s._pb import core_pb2, placement_pb2
 from h9s.api import conditions
-from h9s.api.cluster.components import PRESSURE_FEATURE
 from h9s.client import operations
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
@@ -17,15 +16,13 @@ from h9s.placement.taints import PRESSURE_TAINTS, Taint, read_taint
 
 
 def _differences(node: core_pb2.Node) -> set[Taint]:
-    """Return the taints to add or to remove. A howbelet that went back to a version without eviction leaves
-    its last conditions behind."""
-    is_current = PRESSURE_FEATURE in node.status.declared_features
+    """Return the taints to add or to remove."""
     present = set(map(read_taint, node.spec.taints))
     return {
         taint
         for name, taint in PRESSURE_TAINTS.items()
         if (condition := conditions.get(node.status.conditions, name)) is not None
-        and (is_current and condition.status == "True")
+        and (condition.status == "True")
         != any((each.key, each.effect) == (taint.key, taint.effect) for each in present)
     }
 

@@ -209,10 +209,6 @@ def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
 
 def of_restore(restore: BackupRestore, snapshot: Snapshot) -> Verdict:
     """Judge a restore by its phase. One whose steps must not be confirmed is an error."""
-    if restore.status.phase == backups.PLANNED and restore_steps.is_exposed_copy(restore):
-        return Verdict(
-            "error", "Not isolated", backups.EXPOSED_COPY, "upgrade all servers, and restore again"
-        )
     if restore.status.phase == backups.PLANNED and restore_steps.may_hide_claims(restore):
         advice = "upgrade all servers, or restore one stack or claim at a time"
         return Verdict("error", "Incomplete plan", backups.HIDDEN_CLAIMS, advice)

@@ -12,7 +12,6 @@ from aiohttp import web
 from h9s._pb.access_pb2 import Delegation, RequestInfo, UserInfo
 from h9s.api.access.tokens import ISSUER, MAX_TOKEN_BYTES
 from h9s.client import Client
-from h9s.errors import UnsupportedError
 from h9s.gateway.negotiation import JSON
 from h9s.gateway.request import split_path
 from h9s.gateway.resources import OWN_RESOURCES, RESOURCES, Resource
@@ -94,11 +93,7 @@ def needs_check(delegation: Delegation) -> bool:
 async def check(client: Client) -> UserInfo:
     """Return the user of a delegated client. Raises H9sError or StatusError unless it may make its
     request."""
-    try:
-        return await client.access.identify()
-    except UnsupportedError as error:
-        message = "the apiservers are too old for users, tokens and impersonation: upgrade them"
-        raise StatusError(503, "ServiceUnavailable", message) from error
+    return await client.access.identify()
 
 
 async def serve_issuer(http: web.BaseRequest, client: Client) -> web.StreamResponse:

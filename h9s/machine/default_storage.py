@@ -11,7 +11,6 @@ import logging
 from functools import partial
 
 from h9s._pb.volumes_pb2 import StorageClass
-from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.api.volumes import replication, storage
 from h9s.client import Client, operations
 from h9s.clock import SystemClock
@@ -63,11 +62,9 @@ async def _apply(admin: Client, name: str, layout: Layout) -> str:
     """Change all classes in one commit. Returns what is missing, or ""."""
     try:
         classes = {each.metadata.name: each for each in (await admin.list(StorageClass)).items}
-        if name == replication.CLASS:
-            if (await admin.cluster_status()).feature_level < REPLICATION_LEVEL:
-                return "all servers to run this version of h9s"
-            if name in classes and classes[name].provisioner != replication.PROVISIONER:
-                return f"your own StorageClass {name} to be deleted, so that the built-in one gets its name"
+        own = classes.get(replication.CLASS)
+        if name == replication.CLASS and own is not None and own.provisioner != replication.PROVISIONER:
+            return f"your own StorageClass {name} to be deleted, so that the built-in one gets its name"
         # Also local-path, which begins as the default.
         if absent := {name, storage.LOCAL_PATH_CLASS} - classes.keys():
             return f"the StorageClass {min(absent)}"

@@ -169,9 +169,9 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
     if identity is None:
         click.echo(f"no server responds yet at {', '.join(settings.join)}: the service keeps trying")
     else:
-        if is_taken_over := request.takeover is not None:
+        if request.takeover is not None:
             asyncio.run(await_replacement(identity, layout))
-        ready = await_ready(identity, settings, layout, awaits_node=not is_outdated, is_adopted=is_taken_over)
+        ready = await_ready(identity, settings, layout, awaits_node=not is_outdated)
         try:
             for warning in asyncio.run(ready):
                 click.echo(f"warning: {warning}", err=True)

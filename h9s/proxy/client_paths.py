@@ -11,7 +11,6 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 
 from h9s._pb.core_pb2 import Node
-from h9s.api.network.client_addresses import hides_clients
 from h9s.api.network.cluster_network import WIREGUARD, connects_pods
 from h9s.api.nodes.node_addresses import SOURCE_ADDRESSES
 from h9s.proxy.endpoints import is_ipv4
@@ -22,11 +21,10 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
     """Return the paths of the machine that runs the nodes with these names."""
     nodes = sorted(nodes, key=lambda node: node.metadata.name)
     others = [node for node in nodes if node.metadata.name not in own_names]
-    older = [node for node in others if hides_clients(node)]
     own: IPv4Address | None = None
     peers, ends = [], dict[str, IPv4Address]()
     for node in nodes:
-        if "." not in node.spec.pod_cidr or not connects_pods(node) or hides_clients(node):
+        if "." not in node.spec.pod_cidr or not connects_pods(node):
             continue
         name, pods = node.metadata.name, IPv4Network(node.spec.pod_cidr)
         # The nodes of one machine share its end. With WireGuard, two machines may have the same address.
@@ -40,8 +38,6 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
         own_end=own,
         peers=tuple((pods, end) for pods, end in peers if own not in (None, end)),
         node_sources=_sources(others),
-        older_nodes=tuple(node.metadata.name for node in older),
-        older_sources=_sources(older) - _sources(node for node in nodes if not hides_clients(node)),
     )
 
 
@@ -73,26 +69,9 @@ def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection
         left_out.update(target.address for target in set(each.external.targets) - set(reached.targets))
         frontends.append(replace(each, external=reached, keeps_client_address=True))
     warning = ""
-    if paths.older_nodes:
-        warning = (
-            f"an older h9s hides clients' addresses on {', '.join(paths.older_nodes)}, so no client is "
-            "forwarded from or to there: upgrade those nodes"
-        )
-    elif left_out:
+    if left_out:
         warning = (
             f"clients from outside are not forwarded to {', '.join(sorted(left_out)[:5])}, which would not "
             "see their addresses: on other machines, only pods of the cluster's pod network do"
         )
     return replace(rules, frontends=tuple(frontends), client_warning=warning)
-
-
-def closed_to_older(paths: ClientPaths, services: Iterable[ServiceRules]) -> ClientPaths:
-    """Return the paths with the endpoints of these Services, if there are older nodes to keep from them."""
-    endpoints = (
-        (each.key.protocol, target)
-        for rules in services
-        for each in rules.frontends
-        for target in each.internal.targets
-        if target.address in rules.local_addresses
-    )
-    return replace(paths, closed=frozenset(endpoints)) if paths.older_sources else paths

@@ -123,10 +123,6 @@ class ClientPaths:
     peers: tuple[tuple[IPv4Network, IPv4Address], ...] = ()
     #: The addresses from which other nodes send.
     node_sources: frozenset[str] = frozenset()
-    #: The nodes that masquerade all clients, their addresses, and the endpoints that they may not reach.
-    older_nodes: tuple[str, ...] = ()
-    older_sources: frozenset[str] = frozenset()
-    closed: frozenset[tuple[str, EndpointAddress]] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

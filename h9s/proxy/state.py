@@ -17,7 +17,7 @@ from h9s._pb import core_pb2, network_pb2, services_pb2
 from h9s.api.network.services import accepts_external_traffic, service_of
 from h9s.api.stacks.stack_labels import has_all_ports, keeps_client_address
 from h9s.client.informer import key_of
-from h9s.proxy.client_paths import closed_to_older, keeping_addresses, paths_of
+from h9s.proxy.client_paths import keeping_addresses, paths_of
 from h9s.proxy.endpoints import Candidate, candidates, choose, choose_local, is_ipv4
 from h9s.proxy.service_rules import (
     NO_RULES,
@@ -242,8 +242,7 @@ class ProxyState:
             else:
                 self._returned[key] = rules
         machine = self._machine() if self._machine_dirty else self._returned_machine
-        keeping = (self._computed[key] for key in self._keeping)
-        machine = replace(machine, client_paths=self._paths and closed_to_older(self._paths, keeping))
+        machine = replace(machine, client_paths=self._paths)
         self._machine_dirty = False
         is_new = machine != self._returned_machine
         self._returned_machine = machine

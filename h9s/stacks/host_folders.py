@@ -48,8 +48,6 @@ class HostFolders:
         """What the deploy has to write and to say. Raises RefusedError, and what reading raises."""
         if not any(host_folders.data_paths(it.spec.template.spec) for it in self._workloads.values()):
             return Ties()
-        if (await client.cluster_status()).feature_level < host_folders.LEVEL:
-            return self._untied("the servers are not all upgraded yet")
         present = (await client.list(PersistentVolumeClaim, self._stack.namespace)).items
         existing = [each for each in present if not each.metadata.HasField("deletion_timestamp")]
         folders = list(filter(host_folders.folder_of, existing))

@@ -21,8 +21,6 @@ if TYPE_CHECKING:
 
 #: The names of built images follow their content.
 _BUILT = "localhost/h9s/"
-#: Such a howbelet says that it does not have the path, or answers nothing.
-_TOO_OLD = "node {} is too old to tell"
 
 
 class NewImages(NamedTuple):
@@ -68,7 +66,6 @@ async def with_new_images(
                 found = await _ask(client, node, path + PULL_SUFFIX * pull)
             except H9sError as error:
                 cause = "you may not create pods" if isinstance(error, ForbiddenError) else error.message
-                cause = _TOO_OLD.format(node) if path in cause or f"{PULL_SUFFIX}' of" in cause else cause
                 if isinstance(error, UnavailableError | TimeoutExpiredError):
                     cause = f"node {node} does not answer: {cause}"
                 if pull:
@@ -101,8 +98,6 @@ async def with_new_images(
 async def _ask(client: Client, node: str, path: str) -> str:
     while True:
         answer = await client.inspect_node(node, path=path)
-        if not answer.gzipped_body:
-            raise RefusedError(_TOO_OLD.format(node))
         if (found := gzip.decompress(answer.gzipped_body).decode()) != STILL_PULLING:
             return found
 

@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from h9s._pb.config_pb2 import ConfigMap, ServiceAccount
-from h9s._pb.core_pb2 import Node
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions, StackRecord
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.rbac_pb2 import ClusterRoleBinding
@@ -15,6 +14,7 @@ from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.stacks import docker_view
 from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.client.cluster.releases import require_supported_server
 from h9s.compose.conversion.traefik.proxy import Proxy
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks.members import (
@@ -38,30 +38,11 @@ WHO_GRANTS = (
 async def read_surroundings(client: Client, stack: Stack, given: StackOptions) -> FindProxiesResponse:
     """Return what the conversion has to know, with the given options on top of the remembered ones.
 
-    Raises ForbiddenError, and RefusedError if the cluster is too old for these options, or if a remembered
-    one lacks its right.
+    Raises ForbiddenError, and RefusedError if the server is too old or a remembered option lacks its right.
     """
-    found = FindProxiesResponse()
-    if (await client.cluster_status()).feature_level >= docker_view.FEATURE_LEVEL:
-        with advising_own_namespace(client, stack):
-            found = await client.find_proxies(stack.namespace, stack.name)
-    elif given.ListFields():
-        raise RefusedError(
-            "the cluster is too old to remember the options of a stack: upgrade all its servers"
-        )
-    if given.docker_socket.startswith("cluster") and not found.granted:
-        with suppress(ForbiddenError):
-            nodes = (
-                each for each in (await client.list(Node)).items if each.status.node_info.kubelet_version
-            )
-            if old := [
-                it.metadata.name
-                for it in nodes
-                if docker_view.NODE_FEATURE not in it.status.declared_features
-            ]:
-                raise RefusedError(
-                    f"upgrade {', '.join(old)} first: a service there would get no docker.sock"
-                )
+    await require_supported_server(client)
+    with advising_own_namespace(client, stack):
+        found = await client.find_proxies(stack.namespace, stack.name)
     found.options.MergeFrom(given)
     # Editors can write what is remembered, so that alone must not make an administrator's deploy grant a
     # right.

@@ -15,11 +15,11 @@ from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.rbac_pb2 import ClusterRoleBinding
 from h9s._pb.services_pb2 import Service
 from h9s.api.ingress import ingress_classes
-from h9s.api.kinds import APPLICATIONS_LEVEL, ApiObject
+from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
-from h9s.api.stacks.stack_labels import NODE_FEATURE, STACK_LABEL, is_proxy, keeps_client_address
-from h9s.client.objects.updates import read_merge_write, require_support
+from h9s.api.stacks.stack_labels import STACK_LABEL, is_proxy, keeps_client_address
+from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
@@ -40,11 +40,6 @@ def namespace_of(stack: Stack) -> Namespace:
     namespace.metadata.name = stack.namespace
     namespace.metadata.labels[STACK_LABEL] = stack.name
     return namespace
-
-
-def _is_too_old(node: Node) -> bool:
-    """A node without a version has no howbelet."""
-    return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
 
 
 async def _at_once(plan: Callable[[], DeployPlan]) -> DeployPlan:
@@ -71,23 +66,12 @@ class StackWriter:
     #: Calls a pure function that can take a second. A server lets another process do that.
     compute: Callable[[Callable[[], DeployPlan]], Awaitable[DeployPlan]] = _at_once
 
-    async def require_upgraded_cluster(self) -> None:
-        """Raise RefusedError if the cluster cannot run stacks yet."""
-        if (await self.client.cluster_status()).feature_level < APPLICATIONS_LEVEL:
-            raise RefusedError("the cluster is too old for stacks: finish the upgrade of all its servers")
-
     async def warn_of_risks(self, objects: Sequence[ApiObject]) -> None:
-        """Name nodes that would ignore what the objects ask for, and mounts that may hide data."""
+        """Name the mounts that may hide data."""
         # Who may not read the members gets the refusal of `write`, which has more to say.
         with suppress(ForbiddenError):
             for doubt in data.maybe_hidden(await read_members(self.client, self.stack), objects):
                 self.warn(doubt)
-            nodes = (await self.client.list(Node)).items
-            if old := [each.metadata.name for each in nodes if _is_too_old(each)]:
-                self.warn(
-                    f"upgrade {', '.join(old)} first: pods there lose the data in their images' VOLUMEs, run"
-                    " again after they have ended, and lack keys such as ulimits, devices and dns"
-                )
 
     async def write(
         self,
@@ -99,7 +83,6 @@ class StackWriter:
         """Plan and commit; again if an object has changed in between, as a status often does.
         `objects` are those of the conversion; a missing namespace is created with them. `check` may
         refuse the steps before each attempt."""
-        await require_support(self.client, objects)
         objects, doubts, changes = await with_new_images(self.client, self.stack, objects, pull=self.pull)
         # Each deploy begins with a dry run, so it says both once.
         for warning in changes if dry_run else doubts:

@@ -13,7 +13,7 @@ from h9s.api.stacks import syncs
 from h9s.client.client import Client
 from h9s.client.election import LeaderElection, LeaseTimings
 from h9s.client.events import EventRecorder
-from h9s.client.informer import Informer, follow_new_kind
+from h9s.client.informer import Informer
 from h9s.client.objects.updates import change_status
 from h9s.concurrency.imports import load_modules
 from h9s.concurrency.named_tasks import Tasks
@@ -42,7 +42,7 @@ class Coordinator:
                 self._changed.clear()
                 wanted = {_task_name(it): partial(self._report_programs, it) for it in self._syncs.items()}
                 leading = {syncs.LEASE: partial(election.run, self._lead)} if wanted else {}
-                await tasks.keep({"Syncs": partial(follow_new_kind, self._syncs), **leading, **wanted})
+                await tasks.keep({"Syncs": self._syncs.run, **leading, **wanted})
                 await self._changed.wait()
 
     def _wake(self, _old: object, _new: object) -> None:

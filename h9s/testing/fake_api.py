@@ -23,7 +23,6 @@ from h9s.errors import (
     InvalidError,
     TimeoutExpiredError,
     UnavailableError,
-    UnsupportedError,
 )
 from h9s.testing.fake_servers import LATENCY, FakeServers
 from h9s.testing.fake_streams import (
@@ -115,7 +114,8 @@ class FakeApi(FakeServers):
         if isinstance(request, cluster_pb2.ClusterStatusRequest):
             return cluster_pb2.ClusterStatusResponse(replica_id=server, leader_id=self.leader)
         if isinstance(request, cluster_pb2.KeepAliveRequest):
-            raise UnsupportedError("this apiserver does not watch identity leases")
+            # This fake does not watch Leases, so their holders write them again each time.
+            return cluster_pb2.KeepAliveResponse()
         raise InvalidError(f"{method.name} is not there")
 
     async def _wait_or_bookmark(self) -> None:

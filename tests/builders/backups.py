@@ -12,7 +12,7 @@ from tests.builders.pods import pod
 
 def backup_node(name, ready="True", **labels):
     """Return a node that can take part in backups."""
-    return node(name, ready=ready, features=[backups.NODE_FEATURE], labels=labels)
+    return node(name, ready=ready, labels=labels)
 
 
 def claim_with_volume(name, on="n1", *, wish=None, labels=None, nfs=False, storage_class="local-path"):

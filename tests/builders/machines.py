@@ -50,7 +50,7 @@ def server_status(name: str, *, leader: str = "r1", term: int = 4) -> cluster_pb
         version="0.1.0",
     )
     for number, address in enumerate(("a:1", "b:1", "c:1"), start=1):
-        replica = status.replicas.add(id=f"r{number}", api_address=address)
+        replica = status.replicas.add(id=f"r{number}", api_address=address, voter=True)
         if name == leader and number > 1:
             replica.lag_entries = number
     return status

@@ -10,10 +10,6 @@ from urllib.parse import urlsplit
 
 from h9s.api.access.tokens import ISSUER
 
-#: The feature level that brought providers. Older apiservers refuse their tokens.
-OIDC_LEVEL = 11
-#: From this level on, apiservers accept the tokens that the cluster signs for claims from UserInfo.
-USER_INFO_LEVEL = 15
 NAMESPACE, SECRET_NAME = "h9s-system", "openid-connect"
 #: Where gateways take the steps of signing in.
 PROVIDER_PATH = "/ui/provider"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-#: The feature level that brought sessions. Older apiservers do not know their tokens.
-SESSIONS_LEVEL = 6
 #: Lifetimes, in seconds. Both begin when the link is made.
 LINK_SECONDS = 15 * 60
 SESSION_SECONDS = 12 * 3600

@@ -26,14 +26,9 @@ COPY_POLICY = "h9s-copy"
 COPY_OF = "h9s.io/copy-of"
 #: How the step of a copy's plan begins that says what it reaches. Earlier versions have none, and no limits.
 REACHES = "the copy reaches"
-EXPOSED_COPY = "the server that restores is too old to keep the copy from reaching the original"
 HIDDEN_CLAIMS = "the server that restores is too old to list all claims that such a long plan would replace"
-#: The feature level that brought append-only targets.
-APPEND_ONLY_LEVEL = 15
 #: The schedule of a target that has none.
 NEVER = "never"
-#: Among the declared features of a node whose howbelet runs backup jobs.
-NODE_FEATURE = "Backups"
 #: Of the targets' Secrets, and of the coordinator's Lease.
 NAMESPACE, LEASE = "h9s-system", "backups"
 

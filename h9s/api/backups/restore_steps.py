@@ -138,13 +138,6 @@ def _subject(step: RestoreStep) -> tuple[str, str, str]:
     return step.kind, step.namespace, step.name
 
 
-def is_exposed_copy(restore: BackupRestore) -> bool:
-    """Return whether the restore asks for an isolated copy, but its plan does not isolate it."""
-    spec = restore.spec
-    wants_isolation = bool(spec.copy_to) and not spec.claim_name and backups.REACH_ALL not in spec.reach
-    return wants_isolation and not any(each.type == REACH for each in steps_of(restore.status))
-
-
 def may_hide_claims(restore: BackupRestore) -> bool:
     """Return whether the plan may replace claims that it does not list, because an older version has cut it
     off."""

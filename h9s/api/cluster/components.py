@@ -35,7 +35,6 @@ PROCESS_HUNG = "ProcessHung"
 #: The node conditions that tell whether a resource is short, and the declared feature of a howbelet that
 #: keeps them current.
 MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE = "MemoryPressure", "DiskPressure", "PIDPressure"
-PRESSURE_FEATURE = "NodePressure"
 
 #: The leader sets these; a howbelet's reports leave them as they are.
 LIVENESS = (READY, SERVICE_PROXY_READY, INGRESS_CONTROLLER_READY)

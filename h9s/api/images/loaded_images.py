@@ -11,8 +11,6 @@ from h9s.api import conditions
 from h9s.api.workloads import pods
 from h9s.syntax.image_names import SANDBOX_REPOSITORY, is_reference, short_name
 
-#: Among the declared features of a node whose howbelet takes loaded images.
-NODE_FEATURE = "LoadedImages"
 FETCHING, LOADING, LOADED, KEPT, FAILED = STATES = ("Fetching", "Loading", "Loaded", "Kept", "Failed")
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 #: So many nodes get an upload, and must have an archive before loading counts as done.
@@ -75,11 +73,6 @@ def ready_nodes(nodes: Iterable[core_pb2.Node]) -> list[core_pb2.Node]:
     """Return the nodes that are ready, sorted by name."""
     ready = (node for node in nodes if conditions.is_true(node.status.conditions, "Ready"))
     return sorted(ready, key=lambda node: node.metadata.name)
-
-
-def takes_images(node: core_pb2.Node) -> bool:
-    """Return whether the node's howbelet is new enough to take loaded images."""
-    return NODE_FEATURE in node.status.declared_features
 
 
 def platforms_text(spec: images_pb2.LoadedImageSpec) -> str:

@@ -35,8 +35,6 @@ WIREGUARD = "wireguard"
 TRANSPORTS = (DIRECT, VXLAN, WIREGUARD)
 #: What a node declares if it can use the transport.
 NODE_FEATURES = {VXLAN: "VXLANTransport", WIREGUARD: "WireGuardTransport"}
-#: The feature level that brought `transport` and `trustedNetworks`.
-TRANSPORT_LEVEL = 8
 EVERY_NETWORK = "0.0.0.0/0"
 
 
@@ -183,11 +181,10 @@ def connects_pods(node: core_pb2.Node) -> bool:
 
 def hindrances(nodes: Iterable[core_pb2.Node], transport: str) -> list[str]:
     """Return a reason and a cure for each node that needs the transport and cannot use it."""
-    found = []
-    for node in filter(connects_pods, nodes if transport in NODE_FEATURES else ()):
-        name, features = node.metadata.name, node.status.declared_features
-        if NODE_FEATURES[VXLAN] not in features:
-            found.append(f"node {name} runs an older h9s (upgrade or delete it)")
-        elif NODE_FEATURES[transport] not in features:
-            found.append(f"node {name} has no WireGuard in its kernel (install wireguard-go there)")
-    return sorted(found)
+    if transport != WIREGUARD:
+        return []
+    return sorted(
+        f"node {node.metadata.name} has no WireGuard in its kernel (install wireguard-go there)"
+        for node in filter(connects_pods, nodes)
+        if NODE_FEATURES[WIREGUARD] not in node.status.declared_features
+    )

@@ -54,8 +54,6 @@ NEW_IMAGE = "h9s.io/new-image-at"
 IMAGE_ID_PATH = "image-id/"
 #: At the end of that path, it asks the registry. While the pull goes on, the answer is `STILL_PULLING`.
 PULL_SUFFIX, STILL_PULLING = "/pull", "pulling"
-#: Among the declared features of a node whose howbelet acts on all these annotations, and moves files.
-NODE_FEATURE = "ComposeServices"
 #: Of a Deployment: `on-failure` takes back an update that fails. The value then becomes `done: CAUSE`.
 ROLLBACK, ROLLED_BACK = "h9s.io/rollback", "done: "
 #: Of a Deployment that was rolled back: POD/CONTAINER, if the crash of that container was the cause.

@@ -21,10 +21,6 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.api.volumes import storage
 
-#: The feature level from which all servers know these claims.
-LEVEL = 13
-#: Among the declared features of a node whose howbelet can freeze, copy and close a host folder.
-NODE_FEATURE = "HostFolders"
 #: Of a stack's claim, and of its volume until it is adopted: the folder of a machine that it stands for.
 FOLDER = "h9s.io/host-folder"
 #: Of a volume: the folder whose place it has taken. Unlike a claim, a namespace's editor cannot write it.

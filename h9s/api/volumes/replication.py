@@ -27,8 +27,6 @@ RESYNC_RATE = "h9s.io/resync-rate"
 AUTO_GROW = "h9s.io/auto-grow"
 #: On a Node: its room for copies of replicated volumes, or why it takes none.
 NODE_OFFER = "h9s.io/replication"
-#: Among the declared features of a node whose howbelet knows replicated volumes, and moves volumes.
-NODE_FEATURE = "ReplicatedVolumes"
 #: The condition of a claim that repeats the phase and the message of its volume's record.
 CONDITION = "Replicated"
 #: In that message, if a node has no room for a larger copy.
@@ -98,16 +96,10 @@ class Offer(NamedTuple):
         return json.dumps({name: value for name, value in self._asdict().items() if value})
 
 
-def is_outdated(node: core_pb2.Node) -> bool:
-    """Return whether the node's howbelet lacks `NODE_FEATURE`. It may have been downgraded from one that left
-    an offer."""
-    return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
-
-
 def offer_of(node: core_pb2.Node) -> Offer:
     """Return the node's offer. One that is missing or damaged has a problem."""
     try:
-        found = json.loads("" if is_outdated(node) else node.metadata.annotations.get(NODE_OFFER, ""))
+        found = json.loads(node.metadata.annotations.get(NODE_OFFER, ""))
         return Offer(
             str(found.get("problem", "")),
             int(found.get("free_bytes", 0)),

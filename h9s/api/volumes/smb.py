@@ -19,11 +19,6 @@ LOGIN_KEYS = {
     **dict.fromkeys(("domain", "dom", "workgroup"), "domain"),
     **dict.fromkeys(("password", "pass"), "password"),
 }
-#: In a node's `declared_features`: its howbelet knows these volumes.
-NODE_FEATURE = "SMBVolumes"
-#: An apiserver below this feature level would make an emptyDir of such a volume.
-LEVEL = 15
-TOO_OLD = "SMB volumes need this version of h9s on every server: finish the upgrade first"
 
 #: With the login, the options must fit into the 4096 bytes that the kernel reads.
 _MAX_LENGTH, _MAX_LOGIN_BYTES = 1024, 512
@@ -64,11 +59,6 @@ def share_of(volume: volumes_pb2.Volume) -> Share:
 def has_shares(spec: core_pb2.PodSpec) -> bool:
     """Return whether one of the pod's volumes is a share."""
     return any(volume.HasField("csi") for volume in spec.volumes)
-
-
-def is_too_old(node: core_pb2.Node) -> bool:
-    """Return whether the node has a howbelet that knows no shares."""
-    return bool(node.status.node_info.kubelet_version) and NODE_FEATURE not in node.status.declared_features
 
 
 def source_problem(source: str) -> str:

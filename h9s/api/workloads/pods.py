@@ -39,9 +39,6 @@ PENDING, RUNNING, SUCCEEDED, FAILED, UNKNOWN = PHASES = (
     "Unknown",
 )
 
-#: In a node's `declared_features`: it limits a pod as a whole, or says that it cannot.
-OWN_RESOURCES_FEATURE = "PodLevelResources"
-
 
 class Resources(NamedTuple):
     """Amounts of the resources that nodes provide."""
@@ -203,12 +200,6 @@ def is_deleted_for_good(pod: core_pb2.Pod) -> bool:
 def has_own_resources(spec: core_pb2.PodSpec) -> bool:
     """Return whether the pod has requests or limits as a whole, which go before those of its containers."""
     return spec.HasField("resources") and spec.resources.ByteSize() > 0
-
-
-def ignores_own_limits(node: core_pb2.Node) -> bool:
-    """Return whether the node's howbelet is too old for the limits of a pod as a whole."""
-    status = node.status
-    return bool(status.node_info.kubelet_version) and OWN_RESOURCES_FEATURE not in status.declared_features
 
 
 def cpu_and_memory_requests(pod: core_pb2.Pod) -> Resources:

@@ -11,8 +11,6 @@ from h9s.api import conditions
 from h9s.syntax import quantity
 
 SUBRESOURCE = "resize"
-#: From this feature level on, pods can be resized, and have resources of their own.
-LEVEL = 11
 #: What can be resized.
 RESOURCES = ("cpu", "memory")
 

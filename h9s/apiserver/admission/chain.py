@@ -15,33 +15,21 @@ from typing import Any, cast
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2, network_pb2, volumes_pb2
-from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s._pb.snapshots_pb2 import ClaimRestore
-from h9s.api.backups.backups import APPEND_ONLY_LEVEL
 from h9s.api.cluster import cluster_settings
 from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.details import Details
-from h9s.api.kinds import (
-    APPLICATIONS_LEVEL,
-    EXTENSIONS_LEVEL,
-    MAINTENANCE_LEVEL,
-    REPLICATION_LEVEL,
-    ApiObject,
-    Kind,
-    kind_of,
-)
+from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import controller_of, decode, encode
-from h9s.api.scheduling.priorities import PRIORITY_LEVEL
 from h9s.api.scheduling.quotas import count_resource, counted_custom_kinds, counted_kinds
-from h9s.api.volumes import smb, storage
+from h9s.api.volumes import storage
+from h9s.api.workloads import resize
 from h9s.apiserver.admission import (
     host_folders,
     image_volumes,
     limit_ranges,
-    pod_resources,
     priority,
     published_services,
     quotas,
@@ -54,7 +42,7 @@ from h9s.apiserver.admission.quotas import RESOURCE_QUOTA
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
 from h9s.apiserver.commit.object_metadata import NAMESPACE, SYSTEM_NAMESPACES, new_uid
 from h9s.apiserver.commit.read_write_set import ReadWriteSet, TrackedKey
-from h9s.errors import ForbiddenError, NotFoundError, RefusedError, UnavailableError
+from h9s.errors import ForbiddenError, NotFoundError, UnavailableError
 from h9s.syntax.caches import bounded_cache
 from h9s.syntax.quantity import ResourceList
 
@@ -74,12 +62,8 @@ class Admission:
         *,
         now: Timestamp,
         rng: random.Random,
-        cluster_level: Callable[[], int] = lambda: 0,
         custom_kinds: Callable[[], CustomKinds] = CustomKinds,
     ) -> None:
-        """Begin the admission of a transaction. `cluster_level` returns the feature level that every replica
-        has."""
-        self._cluster_level = cluster_level
         self._custom_kinds = custom_kinds
         self._keys = keys
         self._charged_quotas: list[TrackedKey] = []
@@ -119,13 +103,10 @@ class Admission:
         if account is None and not service_accounts.may_be_missing(name):
             raise _forbidden(new, f'there is no service account "{name}" in its namespace')
         service_accounts.set_account(new, account)
-        if self._cluster_level() >= EXTENSIONS_LEVEL:
-            service_accounts.mount_token(new, account)
-        level = self._cluster_level()
+        service_accounts.mount_token(new, account)
         if index not in self._unmet_priorities and controller_of(new) is None:
-            self._unmet_priorities[index] = [*priority.unmet_fields(new, self._keys, level)]
-        if level >= PRIORITY_LEVEL:
-            priority.set_priority(new, self._keys)
+            self._unmet_priorities[index] = [*priority.unmet_fields(new, self._keys)]
+        priority.set_priority(new, self._keys)
         image_volumes.add_claim(new, self._keys)
         host_folders.tie(new, self._keys)
         ranges = self._limit_ranges(namespace, index)
@@ -173,46 +154,27 @@ class Admission:
         """Return the fields about priority that do not act as they say, without those that `old` had."""
         if isinstance(new, core_pb2.Pod) or controller_of(new) is not None:
             return self._unmet_priorities.get(index, [])
-        level = self._cluster_level()
-        found = [*priority.unmet_fields(new, self._keys, level)]
-        known = [*priority.unmet_fields(old, self._keys, level)] if found and old is not None else []
+        found = [*priority.unmet_fields(new, self._keys)]
+        known = [*priority.unmet_fields(old, self._keys)] if found and old is not None else []
         return [each for each in found if each not in known]
 
     # Validate
 
     def validate(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
         """Raise ForbiddenError if the object exceeds a LimitRange (of pods' updates, only a resize), or is a
-        claim that leaves its volume. Raises RefusedError if a replica or node would not understand it,
+        claim that leaves its volume. Raises RefusedError if a node could not follow the change,
         or a replicated volume would lose its data."""
-        if self._cluster_level() < smb.LEVEL and storage.mentions(new, "csi"):
-            raise RefusedError(smb.TOO_OLD)
-        if self._cluster_level() < APPLICATIONS_LEVEL and storage.mentions(new, "nfs"):
-            raise RefusedError(
-                "nfs volumes cannot be stored until every replica has been started with this version of h9s: "
-                "see `howbectl cluster status`"
-            )
         if isinstance(new, network_pb2.ClusterNetwork) and isinstance(old, type(new)):
             nodes = (core_pb2.Node.FromString(value) for _, value in self._keys.scan_unguarded(_NODE, ""))
-            transport.require_possible(new.spec, old.spec, nodes, cluster_level=self._cluster_level())
+            transport.require_possible(new.spec, old.spec, nodes)
         if isinstance(new, volumes_pb2.PersistentVolumeClaim) and isinstance(old, type(new)):
             self._check_move(new, old, index)
-        if isinstance(new, ClaimRestore) and new.spec.move and self._cluster_level() < REPLICATION_LEVEL:
-            raise RefusedError(
-                "volumes cannot be moved until every replica has this version of h9s: upgrade them"
-            )
-        is_append_only = isinstance(new, BackupTarget) and new.spec.append_only
-        if is_append_only and self._cluster_level() < APPEND_ONLY_LEVEL:
-            raise RefusedError("no target can be append-only until all apiservers are upgraded")
-        has_window = isinstance(new, ClusterSettings) and new.spec.reboot_window.ListFields()
-        if has_window and self._cluster_level() < MAINTENANCE_LEVEL:
-            raise RefusedError("a reboot window needs this version of h9s on every server: upgrade them")
         if isinstance(new, ReplicatedVolume):
             replicated_volumes.check_spec(new, old, self._keys, index)
         published_services.require_possible(new, old, self._keys)
-        pod_resources.require_support(new, old, self._keys, self._cluster_level)
         if not isinstance(new, _LIMITED):
             return
-        if isinstance(old, core_pb2.Pod) and not pod_resources.is_resize(new, old):
+        if isinstance(old, core_pb2.Pod) and not _is_resize(new, old):
             return
         ranges = self._limit_ranges(new.metadata.namespace, index)
         if ranges and (violations := limit_ranges.violations(new, ranges)):
@@ -347,6 +309,10 @@ def _is_terminating(namespace: bytes) -> bool:
 def _decode_once(kind: Kind, value: bytes) -> Any:
     """Return the object in the stored bytes. It comes from a cache, so do not change it."""
     return decode(kind, value, 0)
+
+
+def _is_resize(new: ApiObject, old: core_pb2.Pod) -> bool:
+    return isinstance(new, core_pb2.Pod) and resize.asked(new) != resize.asked(old)
 
 
 def _forbidden(message: ApiObject, reason: str) -> ForbiddenError:

@@ -15,7 +15,7 @@ from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api.access.confinement import is_confined
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
-from h9s.api.scheduling.priorities import NEVER, PREEMPT_LOWER, PRIORITY_LEVEL, SYSTEM_CLASSES, default_class
+from h9s.api.scheduling.priorities import NEVER, PREEMPT_LOWER, SYSTEM_CLASSES, default_class
 from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver.commit.object_metadata import NAMESPACE
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
@@ -71,7 +71,7 @@ def keep_priority(new: core_pb2.Pod, old: core_pb2.Pod, keys: ReadWriteSet) -> N
     spec.preemption_policy = spec.preemption_policy or old.spec.preemption_policy
 
 
-def unmet_fields(obj: ApiObject, keys: ReadWriteSet, cluster_level: int) -> Iterator[IgnoredField]:
+def unmet_fields(obj: ApiObject, keys: ReadWriteSet) -> Iterator[IgnoredField]:
     """Yield the fields that will not act as they say, in a class, a workload, or a pod before
     `set_priority`."""
     if isinstance(obj, PriorityClass) and obj.global_default:
@@ -86,10 +86,6 @@ def unmet_fields(obj: ApiObject, keys: ReadWriteSet, cluster_level: int) -> Iter
     if pod is None or not any(_values(pod.spec)):
         return
     unmet = _grant(pod.spec, obj.metadata.namespace, keys).unmet
-    if cluster_level < PRIORITY_LEVEL and pod.spec.priority_class_name:
-        unmet = {
-            "priorityClassName": "it applies only to pods that are created after every replica was upgraded"
-        }
     for field, text in unmet.items():
         yield IgnoredField(f"{_SPEC_PATHS.get(type(obj), 'spec.template.spec')}.{field}", text)
 

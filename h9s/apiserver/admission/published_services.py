@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
-from h9s._pb.core_pb2 import Namespace, Node
+from h9s._pb.core_pb2 import Namespace
 from h9s._pb.network_pb2 import ClusterNetwork
 from h9s._pb.services_pb2 import Service
-from h9s.api.kinds import MAINTENANCE_LEVEL, ApiObject, kind_of
-from h9s.api.network.client_addresses import hides_clients
+from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.network.services import (
     accepts_external_traffic,
     load_balancer_address,
@@ -22,8 +21,7 @@ _MAX_NAMES = 20
 
 
 def require_possible(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> None:
-    """Raise RefusedError if a Service would lose its address from a pool, or begins to ask for its clients'
-    addresses while a node cannot keep them."""
+    """Raise RefusedError if a Service would lose its address from a pool."""
     if isinstance(new, ClusterNetwork) and isinstance(old, ClusterNetwork):
         losing = [
             f"{name} ({address})"
@@ -35,18 +33,9 @@ def require_possible(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) 
                 f"these Services would lose their addresses: {_listed(losing)}. Keep those in "
                 "loadBalancerAddresses, or first give each Service another spec.loadBalancerIP or type"
             )
-    if _keeps_addresses(new) and not _keeps_addresses(old):
-        nodes = (Node.FromString(value) for _, value in keys.scan_unguarded(kind_of(Node), ""))
-        if older := sorted(node.metadata.name for node in nodes if hides_clients(node)):
-            raise RefusedError(
-                f"Service {new.metadata.name} cannot keep its clients' addresses ({CLIENT_ADDRESS}) while "
-                f"these nodes run an older h9s: {_listed(older)}. Upgrade or delete them"
-            )
 
 
-def warnings(
-    new: ApiObject, old: ApiObject | None, keys: ReadWriteSet, cluster_level: Callable[[], int]
-) -> Iterator[str]:
+def warnings(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> Iterator[str]:
     """Yield warnings that say what the first pool means for each load balancer, and when the annotation has
     no effect."""
     if isinstance(new, Service) and keeps_client_address(new) and not _keeps_addresses(new):
@@ -66,8 +55,6 @@ def warnings(
             f"these Services stay at the nodes' addresses: {_listed(staying)}. To move one to the pool, set "
             "its spec.loadBalancerIP"
         )
-        if cluster_level() < MAINTENANCE_LEVEL:
-            yield "a server with an older h9s would still move them to the pool: finish the upgrade"
 
 
 def _keeps_addresses(obj: ApiObject | None) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
-from h9s.api.kinds import REPLICATION_LEVEL, ApiObject, kind_of
+from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.volumes import replication, storage
 from h9s.api.volumes.last_copies import ALLOW_LAST_COPY, can_do_without, claims_of, kept_on, ready_names
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
@@ -73,11 +73,9 @@ def _require_dispensable(name: str, keys: ReadWriteSet, index: int) -> None:
         )
 
 
-def claim_warning(claim: PersistentVolumeClaim, keys: ReadWriteSet, cluster_level: int) -> str:
+def claim_warning(claim: PersistentVolumeClaim, keys: ReadWriteSet) -> str:
     """Return why a new claim of a replicated class will get no volume; "" if nothing is known against it."""
     why = replication.refusal(claim)
-    if not why and cluster_level < REPLICATION_LEVEL:
-        why = "replicated volumes need this version of h9s on every server: see `howbectl cluster status`"
     if not why or claim.spec.volume_name:
         return ""
     classes = [StorageClass.FromString(value) for _, value in keys.scan_unguarded(kind_of(StorageClass), "")]

@@ -13,7 +13,7 @@ from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import Secret
 from h9s.api.access.token_volume import ROOT_CA_KEY
 from h9s.api.access.tokens import ACCOUNT_NAME_ANNOTATION, ACCOUNT_UID_ANNOTATION, SECRET_TYPE
-from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, kind_of
+from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import encode
 from h9s.apiserver import errors
 from h9s.apiserver.admission.service_accounts import SERVICE_ACCOUNT
@@ -64,8 +64,8 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
     if _token_of(secret) and not is_copy:
         return ""
     account = draft.keys.read_object(SERVICE_ACCOUNT, metadata.namespace, name, index).decode(SERVICE_ACCOUNT)
-    if context.tokens is None or context.cluster_level() < EXTENSIONS_LEVEL:
-        return f"no token is filled in: when all apiservers are upgraded, {_CREATE_AGAIN}"
+    if context.tokens is None:
+        return "no token is filled in: this apiserver has no key to sign one"
     if account is None:
         return f"no token is filled in: create the service account {name!r} first, then {_CREATE_AGAIN}"
     if old is not None and old.immutable:

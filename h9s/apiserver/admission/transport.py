@@ -9,7 +9,6 @@ from h9s._pb import core_pb2
 from h9s._pb.network_pb2 import ClusterNetworkSpec
 from h9s.api.network.cluster_network import (
     NODE_FEATURES,
-    TRANSPORT_LEVEL,
     WIREGUARD,
     connects_pods,
     hindrances,
@@ -27,15 +26,9 @@ def keep(new: ClusterNetworkSpec, old: ClusterNetworkSpec) -> None:
 
 
 def require_possible(
-    new: ClusterNetworkSpec, old: ClusterNetworkSpec, nodes: Iterable[core_pb2.Node], *, cluster_level: int
+    new: ClusterNetworkSpec, old: ClusterNetworkSpec, nodes: Iterable[core_pb2.Node]
 ) -> None:
-    """Raise RefusedError if a replica or a node could not follow the change."""
-    is_changed = (new.transport, [*new.trusted_networks]) != (old.transport, [*old.trusted_networks])
-    if is_changed and cluster_level < TRANSPORT_LEVEL:
-        raise RefusedError(
-            "transport and trustedNetworks cannot be set until every replica has been started with this "
-            "version of h9s: see `howbectl cluster status`"
-        )
+    """Raise RefusedError if a node could not follow the change."""
     if new.transport == old.transport or new.transport not in NODE_FEATURES:
         return
     nodes = list(filter(connects_pods, nodes))

@@ -312,7 +312,7 @@ class Authorizer:
                 restrict_pin(caller, new, old, read=self._read)
         elif caller.role != ROLE_USER:
             verb = operation.verb
-            # Garbage collectors before feature level 5 change owners with a plain update.
+            # The garbage collector of the previous release, 0.4.0, changes owners with a plain update.
             is_release = verb == _Op.UPDATE and caller.role == ROLE_COMPONENT and kind.group == RBAC_GROUP
             if is_release and (new is None or old is None or has_same_effect(new, old)):
                 verb = _Op.UPDATE_OWNERS

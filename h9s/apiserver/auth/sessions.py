@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import NamedTuple, NoReturn
 
 from h9s._pb.coordination_pb2 import Lease
-from h9s.api.access.sessions import LINK_SECONDS, SESSION_SECONDS, SESSIONS_LEVEL
+from h9s.api.access.sessions import LINK_SECONDS, SESSION_SECONDS
 from h9s.apiserver.auth import session_leases
 from h9s.apiserver.auth.authentication import author_of
 from h9s.apiserver.auth.authorization import authorize_sign_in_link
@@ -27,7 +27,7 @@ from h9s.apiserver.commit.committer import Committer
 from h9s.client import operations
 from h9s.clock import Clock
 from h9s.concurrency.periods import sleep_until_next
-from h9s.errors import ConflictError, H9sError, NotFoundError, UnauthenticatedError, UnsupportedError
+from h9s.errors import ConflictError, H9sError, NotFoundError, UnauthenticatedError
 from h9s.pki import Identity
 from h9s.store.protocol import Store
 
@@ -74,13 +74,11 @@ class Sessions:
 
     async def create_link(self, caller: Identity, *, valid_until: float, timeout: float) -> Issued:
         """Return a link for the caller, whose certificate ends at `valid_until`. Neither the link nor its
-        session lasts longer. Raises ForbiddenError, UnauthenticatedError, UnsupportedError."""
+        session lasts longer. Raises ForbiddenError, UnauthenticatedError."""
         authorize_sign_in_link(caller)
         if valid_until <= int(self._clock.wall()):
             raise UnauthenticatedError(f"the certificate of {caller.name!r} has expired")
         await self._store.read_barrier(timeout=timeout)
-        if self._store.cluster_level() < SESSIONS_LEVEL:
-            raise UnsupportedError("there are no sign-in links until all apiservers are upgraded")
         return await self._create_link(caller, valid_until=valid_until, timeout=timeout)
 
     async def create_provider_link(self, user: Identity, provider: str, *, timeout: float) -> Issued:

@@ -39,9 +39,7 @@ def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
         disruption_budgets.charge(obj, draft.keys, index)
         disruption_budgets.mark(obj, context.now)
     replicated_volumes.check_deletion(obj, draft.keys, index)
-    object_metadata.request_deletion(
-        kind, obj, operation, now=context.now, cluster_level=context.cluster_level
-    )
+    object_metadata.request_deletion(kind, obj, operation, now=context.now)
     if isinstance(obj, CustomResourceDefinition):
         definitions.set_status(obj, context.now)
         draft.custom.add_definition(obj)

@@ -58,7 +58,6 @@ class Draft:
         self.keys = ReadWriteSet(view)
         self.admission = Admission(
             self.keys,
-            cluster_level=context.cluster_level,
             custom_kinds=partial(_custom_kinds, context.extensions, view),
             now=context.now,
             rng=context.rng,
@@ -200,7 +199,7 @@ class Draft:
         else:
             why = ""
             if isinstance(new, PersistentVolumeClaim) and old is None:
-                why = claim_warning(new, self.keys, self.context.cluster_level())
+                why = claim_warning(new, self.keys)
             why = why or host_folders.warning(new, old, self.keys)
             if why:
                 self.warnings.append(api_pb2.Warning(operation=index, message=why))
@@ -211,7 +210,7 @@ class Draft:
         # Without a path: clients take that for a field without effect.
         self.warnings += (api_pb2.Warning(operation=index, message=each) for each in advice_for(new, old))
         notes = (
-            *published_services.warnings(new, old, self.keys, self.context.cluster_level),
+            *published_services.warnings(new, old, self.keys),
             *sole_writers.warnings(new, old, self.keys),
         )
         self.warnings += (api_pb2.Warning(operation=index, message=each) for each in notes)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import copy
 import random
-from collections.abc import Callable
 from typing import Any, cast
 
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -20,7 +19,7 @@ from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api import conditions
 from h9s.api.cluster.components import LIVENESS
 from h9s.api.custom_resources.custom_kinds import CLEANUP_FINALIZER
-from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of
+from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.network.cluster_network import CLUSTER_NETWORK
 from h9s.api.objects import object_reference
 from h9s.api.scheduling import label_keys
@@ -281,14 +280,7 @@ def drop_empty_parts(kind: Kind, obj: ApiObject) -> None:
         parts.ClearField("spec")
 
 
-def request_deletion(
-    kind: Kind,
-    obj: ApiObject,
-    operation: api_pb2.Operation,
-    *,
-    now: Timestamp,
-    cluster_level: Callable[[], int],
-) -> None:
+def request_deletion(kind: Kind, obj: ApiObject, operation: api_pb2.Operation, *, now: Timestamp) -> None:
     """Mark the object as being deleted, in place; `is_gone` then says whether it can be removed at once.
 
     Raises InvalidError on a bad policy or grace period, ForbiddenError for what every cluster needs.
@@ -303,13 +295,9 @@ def request_deletion(
     if kind is CLUSTER_NETWORK:
         raise ForbiddenError("the ClusterNetwork cannot be deleted: nodes and services use its addresses")
     metadata = obj.metadata
-    # Older garbage collectors do not follow Secrets, and would never remove their finalizers.
-    is_owner = kind.is_owner and not (
-        isinstance(obj, config_pb2.Secret) and cluster_level() < EXTENSIONS_LEVEL
-    )
     if not metadata.HasField("deletion_timestamp"):
         for finalizer in (
-            _FINALIZER_OF_POLICY[policy] if is_owner else "",
+            _FINALIZER_OF_POLICY[policy] if kind.is_owner else "",
             CLEANUP_FINALIZER if isinstance(obj, CustomResourceDefinition) else "",
         ):
             if finalizer and finalizer not in metadata.finalizers:

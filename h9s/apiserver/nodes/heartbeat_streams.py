@@ -20,7 +20,7 @@ from h9s.clock import Clock
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.tasks import abandon
 from h9s.concurrency.time_limit import is_set_within, time_limit
-from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError, UnsupportedError
+from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 from h9s.store.protocol import Leadership, Store
 
 _REPORTS_PER_GRACE_PERIOD = 5
@@ -158,14 +158,10 @@ class HeartbeatStreams:
         now = self._clock.monotonic()
         if self._failing_since is None:
             self._failing_since = now
-        if isinstance(error, UnsupportedError):
-            failure: H9sError = UnsupportedError("the leader's version does not support heartbeat streams")
-        elif now - self._failing_since > self._grace_period / 2:
+        if now - self._failing_since > self._grace_period / 2:
             failure = UnavailableError(f"this replica cannot report heartbeats to a leader: {error.message}")
-        else:
-            return
-        for name in list(self._open):
-            self._end(name, failure)
+            for name in list(self._open):
+                self._end(name, failure)
 
     def _end(self, node_name: str, error: H9sError) -> None:
         end = self._open.get(node_name)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from h9s._pb.config_pb2 import Secret
-from h9s.api.access.oidc import NAMESPACE, SECRET_NAME, USER_INFO_LEVEL
+from h9s.api.access.oidc import NAMESPACE, SECRET_NAME
 from h9s.api.access.tokens import ISSUER
 from h9s.api.kinds import kind_of
 from h9s.api.objects import object_key
@@ -75,15 +75,6 @@ class CurrentProvider:
         UnauthenticatedError."""
         verified = grant.verified
         if not verified.has_user_info:
-            return grant.id_token
-        if self._store.cluster_level() < USER_INFO_LEVEL:
-            try:
-                await provider.verify(grant.id_token)
-            except UnauthenticatedError as error:
-                raise UnauthenticatedError(
-                    "the name is only in the provider's UserInfo, which howbectl cannot use until all "
-                    "apiservers are upgraded"
-                ) from error
             return grant.id_token
         try:
             issuer = provider.setting.issuer

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from h9s._pb import access_pb2, access_pb2_grpc
 from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.access.tokens import ISSUER
-from h9s.api.kinds import EXTENSIONS_LEVEL
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authentication import verify_token
 from h9s.apiserver.auth.authorization import forbidden
@@ -23,7 +22,6 @@ from h9s.apiserver.turn_budget import TurnBudget
 from h9s.errors import (
     InvalidError,
     UnauthenticatedError,
-    UnsupportedError,
 )
 from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, ROLE_USER, Identity
 
@@ -85,8 +83,6 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         """Return a token for a ServiceAccount or a User."""
         _require_short(request.ByteSize())
         await self.store.read_barrier(timeout=self.timeout(context))
-        if self.store.cluster_level() < EXTENSIONS_LEVEL:
-            raise UnsupportedError("there are no tokens until all apiservers are upgraded")
         response = self.credentials.token(caller, request)
         self.audit.record(
             caller,

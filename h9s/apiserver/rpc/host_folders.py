@@ -21,6 +21,7 @@ from h9s._pb.host_folders_pb2 import (
 )
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api import conditions
+from h9s.api.cluster import releases
 from h9s.api.kinds import kind_of
 from h9s.api.nodes.node_addresses import address_of
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
@@ -112,8 +113,8 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
     async def _ask(self, node: Node, paths: Sequence[str]) -> NodeFolders:
         if not conditions.is_true(node.status.conditions, "Ready"):
             problem = "is not ready"
-        elif host_folders.NODE_FEATURE not in node.status.declared_features:
-            problem = "runs an older version of h9s"
+        elif too_old := releases.node_problem(node):
+            problem = too_old
         else:
             try:
                 howbelet = host_folders_pb2_grpc.LocalFoldersStub(self.channels.to(address_of(node)))

@@ -146,6 +146,4 @@ def _receiving_nodes(nodes: Sequence[core_pb2.Node]) -> list[core_pb2.Node]:
     ready = loaded_images.ready_nodes(nodes)
     if not ready:
         raise RefusedError("no node is ready to receive the archive")
-    if able := [node for node in ready if loaded_images.takes_images(node)]:
-        return able
-    raise RefusedError("the howbelets of all ready nodes are too old for loaded images: upgrade them")
+    return ready

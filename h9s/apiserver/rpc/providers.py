@@ -13,7 +13,6 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import access_pb2, access_pb2_grpc
 from h9s._pb.access_pb2 import AskProviderRequest, AskProviderResponse
 from h9s._pb.services_pb2 import EndpointSlice
-from h9s.api.access.oidc import OIDC_LEVEL
 from h9s.api.cluster.gateways import API_NAMESPACE, gateways_in
 from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 from h9s.apiserver.auth.authorization import authorize_browser_call, authorize_provider_trial
@@ -29,7 +28,7 @@ from h9s.apiserver.oidc.setting import CurrentProvider
 from h9s.apiserver.rpc.calls import Service, ServicerContext, grpc_method
 from h9s.apiserver.rpc.sessions import behind
 from h9s.apiserver.stored_objects import DecodedObjects
-from h9s.errors import InvalidError, RefusedError, UnauthenticatedError, UnsupportedError
+from h9s.errors import InvalidError, RefusedError, UnauthenticatedError
 from h9s.pki import Identity
 from h9s.settings.table import Oidc
 from h9s.syntax.addresses import format_address
@@ -64,8 +63,6 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
         authorize_provider_trial(caller)
         setting = Oidc.from_data(request.setting)
         await self.current_view(context)
-        if self.store.cluster_level() < OIDC_LEVEL:
-            raise UnsupportedError("there is no OpenID Connect until all apiservers are upgraded")
         provider = Provider(setting, uid="", http=Https(setting.ca), clock=self.clock)
         try:
             warnings = await flows.try_client(provider)

@@ -11,7 +11,7 @@ from h9s._pb import core_pb2, network_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.network import cluster_network
 from h9s.api.objects import object_key
-from h9s.api.scheduling.priorities import PRIORITY_LEVEL, SYSTEM_CLASSES
+from h9s.api.scheduling.priorities import SYSTEM_CLASSES
 from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import FIRST_NAMESPACES, SYSTEM_NAMESPACES
@@ -45,8 +45,9 @@ async def create_permanent_objects(store: Store, committer: Committer) -> None:
     """Create the system namespaces and PriorityClasses that are missing, if this replica leads. Those of
     users stay as they are."""
     if store.leadership().ready:
-        classes = SYSTEM_CLASSES if store.cluster_level() >= PRIORITY_LEVEL else ()
-        for each in _missing(store, [*map(_namespace, SYSTEM_NAMESPACES), *map(system_class, classes)]):
+        for each in _missing(
+            store, [*map(_namespace, SYSTEM_NAMESPACES), *map(system_class, SYSTEM_CLASSES)]
+        ):
             await _create(each, committer)
 
 
@@ -61,12 +62,12 @@ async def keep_permanent_objects(store: Store, committer: Committer) -> None:
 
 
 async def complete_network(store: Store, committer: Committer) -> None:
-    """Return once the ClusterNetwork has a transport. When all replicas know that field, the leader writes
-    down what an older cluster has: direct routes that are open to every network."""
+    """Return once the ClusterNetwork has a transport. If it was stored without one, the leader writes down
+    what that meant: direct routes that are open to every network."""
     while network := find(store.view(), network_pb2.ClusterNetwork, "", cluster_network.NAME):
         if network.spec.transport:
             return
-        if store.leadership().ready and store.cluster_level() >= cluster_network.TRANSPORT_LEVEL:
+        if store.leadership().ready:
             network.spec.transport = cluster_network.DIRECT
             network.spec.trusted_networks[:] = [cluster_network.EVERY_NETWORK]
             try:

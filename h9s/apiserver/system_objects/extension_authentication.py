@@ -12,7 +12,6 @@ import logging
 from h9s._pb import meta_pb2
 from h9s._pb.config_pb2 import ConfigMap
 from h9s.api.access import front_proxy
-from h9s.api.kinds import EXTENSIONS_LEVEL
 from h9s.apiserver.auth.server_certificate import ServerIdentity
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.stored_objects import find
@@ -54,7 +53,7 @@ class ExtensionAuthentication:
 
     async def check(self) -> None:
         """Create the ConfigMap, or correct it."""
-        if not self._store.leadership().ready or self._store.cluster_level() < EXTENSIONS_LEVEL:
+        if not self._store.leadership().ready:
             return
         data = {**_FIXED, "requestheader-client-ca-file": self._identity.current.ca.certificate.decode()}
         current = find(self._store.view(), ConfigMap, _NAMESPACE, _NAME)

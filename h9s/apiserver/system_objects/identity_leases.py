@@ -16,10 +16,9 @@ from h9s.client.daemons.identity_lease import KEEP_ALIVE_SECONDS, WATCHED_SECOND
 from h9s.client.election import NAMESPACE
 from h9s.clock import Clock
 from h9s.concurrency.periods import sleep_until_next
-from h9s.errors import ConflictError, H9sError, NotFoundError, UnsupportedError
+from h9s.errors import ConflictError, H9sError, NotFoundError
 from h9s.store.model import KeyValue
 from h9s.store.protocol import Store
-from h9s.store.state_machine import RENEWALS_LEVEL
 
 logger = logging.getLogger(__name__)
 
@@ -46,11 +45,9 @@ class IdentityLeases:
     def keep_alive(self, name: str) -> bool:
         """Record that the holder of this Lease runs. Return False if it has to write the Lease again.
 
-        Raises NotLeaderError, and UnsupportedError while an older replica may become the leader.
+        Raises NotLeaderError.
         """
         require_leading(self._store.leadership())
-        if self._store.cluster_level() < RENEWALS_LEVEL:
-            raise UnsupportedError("not all replicas can watch identity leases yet")
         found = self._store.view().get(_PREFIX + name)
         if found is None:
             return False

@@ -13,7 +13,6 @@ from typing import cast
 
 from h9s._pb import api_pb2
 from h9s._pb.rbac_pb2 import ClusterRole, ClusterRoleBinding, PolicyRule
-from h9s.api.kinds import EXTENSIONS_LEVEL
 from h9s.api.labels import Selector
 from h9s.api.objects import decode
 from h9s.apiserver.auth.role_index import CLUSTER_ROLE
@@ -60,7 +59,7 @@ class SystemRoles:
     async def check(self) -> None:
         """Restore the default objects if this replica has just become the leader, and aggregate."""
         leadership = self._store.leadership()
-        if not leadership.ready or self._store.cluster_level() < EXTENSIONS_LEVEL:
+        if not leadership.ready:
             return
         if leadership.term != self._restored_term and await self._commit(
             list(_restorations(self._store.view()))

@@ -25,7 +25,7 @@ from h9s.cli.resources.read import (
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.reading import Reader
-from h9s.errors import CompactedError, ForbiddenError, UnsupportedError
+from h9s.errors import CompactedError, ForbiddenError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -78,7 +78,7 @@ async def _time_of(client: Client, revision: int) -> float:
     """Return when a revision was written, or the present time if the cluster cannot tell."""
     try:
         return (await client.history.point(revision=revision)).time
-    except (CompactedError, ForbiddenError, UnsupportedError):
+    except (CompactedError, ForbiddenError):
         return client.clock.wall()
 
 

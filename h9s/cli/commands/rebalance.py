@@ -11,7 +11,6 @@ import click
 
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s.api.scheduling import rebalancing
-from h9s.api.scheduling.priorities import PRIORITY_LEVEL
 from h9s.api.workloads import pods
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import command, pass_session, timeout_option
@@ -75,8 +74,6 @@ def rebalance_command(
     saved = None if auto in (None, "off") else replace(setting, after=_seconds(auto or ""))
 
     async def work(client: Client) -> None:
-        if not dry_run and (await client.cluster_status()).feature_level < PRIORITY_LEVEL:
-            raise CommandError("the cluster is too old to rebalance: finish the upgrade of all its servers")
         if auto is not None:
             await _save(client, saved)
         else:

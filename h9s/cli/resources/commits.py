@@ -12,9 +12,10 @@ from h9s._pb import api_pb2
 from h9s._pb.rbac_pb2 import ClusterRoleBinding, RoleBinding
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_any, kind_of_any
+from h9s.api.volumes import storage
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.objects import key_name, object_name
-from h9s.client.objects.updates import require_support
+from h9s.client.cluster.releases import require_supported_server
 from h9s.errors import H9sError, TimeoutExpiredError, TooLargeError
 
 if TYPE_CHECKING:
@@ -46,7 +47,10 @@ async def commit(
 ) -> api_pb2.CommitResponse:
     """Commit one atomic transaction and, if `warn`, print its warnings. After a timeout, the error says
     that the change may have been made."""
-    await require_support(client, (from_any(each.object) for each in operations if each.HasField("object")))
+    written = (from_any(each.object) for each in operations if each.HasField("object"))
+    if any(storage.mentions(each, "csi") for each in written):
+        # A server that is too old would silently store an emptyDir in place of the share.
+        await require_supported_server(client)
     try:
         response = await client.commit(operations, dry_run=dry_run, strict=strict)
     except TimeoutExpiredError as error:

@@ -17,7 +17,7 @@ from h9s.cli.printers.tables import printable
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.pods import NoPodsError, choose_container, find_pods, pod_selector
 from h9s.cli.resources.read import Query, read_argument
-from h9s.errors import ForbiddenError, NotFoundError, UnsupportedError
+from h9s.errors import ForbiddenError, NotFoundError
 from h9s.syntax.durations import human_duration
 
 if TYPE_CHECKING:
@@ -166,9 +166,8 @@ async def _find(client: Client, request: FindSavedLogsRequest, wanted: Wanted) -
     except NotFoundError:
         # The namespace does not exist, which the caller's own error says best.
         return ()
-    except (ForbiddenError, UnsupportedError) as error:
-        why = error.message if isinstance(error, ForbiddenError) else "the servers are too old"
-        print_warning(printable(f"the logs of removed containers cannot be read: {why}"))
+    except ForbiddenError as error:
+        print_warning(printable(f"the logs of removed containers cannot be read: {error.message}"))
         return ()
     for text in gaps(found):
         print_warning(printable(text))

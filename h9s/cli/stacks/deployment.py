@@ -61,7 +61,6 @@ class StackDeployment:
 
     async def check(self, built: Mapping[str, str] | None = None) -> DeployPlan:
         """Return what a deploy would do, with the cluster's consent. Changes and builds nothing."""
-        await self._writer.require_upgraded_cluster()
         if self.builds:
             await images.require_permission_to_load(self.client, self.builds[0].service)
         objects = self.conversion(built or {}).objects

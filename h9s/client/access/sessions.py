@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from h9s._pb import access_pb2
 from h9s.client.connection import transport as methods
 from h9s.client.connection.calls import Calls
-from h9s.errors import UnsupportedError
 
 _ATTEMPT_BYTES = 16
 
@@ -53,16 +52,10 @@ class Sessions:
         self, method: methods.Method[methods.Q, methods.R], request: methods.Q, *, at_leader: bool = False
     ) -> methods.R:
         call = self._calls.call_leader if at_leader else self._calls.call_any
-        try:
-            # A code works once, so a slow provider is no reason to ask again.
-            return await call(method, request, patient=True)
-        except UnsupportedError as error:
-            raise UnsupportedError("there is no OpenID Connect until all apiservers are upgraded") from error
+        # A code works once, so a slow provider is no reason to ask again.
+        return await call(method, request, patient=True)
 
     async def _call(
         self, method: methods.Method[methods.Q, methods.R], request: methods.Q, timeout: float | None = None
     ) -> methods.R:
-        try:
-            return await self._calls.call_leader(method, request, timeout=timeout)
-        except UnsupportedError as error:
-            raise UnsupportedError("there are no sign-in links until all apiservers are upgraded") from error
+        return await self._calls.call_leader(method, request, timeout=timeout)

@@ -5,22 +5,18 @@ from __future__ import annotations
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineReport
 from h9s._pb.core_pb2 import Node
 from h9s.api.cluster.cluster_settings import NAME, machine_reports
-from h9s.api.kinds import is_unknown_kind
 from h9s.client.client import Client
-from h9s.errors import InvalidError, NotFoundError
+from h9s.errors import NotFoundError
 
 
 async def read_cluster_settings(client: Client) -> ClusterSettings:
-    """Return the stored object, or an empty one without a uid if there is none or the servers are too old for
-    it."""
+    """Return the stored object, or an empty one without a uid if there is none."""
     try:
         return await client.get(ClusterSettings, NAME)
-    except (NotFoundError, InvalidError) as error:
-        if isinstance(error, InvalidError) and not is_unknown_kind(error):
-            raise
-    settings = ClusterSettings()
-    settings.metadata.name = NAME
-    return settings
+    except NotFoundError:
+        settings = ClusterSettings()
+        settings.metadata.name = NAME
+        return settings
 
 
 async def read_machine_reports(client: Client, settings: ClusterSettings) -> list[MachineReport]:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from h9s.api.cluster.releases import HOW_TO_GO_ON, is_too_old
-from h9s.client.client import Client
 from h9s.errors import RefusedError
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
 
 
 async def require_supported_server(client: Client) -> None:

@@ -9,7 +9,6 @@ from typing import Any
 
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.cluster_settings_pb2 import MachineReport
-from h9s.api.kinds import is_unknown_kind
 from h9s.client import operations
 from h9s.client.client import Client
 from h9s.client.cluster.cluster_settings import read_cluster_settings, read_machine_reports
@@ -34,7 +33,7 @@ async def read_settings(client: Client) -> InForce:
             objects[group.place] = known[key]
             values[section] = places.read(group, known[key])
         except (ForbiddenError, InvalidError) as error:
-            problems[section] = "the servers are too old for it" if is_unknown_kind(error) else error.message
+            problems[section] = error.message
     machines: list[MachineReport] = []
     try:
         machines = await read_machine_reports(client, await read_cluster_settings(client))

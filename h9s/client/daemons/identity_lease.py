@@ -19,12 +19,12 @@ from h9s.client.client import Client
 from h9s.client.election import NAMESPACE
 from h9s.clock import now_timestamp
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import H9sError, NotFoundError, UnsupportedError
+from h9s.errors import H9sError, NotFoundError
 
 logger = logging.getLogger(__name__)
 
-#: The duration of a Lease that the leader watches, and the one that is used with older apiservers.
-WATCHED_SECONDS, DURATION_SECONDS = 3600, 40
+#: The duration of a Lease that the leader watches.
+WATCHED_SECONDS = 3600
 KEEP_ALIVE_SECONDS = 15
 _STOP_SECONDS = 1.0
 
@@ -63,11 +63,8 @@ class IdentityLease:
 
     async def _renew(self) -> None:
         client, lease = self._client, copy.deepcopy(self._lease)
-        try:
-            is_held = await client.keep_alive(lease.metadata.name)
-            lease.spec.lease_duration_seconds = WATCHED_SECONDS
-        except UnsupportedError:
-            is_held, lease.spec.lease_duration_seconds = False, DURATION_SECONDS
+        is_held = await client.keep_alive(lease.metadata.name)
+        lease.spec.lease_duration_seconds = WATCHED_SECONDS
         # Readers judge by the wall clock, which may have been set since the last write.
         if is_held and abs(client.clock.wall() - lease.spec.renew_time.seconds) < WATCHED_SECONDS / 2:
             return

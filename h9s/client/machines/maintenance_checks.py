@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.plans_pb2 import PlanResponse
-from h9s.api.kinds import MAINTENANCE_LEVEL
 from h9s.client import operations
 from h9s.client.machines.maintenance_plans import (
     eviction_refusal,
@@ -42,8 +41,6 @@ async def plan_turns(client: Client, order: Maintenance) -> AsyncIterator[Turn]:
     from h9s.client.cluster.cluster_settings import read_cluster_settings
 
     cluster, spec = await client.cluster_status(), order.spec
-    if cluster.feature_level < MAINTENANCE_LEVEL:
-        raise RefusedError("a server has an older version of h9s: run `h9s upgrade --all` first")
     await client.commit([operations.create(order)], dry_run=True)
     if not (await read_cluster_settings(client)).status.servers:
         raise RefusedError(

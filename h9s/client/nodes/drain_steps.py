@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.plans_pb2 import PlanFinding, PlanResponse
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.nodes import drain_guards
 from h9s.api.volumes import storage
 from h9s.api.volumes.last_copies import claims_of, kept_on, last_on
 from h9s.client.nodes.drain_selection import DrainOptions, DrainSelection, select_pods
-from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError
+from h9s.errors import ForbiddenError, NotFoundError, RefusedError
 from h9s.presentation import plans
 
 if TYPE_CHECKING:
@@ -62,10 +61,6 @@ async def check_copies(client: Client, name: str, draining: DrainOptions) -> Cop
         nodes = (await client.list(Node)).items if records else ()
     except ForbiddenError as error:
         return Copies(warning=f"replicated volumes are not checked: {error.message}")
-    except InvalidError as error:
-        if not is_unknown_kind(error):
-            raise
-        return Copies()
     last = last_on(records, name, nodes)
     if last and not draining.allow_last_copy:
         raise RefusedError(

@@ -16,7 +16,7 @@ from h9s.client.connection.transport import Duplex
 from h9s.client.retry import is_retriable, run_group
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within
-from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError, UnsupportedError
+from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 
 #: How often a proxy repeats its report although nothing has changed, in seconds: howbelets wait only for
 #: proxies that report.
@@ -115,7 +115,7 @@ class ProxyReporter:
             try:
                 await run_group(self._run_stream(server))
             except H9sError as error:
-                if not is_retriable(error) and not isinstance(error, UnsupportedError):
+                if not is_retriable(error):
                     raise
                 calls.observer.retried(methods.REPORT.name, error.reason)
                 if calls.clock.monotonic() - started > _CONNECTED_SECONDS:

@@ -10,7 +10,7 @@ from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject
 from h9s.api.objects import from_object
 from h9s.client.connection.calls import Calls
 from h9s.client.connection.transport import DIFF, RESOLVE, REVISIONS
-from h9s.errors import CompactedError, HistoryNotHeldError, UnsupportedError
+from h9s.errors import HistoryNotHeldError
 
 
 @dataclass(frozen=True)
@@ -67,18 +67,11 @@ class History:
         return (await self._calls.call_any(RESOLVE, request)).revision
 
     async def point(self, *, revision: int = 0, time: float = 0.0) -> Point:
-        """Return a revision, or the latest at a time; with neither, the oldest whose time is known. Raises
-        UnsupportedError if the apiserver is too old to tell."""
+        """Return a revision, or the latest at a time; with neither, the oldest whose time is known."""
         request = history_pb2.ResolveRequest(
             at_ms=int(time * 1000), revision=revision, oldest=not (revision or time)
         )
-        try:
-            response = await self._calls.call_any(RESOLVE, request)
-        except CompactedError as error:
-            # An older apiserver reads only the time, which is 0.
-            if not time and error.message.startswith(("the cluster had no revision", "that moment")):
-                raise UnsupportedError("an apiserver is too old to tell the time of a revision") from error
-            raise
+        response = await self._calls.call_any(RESOLVE, request)
         return Point(response.revision, response.time_ms / 1000)
 
     async def revisions_page(self, request: history_pb2.RevisionsRequest) -> history_pb2.RevisionsResponse:

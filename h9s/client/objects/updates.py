@@ -10,16 +10,15 @@ from __future__ import annotations
 import asyncio
 import copy
 import re
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, TypeVar, cast
 
 from h9s._pb.api_pb2 import Operation
 from h9s.api.kinds import ApiObject, M
 from h9s.api.objects import from_object
 from h9s.api.resource_versions import object_revision
-from h9s.api.volumes import smb, storage
 from h9s.client import operations
-from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError, RefusedError
+from h9s.errors import AlreadyExistsError, ConflictError, H9sError, NotFoundError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -97,14 +96,6 @@ async def change_status(
     return await read_merge_write(
         client, lambda: client.get(type(obj), obj.metadata.name, obj.metadata.namespace), write
     )
-
-
-async def require_support(client: Client, objects: Iterable[ApiObject]) -> None:
-    """Raise RefusedError for what an older apiserver would take and misread: it makes an emptyDir of a
-    share."""
-    has_shares = any(storage.mentions(each, "csi") for each in objects)
-    if has_shares and (await client.cluster_status()).feature_level < smb.LEVEL:
-        raise RefusedError(smb.TOO_OLD)
 
 
 def write_operation(

@@ -17,9 +17,8 @@ from h9s.api.kinds import ApiObject, CustomKind, Kind, kind_of
 from h9s.client.caches.cache import custom_key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
-from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
 from h9s.controllers.garbage_collector.decide import (
-    ORPHAN_FINALIZER,
     ObservedOwner,
     OwnerKey,
     decide,
@@ -77,19 +76,10 @@ class GarbageCollector(Controller[OwnerKey]):
     async def _wait_for_secrets(self, owner: ApiObject, observed: ObservedOwner) -> Decision | None:
         """None unless the owner has to wait for Secrets that the informer has not brought. That enqueues the
         owner when it has them."""
-        is_supported = await self._cluster.secrets.is_supported()
-        if not is_supported and ORPHAN_FINALIZER not in owner.metadata.finalizers:
-            # Its Secrets are deleted after the upgrade.
-            return None
         secrets = await self._cluster.secrets.read_dependents(owner)
         if all(secret.metadata.uid in observed.waiting for secret in secrets):
             return None
-        if is_supported:
-            return Decision(requeue_after=_SECRETS_SECONDS)
-        # They would keep their references, and be deleted after the upgrade.
-        message = "its Secrets cannot be orphaned until all apiservers are upgraded"
-        note = EventNote(owner, "Warning", "WaitingForUpgrade", message)
-        return Decision(event_notes=(note,), requeue_after=_SECRETS_SECONDS)
+        return Decision(requeue_after=_SECRETS_SECONDS)
 
     def _observe(self, key: OwnerKey) -> ObservedOwner:
         cluster = self._cluster

@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from h9s._pb import api_pb2, config_pb2, meta_pb2
+from h9s._pb import api_pb2, meta_pb2
 from h9s.api.custom_resources.custom_kinds import CustomKinds
-from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind, kind_of, kinds_named
+from h9s.api.kinds import ApiObject, Kind, kinds_named
 from h9s.api.manifests.conversion import CONVERTED
 from h9s.client import operations
 from h9s.controllers.adoption import without_owners
@@ -136,7 +136,9 @@ def _orphan(observed: ObservedOwner, owner: ApiObject) -> Decision:
     """Remove the references to the owner from its dependents, then the owner's finalizer."""
     if observed.dependents:
         batch = first_batch(observed.dependents)
-        return Decision(tuple(_update_owners(without_owners(each, {owner.metadata.uid})) for each in batch))
+        return Decision(
+            tuple(operations.update_owners(without_owners(each, {owner.metadata.uid})) for each in batch)
+        )
     return _remove_finalizer(owner, ORPHAN_FINALIZER)
 
 
@@ -175,25 +177,17 @@ def _release_or_delete(
     """Remove the references to `leaving` if the dependent has other owners, or else delete it. None if it
     is already being deleted. The operation fails if the dependent has changed."""
     if len(leaving) < len(dependent.metadata.owner_references):
-        return _update_owners(without_owners(dependent, {key.uid for key in leaving}))
+        return operations.update_owners(without_owners(dependent, {key.uid for key in leaving}))
     if dependent.metadata.HasField("deletion_timestamp"):
         return None
     has_own = dependent.metadata.uid in observed.have_dependents
     return operations.delete_unchanged(dependent, propagation_policy=policy if has_own else "")
 
 
-def _update_owners(changed: ApiObject) -> api_pb2.Operation:
-    """Kinds that apiservers of earlier versions have are written whole, as those have no other way. Not
-    Secrets: only their metadata is known."""
-    if isinstance(changed, config_pb2.Secret) or kind_of(changed).feature_level >= EXTENSIONS_LEVEL:
-        return operations.update_owners(changed)
-    return operations.update(changed)
-
-
 def _remove_finalizer(owner: ApiObject, finalizer: str) -> Decision:
     changed = copy.deepcopy(owner)
     changed.metadata.finalizers.remove(finalizer)
-    return Decision((_update_owners(changed),))
+    return Decision((operations.update_owners(changed),))
 
 
 def _is_gone(observed: ObservedOwner, key: OwnerKey) -> bool:

@@ -42,10 +42,7 @@ def start(state: RestoreState) -> Decision:
         keeps_class = not spec.storage_class_name
     if keeps_class and status.node_name == current:
         return advance(started, snapshots.SUCCEEDED, message="it is already there: nothing was moved")
-    for name in (current, status.node_name):
-        around.require_nodes(name)
-        if replication.is_outdated(around.nodes[name]):
-            raise RefusedError(f"node {name!r} runs a version of h9s that cannot move volumes: upgrade it")
+    around.require_nodes(current, status.node_name)
     if keeps_class and around.record is not None:
         return _start_switch(state, around.record)
     if not keeps_class:

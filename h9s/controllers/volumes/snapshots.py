@@ -13,6 +13,7 @@ from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api import conditions
+from h9s.api.cluster import releases
 from h9s.api.volumes import host_folders, replication, snapshots, storage
 from h9s.client import operations
 from h9s.client.informer import Collection, Key, key_of
@@ -56,6 +57,8 @@ class Surroundings:
             return f"there is no node {name!r}"
         if not conditions.is_true(node.status.conditions, "Ready"):
             return f"node {name!r} is not ready"
+        if too_old := releases.node_problem(node):
+            return f"node {name!r} {too_old}"
         if snapshots.NODE_SUPPORT not in node.metadata.annotations:
             return f"node {name!r} runs a version of h9s without snapshots: upgrade it"
         return ""
@@ -77,16 +80,8 @@ class Surroundings:
             raise RefusedError(f"claim {claim_name!r} is not bound to a volume")
         if self.record is not None and self.record.status.primary:
             return self.record.status.primary
-        if host_folders.is_folder(volume):
-            name = host_folders.node_of(claim)
-            if (
-                name in self.nodes
-                and host_folders.NODE_FEATURE not in self.nodes[name].status.declared_features
-            ):
-                raise RefusedError(
-                    f"node {name!r} runs a version of h9s that cannot copy host folders: upgrade it"
-                )
-        elif not (storage.is_local_path(volume) or replication.is_replicated(volume)):
+        is_built_in = storage.is_local_path(volume) or replication.is_replicated(volume)
+        if not (is_built_in or host_folders.is_folder(volume)):
             raise RefusedError(
                 f"volume {volume.metadata.name!r} of claim {claim_name!r} was not created by the local-path "
                 "provisioner, and is not replicated: only those have snapshots and can be moved"

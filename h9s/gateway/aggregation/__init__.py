@@ -19,15 +19,12 @@ from h9s.gateway.aggregation.availability import Availability
 from h9s.gateway.aggregation.connections import Connections
 from h9s.gateway.aggregation.forwarding import forward
 from h9s.gateway.authentication import has_fixed_role
-from h9s.gateway.custom.definitions import is_of_old_apiserver
 from h9s.gateway.discovery.groups import RemoteVersion
 from h9s.gateway.next_change import next_change
 
 logger = logging.getLogger(__name__)
 
 _RETRY_SECONDS = 1.0
-#: How often to ask whether the apiservers have been upgraded.
-_OLD_SECONDS = 10.0
 #: How long requests wait for the APIServices after the gateway has started.
 _START_SECONDS = 3.0
 
@@ -58,7 +55,7 @@ class Aggregator:
                 except H9sError as error:
                     self._is_loaded.set()
                     logger.debug("cannot follow the APIServices: %s", error.message)
-                    await asyncio.sleep(_OLD_SECONDS if is_of_old_apiserver(error) else _RETRY_SECONDS)
+                    await asyncio.sleep(_RETRY_SECONDS)
         raise AssertionError("the loop has no end")
 
     async def remote_versions(self) -> Sequence[RemoteVersion]:

@@ -20,7 +20,7 @@ from h9s.client import Client
 from h9s.client.operations import key_of
 from h9s.client.results import decode_object
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import ForbiddenError, H9sError, NotFoundError, UnavailableError
+from h9s.errors import H9sError, NotFoundError, UnavailableError
 from h9s.gateway.custom.resources import CustomResource, resources_of
 from h9s.gateway.next_change import next_change
 from h9s.gateway.resources import Resource
@@ -125,9 +125,7 @@ class Definitions:
                 if _is_at(known, decode_object(CustomResourceDefinition, answer.object)):
                     return known, answer.revision
             answer = await self._client.stored.get(api_pb2.GetRequest(key=key))
-        except H9sError as error:
-            if not isinstance(error, NotFoundError) and not is_of_old_apiserver(error):
-                raise
+        except NotFoundError:
             self._forget(name)
             return None, 0
         definition = decode_object(CustomResourceDefinition, answer.object)
@@ -141,12 +139,7 @@ class Definitions:
 
     async def _list(self) -> list[str]:
         """Return the names of the definitions that are new, changed or gone."""
-        try:
-            listed = (await self._client.list(CustomResourceDefinition, metadata_only=True)).items
-        except H9sError as error:
-            if not is_of_old_apiserver(error):
-                raise
-            return list(self._known)
+        listed = (await self._client.list(CustomResourceDefinition, metadata_only=True)).items
         gone, changed = dict(self._known), []
         for definition in listed:
             known = gone.pop(definition.metadata.name, None)
@@ -157,12 +150,6 @@ class Definitions:
     def _forget(self, name: str) -> None:
         if known := self._known.pop(name, None):
             self._on_outdated(known.resources.values())
-
-
-def is_of_old_apiserver(error: H9sError) -> bool:
-    """Return whether it is the answer of an apiserver that lets gateways read nothing by themselves. A
-    cluster that has such a replica stores no definitions and no APIServices."""
-    return isinstance(error, ForbiddenError) and error.message.endswith("except on behalf of a user")
 
 
 def _is_at(known: _Known, stored: CustomResourceDefinition) -> bool:

@@ -17,7 +17,7 @@ from aiohttp import web
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.kinds import ApiObject, Kind
-from h9s.client.objects.updates import read_merge_write, require_support, write_operation
+from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.clock import Clock
 from h9s.errors import FieldCode, FieldError, NotFoundError
 from h9s.gateway.bodies import parse_json, parse_yaml
@@ -172,7 +172,6 @@ class Writes:
             patch=request.http.method == "PATCH",
             subresource=request.subresource,
         )
-        await require_support(request.client, [new])
         answer = await request.client.commit([operation], dry_run=options.dry_run)
         request.warnings += (_warning_text(each, request.kind) for each in answer.warnings)
         (stored,) = answer.objects

@@ -15,7 +15,7 @@ from h9s.client.cluster.replicas import ask_replicas
 from h9s.client.retry import is_retriable
 from h9s.clock import Clock
 from h9s.diagnosis.servers import RECENT_SECONDS
-from h9s.errors import FieldCode, FieldError, H9sError, UnsupportedError
+from h9s.errors import FieldCode, FieldError, H9sError
 from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.raft_state import RaftState
@@ -139,16 +139,12 @@ class Raft:
     ) -> None:
         # The replica that is killed might not get to write its audit log.
         servers = sorted(state.servers_by_preference(), key=lambda one: state.answers[one].replica_id == name)
-        try:
-            await self._ask_one(
-                servers,
-                lambda server, timeout: request.client.members.authorize_kill(
-                    name, server=server, dry_run=dry_run, timeout=timeout
-                ),
-            )
-        except UnsupportedError as error:
-            message = "the apiservers are too old to allow that a leader is killed: upgrade them"
-            raise StatusError(503, "ServiceUnavailable", message) from error
+        await self._ask_one(
+            servers,
+            lambda server, timeout: request.client.members.authorize_kill(
+                name, server=server, dry_run=dry_run, timeout=timeout
+            ),
+        )
 
     async def _failover_after(self, term: int, name: str) -> Document:
         deadline = self._clock.monotonic() + _ELECTION_SECONDS

@@ -11,7 +11,6 @@ from aiohttp import web
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.kinds import M
-from h9s.errors import UnsupportedError
 from h9s.gateway import resource_metrics
 from h9s.gateway.own_api.answers import Document, Row, send_items
 from h9s.gateway.request import ApiRequest
@@ -79,10 +78,7 @@ async def _ask(request: ApiRequest, uids: Mapping[str, Sequence[str]]) -> list[a
     """Return the answer of each node, about the pods with these uids or else about itself."""
 
     async def ask(node: str) -> api_pb2.UsageHistoryResponse:
-        try:
-            return await request.client.usage_history(node, request.namespace, pod_uids=uids[node])
-        except UnsupportedError:
-            return api_pb2.UsageHistoryResponse(missing="the apiservers are too old: upgrade them")
+        return await request.client.usage_history(node, request.namespace, pod_uids=uids[node])
 
     answers = await asyncio.gather(*map(ask, uids))
     missing = sorted((node, each.missing) for node, each in zip(uids, answers, strict=True) if each.missing)

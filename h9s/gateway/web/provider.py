@@ -12,7 +12,7 @@ from google.protobuf import json_format
 from h9s._pb.access_pb2 import AskProviderRequest, AskProviderResponse
 from h9s.api.access.oidc import PROVIDER_PATH
 from h9s.client import Client
-from h9s.errors import RefusedError, UnauthenticatedError, UnsupportedError
+from h9s.errors import RefusedError, UnauthenticatedError
 from h9s.gateway.authentication import describe
 from h9s.gateway.bodies import parse_json, read_body
 from h9s.gateway.negotiation import JSON
@@ -33,10 +33,10 @@ async def serve(http: web.BaseRequest, client: Client) -> web.Response:
     describe(request.request, http)
     try:
         answer = await client.sessions.ask_provider(request)
-    except (RefusedError, UnsupportedError) as error:
+    except RefusedError as error:
         if http.method == "POST":
             raise StatusError(503, "ServiceUnavailable", error.message) from error
-        # Older apiservers have no provider.
+        # The cluster has no provider, so the page offers none.
         answer = AskProviderResponse()
     if answer.error:
         raise UnauthenticatedError(answer.error)

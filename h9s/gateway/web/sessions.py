@@ -8,7 +8,7 @@ from aiohttp import web
 from h9s._pb.access_pb2 import RequestInfo
 from h9s.api.access.sessions import PAGE_PATH
 from h9s.client import Client
-from h9s.errors import UnauthenticatedError, UnsupportedError
+from h9s.errors import UnauthenticatedError
 from h9s.gateway.authentication import bearer_token, describe
 from h9s.gateway.bodies import parse_json, read_body
 from h9s.gateway.negotiation import JSON
@@ -23,14 +23,11 @@ async def serve(http: web.BaseRequest, client: Client) -> web.Response:
     """`client` has the gateway's own identity. Raises StatusError, H9sError."""
     info = RequestInfo()
     describe(info, http)
-    try:
-        if http.method == "POST":
-            return await _sign_in(http, client, info)
-        if http.method == "DELETE":
-            await client.sessions.sign_out(bearer_token(http), info)
-            return web.Response(status=204)
-    except UnsupportedError as error:
-        raise StatusError(503, "ServiceUnavailable", error.message) from error
+    if http.method == "POST":
+        return await _sign_in(http, client, info)
+    if http.method == "DELETE":
+        await client.sessions.sign_out(bearer_token(http), info)
+        return web.Response(status=204)
     raise StatusError(405, "MethodNotAllowed", f"{SESSION_PATH} takes POST and DELETE", {})
 
 

@@ -22,7 +22,6 @@ from h9s._pb.core_pb2 import Container, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage
 from h9s.api.images import image_pins
 from h9s.api.images.image_pins import ALWAYS, NEVER, covers, entry_of
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import Key, eventual_controller_of
 from h9s.api.stacks.stack_labels import NEW_IMAGE
 from h9s.api.stacks.stack_volumes import is_helper
@@ -189,11 +188,9 @@ class ImagePins:
         except H9sError as error:
             if is_retriable(error):
                 raise RuntimeFailureError(f"cannot agree on its image: {error.message}") from error
-            if own is None and not is_unknown_kind(error):
+            if own is None:
                 raise RuntimeFailureError(f"cannot read which image it runs: {error.message}") from error
-            # The pin cannot be stored, as with older apiservers. The image is recorded as soon as that is
-            # possible.
-            own = own or await self._look_up(pod, container, logins, None)
+            # The pin cannot be stored. The image is recorded as soon as that is possible.
             return replace(
                 own, warning=f"other pods may get a different version of {container.image}: {error.message}"
             )

@@ -11,7 +11,6 @@ from typing import NoReturn
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.image_pins_pb2 import PinnedImage, StandbyImage, StandbyImageSet, StandbyImageSetStatus
 from h9s.api.images import image_pins
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import Key
 from h9s.client.caches.object_watches import ObjectWatches
 from h9s.concurrency.time_limit import is_set_within
@@ -80,7 +79,6 @@ class StandbyImages:
 
     async def run(self) -> NoReturn:
         """Run until cancelled."""
-        await self._await_new_apiservers()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._watches.run(), name="list of standby images")
             while True:
@@ -91,17 +89,6 @@ class StandbyImages:
                     logger.info("cannot keep the images of other nodes' pods ready yet: %s", error.message)
                     wait = _AGAIN_SECONDS
                 await is_set_within(self._changed, wait)
-
-    async def _await_new_apiservers(self) -> None:
-        while True:
-            try:
-                await self._client.look_up(StandbyImageSet, self._name)
-            except H9sError as error:
-                if not is_unknown_kind(error):
-                    return
-                await asyncio.sleep(_AGAIN_SECONDS)
-            else:
-                return
 
     async def _reconcile(self, group: asyncio.TaskGroup) -> float | None:
         """Update the status, start the pulls that are due, and return in how many seconds to look again."""

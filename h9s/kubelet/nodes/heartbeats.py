@@ -10,17 +10,15 @@ from typing import NoReturn
 from h9s.client.client import Client
 from h9s.client.retry import DEFAULT_POLICY, Backoff, is_retriable
 from h9s.clock import Clock
-from h9s.errors import H9sError, NotFoundError, UnsupportedError
+from h9s.errors import H9sError, NotFoundError
 from h9s.kubelet import metrics
 
 logger = logging.getLogger(__name__)
 
-#: The interval between single heartbeats, until the leader sets another one.
+#: The interval between announcements of a shutdown, and between looks at a runtime that is unavailable.
 _INTERVAL_SECONDS = 1.0
 #: After this time, the next heartbeat is more useful.
 _TIMEOUT_SECONDS = 2.0
-#: How long to send single heartbeats before trying a stream again.
-_SINGLY_SECONDS = 60.0
 #: Log only after this many failures in a row: a restarting apiserver causes one or two.
 _FAILURES_TOLD = 3
 #: A stream works once it has lasted this long. A replica without a leader accepts one too, and then ends it.
@@ -70,8 +68,6 @@ class Heartbeats:
                 await self._client.heartbeat_streams.hold(
                     self._node_name, is_healthy=self._is_healthy, on_accepted=on_accepted
                 )
-            except UnsupportedError:
-                await self._beat_singly()
             except H9sError as error:
                 if success is not None:
                     success.cancel()
@@ -95,21 +91,6 @@ class Heartbeats:
         while not self._is_healthy():  # noqa: ASYNC110  a judgement by the clock has no event
             await asyncio.sleep(_INTERVAL_SECONDS)
         logger.warning("heartbeats start again: the container runtime is available")
-
-    async def _beat_singly(self) -> None:
-        """Send single calls to an apiserver that does not support streams, until it may have been
-        upgraded."""
-        end = self._clock.monotonic() + _SINGLY_SECONDS
-        interval = _INTERVAL_SECONDS
-        while (started := self._clock.monotonic()) < end and self._is_healthy():
-            try:
-                answer = await self._client.heartbeat(self._node_name, timeout=_TIMEOUT_SECONDS)
-            except H9sError as error:
-                self._failed(error, is_new=True)
-            else:
-                self._succeeded()
-                interval = answer.interval_ms / 1000 or interval
-            await asyncio.sleep(max(interval - (self._clock.monotonic() - started), 0.0))
 
     def _succeeded(self) -> None:
         if self.are_failing():

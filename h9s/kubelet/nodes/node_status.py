@@ -15,15 +15,10 @@ from typing import NoReturn
 import h9s
 from h9s._pb import core_pb2, meta_pb2
 from h9s.api import conditions
-from h9s.api.access import token_volume
-from h9s.api.backups import backups
-from h9s.api.cluster.components import PRESSURE_FEATURE, RUNTIME_READY
-from h9s.api.images import loaded_images
-from h9s.api.network import client_addresses
+from h9s.api.cluster.components import RUNTIME_READY
 from h9s.api.nodes import scrape_ports
-from h9s.api.stacks import docker_view, stack_labels
-from h9s.api.volumes import host_folders, replication, smb, snapshots, storage
-from h9s.api.workloads.pods import OWN_RESOURCES_FEATURE
+from h9s.api.nodes.released_clients import DECLARED_FEATURES
+from h9s.api.volumes import snapshots, storage
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import (
@@ -83,20 +78,7 @@ def node_status(
     status = core_pb2.NodeStatus(
         capacity=_quantities(capacity, has_disk=has_disk),
         allocatable=_quantities(allocatable(capacity, settings.eviction), has_disk=has_disk),
-        declared_features=[
-            token_volume.NODE_FEATURE,
-            loaded_images.NODE_FEATURE,
-            PRESSURE_FEATURE,
-            RUNTIME_READY,
-            stack_labels.NODE_FEATURE,
-            replication.NODE_FEATURE,
-            smb.NODE_FEATURE,
-            backups.NODE_FEATURE,
-            client_addresses.NODE_FEATURE,
-            host_folders.NODE_FEATURE,
-            docker_view.NODE_FEATURE,
-            OWN_RESOURCES_FEATURE,
-        ],
+        declared_features=DECLARED_FEATURES,
         addresses=[
             core_pb2.NodeAddress(type="InternalIP", address=settings.address),
             core_pb2.NodeAddress(type="Hostname", address=settings.node_name),

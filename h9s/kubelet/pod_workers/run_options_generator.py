@@ -22,7 +22,7 @@ from h9s.api.volumes.host_folders import FOLDER_MISSING
 from h9s.api.workloads import pods
 from h9s.api.workloads.config_changes import CONFIG_CHANGE
 from h9s.client.caches.object_watches import ObjectReader
-from h9s.errors import H9sError, InvalidError, NotFoundError, UnsupportedError
+from h9s.errors import H9sError, InvalidError, NotFoundError
 from h9s.kubelet.containers import environment as env
 from h9s.kubelet.containers import etc_files
 from h9s.kubelet.containers.annotated import name_servers
@@ -285,8 +285,7 @@ class RunOptionsGenerator:
                 try:
                     tokens[spec] = await self._tokens.get(pod, spec, stored=stored)
                 except H9sError as error:
-                    # UnsupportedError: the apiservers are of a version whose pods ran without tokens.
-                    if not (token_volume.is_automatic(volume) or isinstance(error, UnsupportedError)):
+                    if not token_volume.is_automatic(volume):
                         raise VolumeError(f"volume {volume.name!r} has no token: {error.message}") from error
                     no_token.append(f"{error.message}; volume {volume.name!r} gets it later")
         root_ca = {token_volume.ROOT_CA_CONFIG_MAP: self._tokens.root_ca(pod.metadata.uid)}

@@ -15,14 +15,13 @@ from typing import NoReturn
 from weakref import WeakValueDictionary
 
 from h9s._pb.replication_pb2 import ReplicatedVolume
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.volumes import replication
 from h9s.api.volumes.replication_records import awaited_nodes
 from h9s.client import operations
 from h9s.client.informer import Informer
 from h9s.concurrency.periods import until_beat
 from h9s.concurrency.time_limit import is_set_within, time_limit
-from h9s.errors import ConflictError, H9sError, InvalidError, NotFoundError, TimeoutExpiredError
+from h9s.errors import ConflictError, H9sError, NotFoundError, TimeoutExpiredError
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.context import NodeContext
 from h9s.kubelet.replication import decide, turns
@@ -439,13 +438,7 @@ class ReplicationManager:
     async def _follow_records(self) -> NoReturn:
         while not await _succeeds(self._rollbacks.check):  # noqa: ASYNC110  only another attempt can tell
             await asyncio.sleep(_RESTLESS_SECONDS)
-        while True:
-            try:
-                await self._records.run()
-            except InvalidError as error:
-                if not is_unknown_kind(error):
-                    raise
-            await asyncio.sleep(_SURVEY_SECONDS)
+        await self._records.run()
 
     async def _survey(self) -> NoReturn:
         while True:

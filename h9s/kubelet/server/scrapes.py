@@ -21,7 +21,7 @@ from h9s.client.client import Client
 from h9s.client.http.tls import load_credential
 from h9s.concurrency.time_limit import time_limit
 from h9s.concurrency.waiting import until_readable
-from h9s.errors import H9sError, UnsupportedError
+from h9s.errors import H9sError
 from h9s.monitoring.exposition import CONTENT_TYPE
 from h9s.pki import make_csr
 
@@ -145,7 +145,5 @@ class ScrapeServer:
                     review.reason,
                 )
             return HTTPStatus.OK, await self._gzipped(path)
-        except UnsupportedError:
-            return HTTPStatus.SERVICE_UNAVAILABLE, "tokens cannot be checked until all servers are upgraded"
         except H9sError as error:
             return HTTPStatus.SERVICE_UNAVAILABLE, error.message

@@ -12,7 +12,7 @@ from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.revisions import may_be_restored
 from h9s.api.volumes import snapshots
 from h9s.client.client import Client
-from h9s.client.informer import Informer, follow_new_kind
+from h9s.client.informer import Informer
 from h9s.errors import H9sError, NotFoundError
 from h9s.kubelet.kernel.remove_tree import remove_tree
 from h9s.kubelet.volume_snapshots.jobs import Jobs, job_of
@@ -53,7 +53,7 @@ class VolumeSnapshotManager:
         async with asyncio.TaskGroup() as group:
             for informer in informers:
                 informer.add_handler(lambda _old, _new: self._changed.set())
-                group.create_task(follow_new_kind(informer), name=informer.cls.__name__)
+                group.create_task(informer.run(), name=informer.cls.__name__)
             # Before that, every archive would look like garbage.
             for informer in informers:
                 await informer.synced.wait()

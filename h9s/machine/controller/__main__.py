@@ -19,7 +19,7 @@ from h9s.client.access.certificate_renewal import CertificateRenewal
 from h9s.client.cluster.gateways import GatewayWatch
 from h9s.client.daemons.configuration import load_checked
 from h9s.client.events import EventRecorder
-from h9s.client.informer import Informer, follow_new_kind
+from h9s.client.informer import Informer
 from h9s.clock import SystemClock, system_random
 from h9s.errors import H9sError, UsageError
 from h9s.ingress.acme.permission import allow_acme
@@ -135,7 +135,7 @@ async def _serve(
             system=System(settings, layout, virtual_addresses, interface=interface, is_server=is_server),
             measure=partial(Measurement, client, send=partial(send_probe, node_port=settings.ports.howbelet)),
         )
-        group.create_task(follow_new_kind(maintenances), name="maintenances")
+        group.create_task(maintenances.run(), name="maintenances")
         group.create_task(participant.run(), name="reboots and drills")
         group.create_task(report_settings(client, identity, settings, layout), name="settings")
         if not settings.ingress or (is_server and not settings.worker):

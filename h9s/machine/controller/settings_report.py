@@ -12,7 +12,6 @@ from typing import NoReturn
 from h9s._pb.cluster_settings_pb2 import MachineDefaults, MachineReport
 from h9s._pb.core_pb2 import Node
 from h9s.api.cluster.cluster_settings import REPORT_ANNOTATION
-from h9s.api.kinds import SETTINGS_LEVEL
 from h9s.api.machines.machine_defaults import with_report
 from h9s.api.manifests import json_mapping
 from h9s.client.client import Client
@@ -69,7 +68,7 @@ async def store_report(admin: Client, report: MachineReport) -> bool:
     stored = await read_cluster_settings(admin)
     cluster = await admin.cluster_status()
     members = {each.id for each in cluster.replicas}
-    if cluster.feature_level < SETTINGS_LEVEL or report.name not in members:
+    if report.name not in members:
         return False
     voters = {each.id for each in cluster.replicas if each.voter}
     wanted = with_report(stored, report, members=members, voters=voters)

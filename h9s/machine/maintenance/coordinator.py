@@ -18,7 +18,7 @@ from h9s.api.backups import generations
 from h9s.api.machines import maintenance
 from h9s.client import operations
 from h9s.client.client import Client
-from h9s.client.informer import Informer, follow_new_kind
+from h9s.client.informer import Informer
 from h9s.client.machines.maintenance_plans import plan_absence
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
@@ -55,7 +55,7 @@ class Coordinator:
         """Run until cancelled."""
         await self._requests.synced.wait()
         async with asyncio.TaskGroup() as group:
-            group.create_task(follow_new_kind(self._settings), name="cluster settings")
+            group.create_task(self._settings.run(), name="cluster settings")
             while True:
                 self._changed.clear()
                 try:

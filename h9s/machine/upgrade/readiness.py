@@ -74,6 +74,4 @@ def _is_current(replica: cluster_pb2.Replica, leader: cluster_pb2.ClusterStatusR
     """Return whether a replica has the whole log, as the leader knows."""
     if replica.id == leader.replica_id:
         return True
-    # Older versions tell only the number of entries.
-    caught_up = replica.caught_up if replica.HasField("caught_up") else replica.lag_entries == 0
-    return replica.connected and caught_up
+    return replica.connected and replica.caught_up

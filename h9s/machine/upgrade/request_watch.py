@@ -5,7 +5,6 @@ That process does not belong to the machine controller, which the upgrade restar
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import random
 import subprocess
@@ -21,15 +20,12 @@ from h9s.client.client import Client
 from h9s.client.informer import list_and_watch
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff
-from h9s.errors import ForbiddenError, InvalidError
+from h9s.errors import InvalidError
 from h9s.machine.upgrade.lease import release_lease
 from h9s.machine.upgrade.upgrade_request import UpgradeRequest, read_answer
 from h9s.machine_parts.layout import Layout
 
 logger = logging.getLogger(__name__)
-
-#: How long to wait for servers of an older version to be upgraded, from one attempt to the next.
-_OLD_SERVERS_SECONDS = 60.0
 
 
 def start_upgrade() -> None:
@@ -60,18 +56,9 @@ class RequestWatch:
 
     async def run(self) -> NoReturn:
         """Run until cancelled."""
-        while True:
-            try:
-                await list_and_watch(
-                    self._read,
-                    self._watch,
-                    client=self._client,
-                    backoff=self._backoff,
-                    name="orders to upgrade",
-                )
-            except ForbiddenError as error:
-                logger.info("the servers have an older version, and give no orders yet: %s", error.message)
-                await asyncio.sleep(_OLD_SERVERS_SECONDS)
+        await list_and_watch(
+            self._read, self._watch, client=self._client, backoff=self._backoff, name="orders to upgrade"
+        )
 
     async def _read(self) -> None:
         # Nodes may not list ConfigMaps, and a request that does not exist has no revision.

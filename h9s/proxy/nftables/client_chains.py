@@ -62,14 +62,11 @@ def client_chains(table: str, paths: ClientPaths, pod_range: str) -> str:
     device = device_name(table)
     ends = {end for _, end in paths.peers}
     marks = (f"{hardware_address(end)} : {mark_of(end, pod_range)}" for end in ends)
-    closed = (f"{address} . {protocol.lower()} . {port}" for protocol, (address, port) in paths.closed)
     is_tunnel = f"udp dport {PORT} @th,96,24 {tunnel_number(pod_range)}"
     is_kept = f"ct mark & {MARK_MASK} == {ENTERED_HERE}"
     return f"""
 table {FAMILY} {table} {{
   set {NODE_SOURCES} {{ type ipv4_addr; {_elements(paths.node_sources)} }}
-  set older-sources {{ type ipv4_addr; {_elements(paths.older_sources)} }}
-  set closed-to-older {{ type ipv4_addr . inet_proto . inet_service; {_elements(closed)} }}
   set tunnel-ends {{ type ipv4_addr; {_elements(map(str, ends))} }}
   map entered-at {{ type ether_addr : mark; {_elements(marks)} }}
 
@@ -95,7 +92,6 @@ table {FAMILY} {table} {{
     type filter hook prerouting priority -80; policy accept;
     {is_tunnel} ip saddr != @tunnel-ends drop
     {is_tunnel} iifname "h9s-*" drop
-    ip saddr @older-sources ct status & dnat == 0 ip daddr . meta l4proto . th dport @closed-to-older drop
     iifname "{device}" jump from-tunnel
     {is_kept} meta mark set ct mark
   }}

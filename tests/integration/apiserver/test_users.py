@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import time
 from contextlib import aclosing
-from dataclasses import replace
 
 import pytest
 
@@ -15,16 +14,12 @@ from h9s._pb.access_pb2 import BoundObject, Delegation, RequestInfo, User, UserI
 from h9s._pb.config_pb2 import ConfigMap, Secret, ServiceAccount
 from h9s.apiserver.auth import users
 from h9s.apiserver.rpc import user_streams
-from h9s.client.connection import delegation
-from h9s.client.connection.delegation import metadata_of
-from h9s.client.connection.transport import TOKEN_KEYS, USER_NAME_KEY, USER_ROLE_KEY
 from h9s.errors import (
     ConflictError,
     ForbiddenError,
     InvalidError,
     NotFoundError,
     UnauthenticatedError,
-    UnsupportedError,
 )
 from h9s.monitoring.certificates import CertificateInfo
 from tests.integration.apiserver.serving import CA, CLOCK, serving
@@ -242,30 +237,6 @@ async def test_each_commit_of_a_stream_is_judged_by_its_own_request(admin, gatew
     with pytest.raises(ForbiddenError, match="cannot patch"):
         await write_on_a_stream(asking("patch"), "b")
     await write_on_a_stream(asking("create"), "b")
-
-
-def test_an_older_apiserver_takes_only_an_admin_for_an_admin():
-    def named_role(**fields):
-        metadata = dict(metadata_of(Delegation(**fields)))
-        assert metadata[USER_NAME_KEY]
-        return metadata[USER_ROLE_KEY].decode()
-
-    admin = {"name": "root", "role": pki.ROLE_ADMIN}
-    assert named_role(**admin, request=RequestInfo(verb="get")) == pki.ROLE_ADMIN
-    for fields in (
-        {**admin, "impersonate": UserInfo()},
-        {"token": "t"},
-        {"impersonate": UserInfo(username="a")},
-    ):
-        assert named_role(**fields) == pki.ROLE_USER
-
-
-async def test_impersonation_is_not_sent_to_an_apiserver_that_could_ignore_it(admin, monkeypatch):
-    monkeypatch.setattr(delegation, "TOKEN_KEYS", replace(TOKEN_KEYS, path="/h9s.v1.Unknown/Call"))
-    as_boss = admin.delegated(Delegation(impersonate=UserInfo(username="boss", groups=["system:masters"])))
-    for call in (write_on_a_stream(as_boss, "a"), anext(as_boss.watch(ConfigMap, after_revision=1))):
-        with pytest.raises(UnsupportedError, match="too old for impersonation"):
-            await call
 
 
 async def create_pod(admin, name, *, node="n1"):

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import base64
-import copy
 import json
 
 from h9s.apiserver.rpc import history as history_service
-from h9s.client.connection.calls import Calls
 from h9s.syntax.names import LAST_APPLIED
 from tests.integration.gateway.custom.widgets import WIDGETS, define, widget
 from tests.integration.gateway.objects import (
@@ -222,27 +220,6 @@ async def test_an_object_of_a_deleted_namespace_returns_only_together_with_it(ht
     spec["objects"].append({"kind": "Namespace", "name": "shop"})
     await created(https, f"{OWN}/undos", {"spec": spec})
     assert (await https.get(f"{namespace}/configmaps/a")).status == 200
-
-
-async def test_apiservers_that_know_no_filter_and_no_times_of_revisions(https, monkeypatch):
-    await created(https, "/api/v1/namespaces", {"metadata": {"name": "other"}})
-    selector = f"from={await latest(https)}"
-    await created(https, "/api/v1/namespaces/other/configmaps", config_map("there"))
-    await created(https, LEASES, {"metadata": {"name": "noise"}})
-    for name in "abc":
-        await created(https, MAPS, config_map(name))
-    call_any = Calls.call_any
-
-    async def without_new_fields(calls, method, request, **options):
-        request = copy.deepcopy(request)
-        new = {"ResolveRequest": ("revision", "oldest"), "RevisionsRequest": ("filter",)}
-        for field in new.get(request.DESCRIPTOR.name, ()):
-            request.ClearField(field)
-        return await call_any(calls, method, request, **options)
-
-    monkeypatch.setattr(Calls, "call_any", without_new_fields)
-    assert await changes(https, "namespaces/default/revisions", selector) == [f"created {x}" for x in "cba"]
-    assert "too old to tell the time" in (await https.get(f"{OWN}/history/oldest")).json["message"]
 
 
 async def test_an_undo_that_is_refused_for_one_object_changes_none(https, client, gateway):

@@ -12,12 +12,11 @@ from google.protobuf import descriptor_pool
 from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import config_pb2
-from h9s.apiserver.auth import authentication
 from h9s.apiserver.rpc import objects
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.apiserver.server import SERVICES
 from h9s.client.connection import grpc_transport
-from h9s.client.connection.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY, NotConnectedError
+from h9s.client.connection.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY
 from h9s.client.operations import key_of
 from h9s.errors import ForbiddenError, InvalidError
 from tests.builders.configuration import config_map
@@ -152,12 +151,6 @@ async def test_a_user_is_named_once_and_in_full(apiserver):
             with pytest.raises(grpc.aio.AioRpcError) as raised:
                 await channel.unary_unary(STATUS.path)(b"", metadata=tuple(metadata))
             assert raised.value.code() is grpc.StatusCode.UNAUTHENTICATED
-
-
-async def test_an_apiserver_that_knows_no_gateways_counts_as_unreachable(apiserver, own, monkeypatch):
-    monkeypatch.setattr(authentication, "ROLES", (pki.ROLE_ADMIN,))
-    with pytest.raises(NotConnectedError, match="too old for gateways"):
-        await own.on_behalf_of(ALICE).cluster_status(apiserver.address)
 
 
 async def test_only_gateways_announce_themselves_and_only_with_an_address(own, client):

@@ -19,7 +19,7 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb.access_pb2 import AskProviderRequest
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s.api.access.oidc import NAMESPACE, OIDC_LEVEL, PROVIDER_PATH, SECRET_NAME
+from h9s.api.access.oidc import NAMESPACE, PROVIDER_PATH, SECRET_NAME
 from h9s.apiserver.oidc import http
 from h9s.apiserver.rpc.providers import MAX_STEPS_OF_A_NETWORK
 from h9s.cli.errors import CommandError
@@ -30,7 +30,7 @@ from h9s.cli.session import Session
 from h9s.client import Client
 from h9s.client.cluster.settings import read_settings
 from h9s.config import ClientConfig
-from h9s.errors import ForbiddenError, InvalidError, RefusedError, UnauthenticatedError, UnsupportedError
+from h9s.errors import ForbiddenError, InvalidError, RefusedError, UnauthenticatedError
 from h9s.gateway.tls import _server_context
 from h9s.settings.document import as_yaml
 from h9s.settings.table import Oidc
@@ -206,9 +206,9 @@ async def test_a_login_at_the_apiservers_port_is_told_the_right_one(client):
             await asyncio.to_thread(Gateways(client.config.servers, ca.certificate).ask, "begin")
 
 
-async def test_a_trial_names_the_fault(apiserver, client, provider, monkeypatch):
-    async def refuses(message: str, error=RefusedError, **changes) -> None:
-        with pytest.raises(error, match=message):
+async def test_a_trial_names_the_fault(client, provider, monkeypatch):
+    async def refuses(message: str, **changes) -> None:
+        with pytest.raises(RefusedError, match=message):
             await client.sessions.try_provider(replace(provider.setting, **changes).data())
 
     assert "no device flow" in (await client.sessions.try_provider(provider.setting.data())).warnings[0]
@@ -222,8 +222,6 @@ async def test_a_trial_names_the_fault(apiserver, client, provider, monkeypatch)
     provider.is_answering.clear()
     monkeypatch.setattr(http, "TIMEOUT_SECONDS", expiring(0.05))
     await refuses("did not respond")
-    monkeypatch.setattr(apiserver.store, "cluster_level", lambda: OIDC_LEVEL - 1)
-    await refuses("until all apiservers are upgraded", UnsupportedError)
 
 
 async def test_writing_secrets_is_not_enough_to_set_the_provider(apiserver, gateway, client):

@@ -7,7 +7,6 @@ import json
 import re
 import ssl
 from contextlib import closing
-from dataclasses import replace
 from http.client import HTTPConnection
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,7 +17,7 @@ from aiohttp import web
 from click.testing import CliRunner
 
 from h9s import pki
-from h9s.api.access.oidc import PROVIDER_PATH, USER_INFO_LEVEL
+from h9s.api.access.oidc import PROVIDER_PATH
 from h9s.cli.login import flows
 from h9s.cli.root import howbectl
 from h9s.config import ClientConfig
@@ -184,12 +183,3 @@ async def test_claims_from_user_info_end_with_their_token_and_with_the_setting(s
     assert "Signed in as oidc:alice@example.com," in await site.login()
     site.provider.account["groups"] = [f"group-{number}" for number in range(400)]
     assert "too many groups" in await site.login(fails=True)
-
-
-@pytest.mark.parametrize("name", ["Authelia"])
-async def test_nobody_gets_a_token_that_an_older_apiserver_would_refuse(site, apiserver, monkeypatch):
-    monkeypatch.setattr(apiserver.store, "cluster_level", lambda: USER_INFO_LEVEL - 1)
-    assert "until all apiservers are upgraded" in await site.login(fails=True)
-    site.provider.habits = replace(site.provider.habits, only_in_user_info=("groups",))
-    await site.login()
-    assert await site.who(await site.token()) == ["oidc:alice"]

@@ -12,10 +12,10 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb.access_pb2 import Delegation, RequestInfo, User, UserInfo
 from h9s._pb.coordination_pb2 import Lease
-from h9s.api.access.sessions import LINK_SECONDS, SESSION_SECONDS, SESSIONS_LEVEL
+from h9s.api.access.sessions import LINK_SECONDS, SESSION_SECONDS
 from h9s.apiserver.auth import session_leases, sessions
 from h9s.client import operations
-from h9s.errors import ForbiddenError, UnavailableError, UnsupportedError
+from h9s.errors import ForbiddenError, UnavailableError
 from h9s.monitoring.certificates import CertificateInfo
 from tests.integration.apiserver.serving import CLOCK
 from tests.integration.apiserver.users import allow, client_with, create_account, create_user
@@ -229,12 +229,6 @@ async def test_bad_requests_are_refused(browser):
         assert (await browser.request("POST", SESSION, data=body)).status == status, body
     assert (await browser.get(SESSION)).status == 405
     assert (await browser.request("DELETE", SESSION)).status == 401
-
-
-async def test_there_are_no_links_beside_older_apiservers(apiserver, client, monkeypatch):
-    monkeypatch.setattr(apiserver.store, "cluster_level", lambda: SESSIONS_LEVEL - 1)
-    with pytest.raises(UnsupportedError, match="until all apiservers are upgraded"):
-        await new_code(client)
 
 
 async def test_an_administrators_session_needs_no_majority(apiserver, client, browser, monkeypatch):

@@ -10,7 +10,6 @@ import pytest
 from h9s import pki
 from h9s._pb import api_pb2, api_pb2_grpc, core_pb2, meta_pb2
 from h9s.client import Client
-from h9s.errors import UnsupportedError
 from h9s.gateway.own_api import usage
 from tests.builders.access import binding, role, rule
 from tests.integration.apiserver.serving import CA
@@ -100,14 +99,9 @@ async def test_a_table_has_cpu_in_thousandths_as_kubectl_top(https, monkeypatch,
     assert answer.json["rows"][0]["cells"] == ["new", shown, shown, "1Mi", "1Mi", "0s"]
 
 
-async def test_too_many_objects_are_refused_and_old_apiservers_warned_of(https, monkeypatch):
-    async def unknown(*_, **__):
-        raise UnsupportedError("no such method")
-
+async def test_too_many_objects_are_refused(https, monkeypatch):
     monkeypatch.setattr(usage, "MAX_OBJECTS", 3)
-    monkeypatch.setattr(Client, "usage_history", unknown)
     assert (await https.get(PODS)).json["message"] == "4 pods match, but at most 3 may: use a selector"
-    assert "the apiservers are too old" in (await https.get(f"{PODS}/new")).headers["Warning"]
 
 
 @pytest.mark.parametrize("measured", ["pods", "nodes"])

@@ -18,7 +18,7 @@ from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import core_pb2
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api.images.loaded_images import NODE_FEATURE, object_name
+from h9s.api.images.loaded_images import object_name
 from h9s.apiserver.nodes.node_monitor import NodeMonitor
 from h9s.cli.errors import CommandError
 from h9s.cli.resources.images import load_and_wait
@@ -79,7 +79,6 @@ class Node:
         node.status.addresses.add(type="InternalIP", address="127.0.0.1")
         node.status.daemon_endpoints.kubelet_endpoint.port = port
         node.status.node_info.operating_system, node.status.node_info.architecture = "linux", architecture
-        node.status.declared_features.append(NODE_FEATURE)
         await self._admin.update_status(node)
 
     async def stop(self) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from h9s._pb import config_pb2, core_pb2, network_pb2, networking_pb2
 from h9s.api.kinds import kind_of
-from h9s.api.network.cluster_network import NODE_FEATURES, TRANSPORT_LEVEL
+from h9s.api.network.cluster_network import NODE_FEATURES
 from h9s.api.objects import object_key
 from h9s.apiserver.admission.transport import require_possible
 from h9s.apiserver.auth.authorization import authorize_read, authorize_reference
@@ -82,20 +82,13 @@ def test_only_administrators_write_it_and_nobody_deletes_it():
 
 
 @virtual
-async def test_a_new_cluster_trusts_no_network_and_an_upgraded_one_keeps_its_routed_access(monkeypatch):
+async def test_a_new_cluster_trusts_no_network_and_an_upgraded_one_keeps_its_routed_access():
     assert (default_network().spec.transport, [*default_network().spec.trusted_networks]) == ("direct", [])
-    cluster, level = Cluster(), TRANSPORT_LEVEL - 1
-    monkeypatch.setattr(cluster.store, "cluster_level", lambda: level)
+    cluster = Cluster()
     network = default_network()
     network.spec.ClearField("transport")
     await cluster.commit(create(network), caller=SYSTEM)
-    completed = asyncio.create_task(complete_network(cluster.store, cluster.committer))
-    await asyncio.sleep(10)
-    assert cluster.get(network).spec == network.spec
-    with pytest.raises(RefusedError, match="until every replica"):
-        await cluster.commit(update(with_transport("vxlan")))
-    level = TRANSPORT_LEVEL
-    await completed
+    await complete_network(cluster.store, cluster.committer)
     spec = cluster.get(network).spec
     assert (spec.transport, [*spec.trusted_networks]) == ("direct", ["0.0.0.0/0"])
 
@@ -120,8 +113,6 @@ async def test_an_update_that_does_not_know_the_transport_changes_neither_it_nor
 @pytest.mark.parametrize(
     ("features", "transport", "refusal"),
     [
-        ([], "vxlan", "node n1 runs an older h9s"),
-        ([], "wireguard", "node n1 runs an older h9s"),
         (["vxlan"], "wireguard", "node n1 has no WireGuard.*install wireguard-go"),
         (["vxlan"], "vxlan", ""),
         (["vxlan", "wireguard"], "wireguard", ""),
@@ -157,9 +148,9 @@ def test_wireguard_is_refused_for_two_howbelets_on_one_of_several_machines():
 
     change = with_transport("wireguard").spec, default_network().spec
     twins = [node("n1", "192.0.2.1"), node("n2", "192.0.2.1")]
-    require_possible(*change, twins, cluster_level=TRANSPORT_LEVEL)
+    require_possible(*change, twins)
     with pytest.raises(RefusedError, match="nodes n1, n2 share a machine"):
-        require_possible(*change, [*twins, node("n3", "192.0.2.3")], cluster_level=TRANSPORT_LEVEL)
+        require_possible(*change, [*twins, node("n3", "192.0.2.3")])
 
 
 def test_allocations_are_the_apiservers_own_and_everybody_sees_them():

@@ -5,14 +5,12 @@ import random
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
-import pytest
-
 from h9s._pb import cluster_pb2
 from h9s._pb.coordination_pb2 import Lease
 from h9s.apiserver.system_objects.identity_leases import IdentityLeases
 from h9s.cli.cluster_status import is_renewed
 from h9s.client import Client, LeaderElection
-from h9s.client.daemons.identity_lease import DURATION_SECONDS, KEEP_ALIVE_SECONDS, IdentityLease
+from h9s.client.daemons.identity_lease import KEEP_ALIVE_SECONDS, IdentityLease
 from h9s.client.election import CONTROL_LOOP_TIMINGS, NAMESPACE
 from h9s.client.operations import create, delete, update
 from h9s.concurrency.tasks import cancel_and_wait
@@ -22,6 +20,9 @@ from h9s.store.state_machine import RENEWALS_LEVEL
 from tests.builders.leases import lease
 from tests.builders.metadata import namespace
 from tests.unit.apiserver.support import ADMIN, NODE_1, SCHEDULER, Cluster, virtual
+
+#: After this time without a sign of life, the leader has ended a process's Lease.
+SILENT_SECONDS = 40
 
 
 class Leader(Cluster):
@@ -99,19 +100,14 @@ async def test_a_process_counts_as_running_with_two_writes_an_hour_and_is_gone_w
         assert leader.running() == {}
 
 
-@pytest.mark.parametrize("level", [RENEWALS_LEVEL - 1, RENEWALS_LEVEL])
 @virtual
-async def test_a_process_that_is_cut_off_is_silent_until_it_returns(level):
+async def test_a_process_that_is_cut_off_is_silent_until_it_returns():
     async with running_leader() as leader:
-        leader.store.cluster_level = lambda: level
-        if level < RENEWALS_LEVEL:
-            # An older leader ends no Lease.
-            await cancel_and_wait(*leader.tasks)
         await leader.start_process()
         await asyncio.sleep(100)
         assert leader.running() == {"m1": True}
         leader.is_reachable = False
-        await asyncio.sleep(DURATION_SECONDS)
+        await asyncio.sleep(SILENT_SECONDS)
         assert leader.running() == {"m1": False}
         leader.is_reachable = True
         await asyncio.sleep(KEEP_ALIVE_SECONDS + 1)
@@ -128,7 +124,7 @@ async def test_a_new_leader_blames_no_running_process_and_finds_one_that_is_lost
         assert (leader.running(), leader.store.revision) == ({"m1": True}, before)
         leader.is_reachable = False
         await leader.elect(2)
-        await asyncio.sleep(DURATION_SECONDS - 2)
+        await asyncio.sleep(SILENT_SECONDS - 2)
         assert leader.running() == {"m1": False}
 
 

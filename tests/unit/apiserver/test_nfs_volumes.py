@@ -1,35 +1,13 @@
 """Which nfs volumes are stored, and when."""
 
 import pytest
-from google.protobuf.timestamp_pb2 import Timestamp
 
-from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.api.manifests.unsupported_fields import ignored_fields
 from h9s.api.validation import validate_create, validate_update
-from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
-from h9s.apiserver.commit.transactions import build_transaction
-from h9s.client.operations import create
-from tests.unit.apiserver.network_shares import CRON_JOB, NFS, POD, made
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, CommitPath
+from tests.unit.apiserver.network_shares import POD, made
 
 VOLUME = """{kind: PersistentVolume, metadata: {name: a},
   spec: {accessModes: [ReadWriteMany], capacity: {storage: 1Gi}, mountOptions: [hard], SOURCE}}"""
-
-
-@pytest.mark.parametrize("text", [POD, CRON_JOB, VOLUME])
-def test_they_wait_for_the_upgrade_of_all_replicas(text):
-    world = CommitPath()
-    context = Context(ADMIN, Timestamp(seconds=world.now), world.rng, SEED, FIXED_ROLES)
-
-    def build(source, level):
-        at_level = context._replace(cluster_level=lambda: level)
-        return build_transaction([create(made(text, source))], world.machine.view(), at_level)
-
-    refusal = build(NFS, APPLICATIONS_LEVEL - 1)
-    assert isinstance(refusal, Rejection)
-    assert "nfs volumes cannot be stored until every replica" in refusal.error.message
-    assert isinstance(build(NFS, APPLICATIONS_LEVEL), PreparedTransaction)
-    assert isinstance(build("hostPath: {path: /srv}", APPLICATIONS_LEVEL - 1), PreparedTransaction)
 
 
 @pytest.mark.parametrize("text", [POD, VOLUME])

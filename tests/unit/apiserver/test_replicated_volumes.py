@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.api.manifests.unsupported_fields import ignored_fields
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes import storage
 from h9s.api.volumes.last_copies import ALLOW_LAST_COPY
-from h9s.apiserver.admission.replicated_volumes import claim_warning
-from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.client.operations import create, delete, update, update_status
 from h9s.controllers.replication.decide import decide
 from h9s.controllers.replication.observed import ObservedVolume
@@ -154,6 +151,3 @@ def test_a_claim_that_will_get_no_volume_is_warned(world):
     for fine in (database_claim(), database_claim("ReadWriteMany", storage_class_name="nfs")):
         assert not world.decide(create(fine)).warnings
     assert not ignored_fields(replicated_class())
-    assert "every server" in claim_warning(
-        database_claim(), ReadWriteSet(world.machine.view()), REPLICATION_LEVEL - 1
-    )

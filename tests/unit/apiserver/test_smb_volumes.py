@@ -1,37 +1,16 @@
 """Which SMB volumes are stored, and which nodes get them."""
 
 import pytest
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.config_pb2 import Secret
 from h9s.api.validation import validate_create
-from h9s.api.volumes import smb
 from h9s.api.workloads import pods
 from h9s.apiserver.admission.security.confinement import pod_problems
-from h9s.apiserver.commit.context import Context, PreparedTransaction, Rejection
-from h9s.apiserver.commit.transactions import build_transaction
-from h9s.client.operations import create
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.volumes.smb import smb_export
-from tests.unit.apiserver.network_shares import CRON_JOB, POD, made
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, CommitPath
+from tests.unit.apiserver.network_shares import POD, made
 
 SHARE = "csi: {driver: smb.csi.k8s.io, volumeAttributes: {source: //nas/a, secretName: login}}"
-
-
-@pytest.mark.parametrize("text", [POD, CRON_JOB])
-def test_they_wait_for_the_upgrade_of_all_servers(text):
-    world = CommitPath()
-    context = Context(ADMIN, Timestamp(seconds=world.now), world.rng, SEED, FIXED_ROLES)
-
-    def build(level):
-        at_level = context._replace(cluster_level=lambda: level)
-        return build_transaction([create(made(text, SHARE))], world.machine.view(), at_level)
-
-    refusal = build(smb.LEVEL - 1)
-    assert isinstance(refusal, Rejection)
-    assert smb.TOO_OLD in refusal.error.message
-    assert isinstance(build(smb.LEVEL), PreparedTransaction)
 
 
 @pytest.mark.parametrize(

@@ -3,22 +3,16 @@
 from __future__ import annotations
 
 import pytest
-from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import config_pb2, core_pb2
 from h9s.api import validation
-from h9s.api.access import token_volume
 from h9s.api.access.token_volume import NAME, PATH
 from h9s.api.defaults import set_defaults
-from h9s.api.kinds import EXTENSIONS_LEVEL
-from h9s.apiserver.commit.context import Context, PreparedTransaction
-from h9s.apiserver.commit.transactions import build_transaction
-from h9s.client.operations import create, update, update_status
+from h9s.client.operations import create, update
 from h9s.errors import InvalidError
 from tests.builders.metadata import copy_of, meta
-from tests.builders.nodes import node
 from tests.builders.pods import pod
-from tests.unit.apiserver.support import ADMIN, FIXED_ROLES, SEED, CommitPath
+from tests.unit.apiserver.support import CommitPath
 
 
 def mounts(found: core_pb2.Pod) -> list[list[str]]:
@@ -80,13 +74,11 @@ def test_the_pod_decides_before_its_account(of_pod: bool | None, of_account: boo
     assert volumes(created) == ([NAME] if is_mounted else [])
 
 
-def test_a_pod_from_before_the_upgrade_never_gets_the_volume():
+def test_a_pod_from_before_the_upgrade_never_gets_the_volume(monkeypatch):
     world = CommitPath()
-    context = Context(ADMIN, Timestamp(seconds=world.now), world.rng, SEED, FIXED_ROLES)
-    before = context._replace(cluster_level=lambda: EXTENSIONS_LEVEL - 1)
-    built = build_transaction([create(pod())], world.machine.view(), before)
-    assert isinstance(built, PreparedTransaction)
-    world.apply(built.transaction)
+    with monkeypatch.context() as old_release:
+        old_release.setattr("h9s.apiserver.admission.service_accounts.mount_token", lambda *_: None)
+        world.commit(create(pod()))
     assert volumes(world.commit_one(update(pod(labels={"a": "b"})))) == []
 
 
@@ -107,23 +99,3 @@ def test_the_volume_cannot_be_changed_and_neither_can_the_others():
     for wanted in (changed, with_data("/elsewhere")):
         with pytest.raises(InvalidError, match="cannot be changed"):
             world.commit(update(wanted))
-
-
-@pytest.mark.parametrize(
-    ("runtime", "features", "is_mounted"),
-    [
-        ("process://6", [], False),
-        ("process://6", [token_volume.NODE_FEATURE], True),
-        ("docker://28", [], True),
-    ],
-)
-def test_an_earlier_process_runtime_gets_pods_without_it(runtime: str, features: list[str], is_mounted: bool):
-    world = CommitPath()
-    known = world.commit_one(create(node()))
-    known.status.node_info.container_runtime_version = runtime
-    known.status.declared_features.extend(features)
-    world.commit(update_status(known))
-    waiting = world.commit_one(create(pod()))
-    waiting.spec.node_name = "n1"
-    for bound in world.commit(update(waiting), create(pod("placed", node="n1"))):
-        assert (volumes(bound), mounts(bound)) == (([NAME], [[NAME]]) if is_mounted else ([], [[]]))

@@ -5,10 +5,7 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
-from click.testing import CliRunner
 
 from h9s._pb.api_pb2 import Operation
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup, RestoreStep
@@ -20,12 +17,10 @@ from h9s.api import validation
 from h9s.api.backups import backups, restore_steps, restored_data
 from h9s.api.cluster.components import RUNTIME_READY, SERVICE_PROXY_READY
 from h9s.api.manifests.codec import load_manifests, to_dict
-from h9s.backups import isolation, objects
+from h9s.backups import objects
 from h9s.backups.inventory import Inventory
 from h9s.backups.present import Present
 from h9s.backups.restore_plan import RestorePlan
-from h9s.cli.commands.backup import restore as command
-from h9s.cli.root import howbectl
 from h9s.controllers.volumes.classes import local_path_class
 from h9s.errors import RefusedError
 from tests.builders.backups import backup_node, claim_with_volume, pod_with_claims
@@ -227,31 +222,9 @@ def test_a_folder_inside_a_restored_one_does_not_stay():
     assert not restored_data.beside([web], {"claim other"})
 
 
-def test_a_copy_is_kept_from_its_machine_and_the_plan_names_nodes_that_are_too_old_for_that():
-    old, new = enforcing("old"), enforcing("new")
-    for each, features in ((old, []), (new, [RUNTIME_READY])):
-        each.status.node_info.kubelet_version, each.status.declared_features[:] = "v1", features
-    assert isolation.gaps([old, new], ())[0].endswith("on nodes with an older h9s: old")
+def test_a_copy_is_kept_from_its_machine():
     written = NetworkPolicy.FromString(Copy(app()).writes[0].object.value)
     assert written.metadata.annotations[backups.GUARD_MACHINE] == "true"
-
-
-@pytest.mark.parametrize(("options", "is_made"), [("", False), ("--reach all", True)])
-def test_a_server_that_cannot_isolate_makes_a_copy_only_if_told(options, is_made, monkeypatch):
-    confirmed = []
-
-    async def plan(_, spec, *, joins):
-        return BackupRestore(spec=spec, status={"phase": backups.PLANNED, "steps": ["create service/db"]})
-
-    async def finish(_, restore, *, goes_on):
-        confirmed.append(goes_on)
-        return restore
-
-    monkeypatch.setattr(command, "run", lambda _session, work, _runner: asyncio.run(work(None)))
-    monkeypatch.setattr(command, "_propose_restore", plan)
-    monkeypatch.setattr(command, "_finish", finish)
-    done = CliRunner().invoke(howbectl, f"backup restore monday -n shop --as copy {options}")
-    assert (confirmed, "too old to keep the copy" in done.output) == ([is_made], not is_made)
 
 
 def test_the_restore_of_a_stack_names_the_external_volumes_that_it_leaves_out():

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, BackupTarget, ClusterBackup
+from h9s._pb.cluster_backups_pb2 import BackupTarget, ClusterBackup
 from h9s.api.backups import backups
 from h9s.api.backups.backup_removal import Removal, removal_of
-from h9s.diagnosis.rules import diagnose
-from h9s.diagnosis.snapshot import Snapshot
 
 
 def backup(
@@ -45,19 +43,3 @@ def test_a_backup_without_data_or_target_is_only_an_object_but_a_running_one_is_
 def test_the_backup_of_another_cluster_is_refused_with_the_command_that_removes_it(target):
     refusal = removal_of(backup("monday", owner="them"), target, []).refusal
     assert refusal.endswith("`h9s prune-backups '/mnt/our backups' --backup monday`")
-
-
-@pytest.mark.parametrize(
-    ("spec", "steps", "label"),
-    [
-        ({"copy_to": "copy"}, [], "Not isolated"),
-        ({"copy_to": "copy"}, [f"{backups.REACHES} only itself"], "Planned"),
-        ({"copy_to": "copy", "reach": [backups.REACH_ALL]}, [], "Planned"),
-        ({"copy_to": "copy", "claim_name": "data"}, [], "Planned"),
-        ({}, [], "Planned"),
-    ],
-)
-def test_a_plan_that_would_not_isolate_a_copy_does_not_count_as_planned(spec, steps, label):
-    restore = BackupRestore(spec=BackupRestoreSpec(namespace="shop", **spec))
-    restore.status.phase, restore.status.steps[:] = backups.PLANNED, steps
-    assert diagnose(restore, Snapshot(0)).label == label

@@ -11,6 +11,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, Backup
 from h9s.api.backups import backups, restore_steps
 from h9s.cli.commands.backup import restore as command
 from h9s.cli.root import howbectl
+from h9s.cli.session import Session
 from h9s.diagnosis.rules import diagnose
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.errors import RefusedError
@@ -91,7 +92,7 @@ def test_a_plan_that_an_older_server_has_cut_off_replaces_nothing(status, option
         confirmed.append((goes_on, diagnose(restore, Snapshot(0)).label))
         return restore
 
-    monkeypatch.setattr(command, "run", lambda _session, work, _runner: asyncio.run(work(None)))
+    monkeypatch.setattr(Session, "run", lambda _session, work, _runner: asyncio.run(work(None)))
     monkeypatch.setattr(command, "_propose_restore", plan)
     monkeypatch.setattr(command, "_finish", finish)
     done = CliRunner().invoke(howbectl, f"backup restore monday -n shop {option}")

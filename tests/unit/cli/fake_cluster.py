@@ -10,7 +10,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from h9s._pb import access_pb2, api_pb2, cluster_pb2, core_pb2, plans_pb2
+from h9s._pb import access_pb2, api_pb2, cluster_pb2, core_pb2, docker_view_pb2, plans_pb2
 from h9s._pb.saved_logs_pb2 import (
     FindSavedLogsRequest,
     FindSavedLogsResponse,
@@ -194,6 +194,8 @@ class FakeCluster(FakeApi):
         if isinstance(request, access_pb2.DiscoverRequest):
             self.discoveries += 1
             return access_pb2.DiscoverResponse()
+        if isinstance(request, docker_view_pb2.FindProxiesRequest):
+            return docker_view_pb2.FindProxiesResponse()
         if isinstance(request, plans_pb2.PlanRequest):
             if self.plan is None:
                 raise UnsupportedError("no such method")

@@ -61,12 +61,12 @@ def test_status_has_ages_and_problems(howbectl, answer, target):
     assert set(shown["problems"]) == {"proven", "cleanup"}
 
 
-@pytest.mark.parametrize("error", [ForbiddenError("no"), UnavailableError("no leader"), TOO_OLD])
+@pytest.mark.parametrize("error", [ForbiddenError("no"), UnavailableError("no leader")])
 def test_status_works_without_the_targets(howbectl, answer, error):
     answer(error)
     result = howbectl("cluster status -o json")
     assert (result.exit_code, json.loads(result.stdout)["backupTargets"]) == (0, None)
-    assert ("backups are not shown" in result.stderr) == (error is not TOO_OLD)
+    assert "backups are not shown" in result.stderr
 
 
 async def test_notify_has_a_subject_for_each_problem_and_bears_old_apiservers(cluster, clock, answer, target):

@@ -66,7 +66,7 @@ def test_replicas_are_found_after_all_configured_ones_were_replaced(
     for server in cluster.servers:
         cluster.kill(server)
     status = cluster_pb2.ClusterStatusResponse(replica_id="r4", role="leader", leader_id="r4", term=9)
-    status.replicas.add(id="r4", api_address="d:1")
+    status.replicas.add(id="r4", api_address="d:1", voter=True)
     cluster.statuses = {"d:1": status}
     result = howbectl("cluster status")
     assert (result.exit_code, len(result.lines)) == (0, 2)

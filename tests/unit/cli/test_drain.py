@@ -193,5 +193,5 @@ def test_trouble_in_the_plan_is_a_warning_and_for_a_person_a_question(
 def test_a_cluster_without_plans_is_drained_with_a_warning(cluster, howbectl):
     cluster.put(reported_node("n1"))
     cluster.plan = None
-    assert "too old for plans" in howbectl("drain n1").stderr
+    assert "the effects of the drain could not be predicted" in howbectl("drain n1").stderr
     assert is_cordoned(cluster)

@@ -7,7 +7,7 @@ import pytest
 from h9s._pb import core_pb2
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.api.images.loaded_images import NODE_FEATURE, object_name
+from h9s.api.images.loaded_images import object_name
 
 
 @pytest.fixture(autouse=True)
@@ -23,20 +23,17 @@ def loaded(cluster):
     image.status.nodes.add(name="n2", state="Failed", message="its disk is full")
     image.status.nodes.add(name="deleted", state="Loaded")
     cluster.put(image)
-    for name in ("n1", "n2", "away", "old"):
+    for name in ("n1", "n2", "away"):
         node = core_pb2.Node()
         node.metadata.name = name
         node.status.conditions.add(type="Ready", status=str(name != "away"))
-        node.status.declared_features.extend([] if name == "old" else [NODE_FEATURE])
         cluster.put(node)
 
 
 def test_ls_says_which_nodes_lack_an_image_and_why(howbectl):
     row = howbectl("image ls").lines[1]
-    assert row.split()[:5] == ["shop:latest", 12 * "a", "linux/amd64", "2.5MB", "1/4"]
-    assert row.endswith(
-        "n2: its disk is full; old: its howbelet is too old for loaded images: upgrade it; away: not ready"
-    )
+    assert row.split()[:5] == ["shop:latest", 12 * "a", "linux/amd64", "2.5MB", "1/3"]
+    assert row.endswith("n2: its disk is full; away: not ready")
 
 
 def test_a_pin_shows_its_workload_its_images_and_who_has_them_for_a_failover(howbectl, cluster):

@@ -118,13 +118,6 @@ def test_the_last_result_is_shown(cluster, howbectl):
     assert stored["awayMilliseconds"] == 60500
 
 
-@pytest.mark.parametrize("line", ["cluster reboot --yes", "drill m1 --yes"])
-def test_an_older_server_is_named_as_the_obstacle(cluster, howbectl, line):
-    older = ClusterStatusResponse(feature_level=MAINTENANCE_LEVEL - 1)
-    cluster.statuses = dict.fromkeys(cluster.servers, older)
-    assert "a server has an older version of h9s: run `h9s upgrade --all` first" in howbectl(line).stderr
-
-
 @pytest.mark.parametrize("name", [UPGRADE, RESERVATION])
 def test_the_advised_command_removes_the_lock(cluster, howbectl, name):
     spec = LeaseSpec(holder_identity="m2", lease_duration_seconds=60)

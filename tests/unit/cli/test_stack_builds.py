@@ -9,12 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from h9s._pb import cluster_pb2
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images.loaded_images import object_name
-from h9s.api.kinds import APPLICATIONS_LEVEL
 from h9s.cli.errors import CommandError
 from h9s.cli.stacks import images
 from h9s.client.client import Client
@@ -42,8 +40,6 @@ def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     (tmp_path / "docker").chmod(0o755)
     (tmp_path / "layer").write_text("one")
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    for server in cluster.servers:
-        cluster.statuses[server] = cluster_pb2.ClusterStatusResponse(feature_level=APPLICATIONS_LEVEL)
     cluster.put(node(ready="True"))
     archives: list[bytes] = []
 

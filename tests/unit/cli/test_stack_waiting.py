@@ -16,10 +16,9 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.kinds import APPLICATIONS_LEVEL
+from h9s.api.cluster.releases import HOW_TO_GO_ON, PREVIOUS_VERSION
 from h9s.api.stacks.stack_labels import ROLLBACK, ROLLED_BACK
 from h9s.api.stacks.stopped_services import stopped
-from h9s.api.volumes import smb
 from h9s.cli.stacks import waiting
 from h9s.client.client import Client
 from h9s.errors import ForbiddenError, TimeoutExpiredError
@@ -48,12 +47,12 @@ DEPLOY = "stack deploy -c - shop"
 @pytest.fixture(autouse=True)
 def _quick_and_new(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiting, "INTERVAL", 0.001)
-    set_level(cluster, APPLICATIONS_LEVEL)
+    set_version(cluster, PREVIOUS_VERSION)
 
 
-def set_level(cluster: FakeCluster, level: int) -> None:
+def set_version(cluster: FakeCluster, version: str) -> None:
     for server in cluster.servers:
-        cluster.statuses[server] = cluster_pb2.ClusterStatusResponse(feature_level=level)
+        cluster.statuses[server] = cluster_pb2.ClusterStatusResponse(version=version)
 
 
 def web_pod() -> core_pb2.Pod:
@@ -280,16 +279,16 @@ def test_removal_does_not_wait_for_a_lost_node(howbectl: Howbectl, cluster: Fake
 
 
 def test_an_older_cluster_is_named(howbectl: Howbectl, cluster: FakeCluster) -> None:
-    set_level(cluster, APPLICATIONS_LEVEL - 1)
-    assert "the cluster is too old for stacks" in howbectl(DEPLOY, stdin=WEB).stderr
+    set_version(cluster, "0.3.0")
+    assert "runs h9s 0.3.0, which is too old" in howbectl(DEPLOY, stdin=WEB).stderr
     assert cluster.stored(Deployment, "web", "shop") is None
 
 
 def test_an_older_cluster_gets_no_share_which_it_would_take_for_an_empty_folder(howbectl, cluster):
-    set_level(cluster, smb.LEVEL - 1)
+    set_version(cluster, "0.3.0")
     printed = howbectl("stack deploy --print -c - shop", stdin=WITH_SHARE).stdout
     for line, text in ((DEPLOY, WITH_SHARE), ("apply -f -", printed), ("create -f -", printed)):
-        assert smb.TOO_OLD in howbectl(line, stdin=text).stderr
+        assert HOW_TO_GO_ON in howbectl(line, stdin=text).stderr
     assert cluster.stored(Deployment, "web", "shop") is None
 
 

@@ -32,12 +32,9 @@ class Cluster:
 
     def __init__(self, **states):
         self.states = dict.fromkeys(("n1", "n2", "n3"), MISSING) | states
-        self.level, self.claims, self.members, self.pods = host_folders.LEVEL, {}, [], []
+        self.claims, self.members, self.pods = {}, [], []
         #: The node of the named volumes, if they have one.
         self.volume_node = ""
-
-    async def cluster_status(self):
-        return SimpleNamespace(feature_level=self.level)
 
     async def list(self, *_):
         return SimpleNamespace(items=list(self.claims.values()))
@@ -169,10 +166,6 @@ async def test_what_a_service_does_not_get_is_said():
     assert "on a network file system, but not on n3" in cluster.warnings
     cluster.states = dict.fromkeys(cluster.states, UNKNOWN)
     assert await cluster.deploy(app=WRITER) == {}
-    cluster = Cluster(n1=FILLED)
-    cluster.level -= 1
-    assert await cluster.deploy(app=WRITER) == {}
-    assert "not all upgraded" in cluster.warnings
 
 
 async def test_named_volumes_meet_the_folder():

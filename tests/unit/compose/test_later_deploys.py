@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import gzip
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
 from h9s._pb.apps_pb2 import Deployment
-from h9s._pb.core_pb2 import Container, Node, Pod
+from h9s._pb.core_pb2 import Container, Pod
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.stacks import stack_labels, stack_volumes
 from h9s.cli.errors import CommandError
@@ -19,7 +18,6 @@ from h9s.kubelet.volumes.stack_volume_mounts import NeedsClaimError, with_image_
 from h9s.stacks.data import maybe_hidden
 from h9s.stacks.deploy_plan import Present, plan_deploy
 from h9s.stacks.new_images import with_new_images
-from h9s.stacks.writing import StackWriter
 from tests.unit.compose.conversions import SHOP, Cluster, bound, objects
 from tests.unit.compose.projects import web
 
@@ -29,11 +27,9 @@ from tests.unit.compose.projects import web
     [
         (gzip.compress(b"1"), False, None),
         (gzip.compress(b"2"), True, None),
-        (b"", False, "node n1 is too old"),
-        (RefusedError("this howbelet has no /image-id/shop/web/web"), False, "node n1 is too old"),
         (ForbiddenError("no"), False, "you may not"),
     ],
-    ids=["same", "new", "no answer", "no such path", "forbidden"],
+    ids=["same", "new", "forbidden"],
 )
 async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
     cluster: Any = Cluster(objects(web()), answer)
@@ -43,17 +39,6 @@ async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
     assert (stack_labels.NEW_IMAGE in deployment.spec.template.metadata.annotations) == is_replaced
     assert [cause in each for each in warnings] == [True] * bool(cause)
     assert ["service web gets another version" in each for each in changes] == [True] * is_replaced
-
-
-async def test_old_nodes_are_named():
-    nodes = [Node(metadata=ObjectMeta(name=n)) for n in ("n1", "n2")]
-    for node in nodes:
-        node.status.node_info.kubelet_version = "v1"
-    nodes[0].status.declared_features.append(stack_labels.NODE_FEATURE)
-    warnings: list[str] = []
-    cluster: Any = Cluster(nodes)
-    await StackWriter(cluster, SHOP, AsyncMock(), warnings.append, ()).warn_of_risks(objects(web()))
-    assert [each.partition(":")[0] for each in warnings] == ["upgrade n2 first"]
 
 
 def test_a_mount_that_may_cover_an_unrecorded_volume_is_named():

@@ -41,7 +41,6 @@ async def test_a_service_without_pods_is_marked_so_that_its_first_one_asks_the_r
     ("answer", "cause"),
     [
         (RefusedError("cannot pull image web: connection refused"), "connection refused"),
-        (RefusedError("this node has no container 'web/pull' of that pod"), "node n1 is too old"),
         (ForbiddenError("no"), "you may not create pods"),
         (UnavailableError("failed to connect to all addresses"), "node n1 does not answer"),
     ],

@@ -3,7 +3,6 @@
 import pytest
 
 from h9s._pb import core_pb2, volumes_pb2
-from h9s.api.cluster.components import RUNTIME_READY
 from h9s.api.objects import from_any
 from h9s.api.stacks import stack_labels
 from h9s.api.volumes import host_folders, storage
@@ -59,15 +58,12 @@ def test_status_and_event_say_what_follows(pod, volume, said, unsaid):
     assert unsaid not in changed.status.message
 
 
-@pytest.mark.parametrize(("features", "reasons"), [([RUNTIME_READY], ["NodeLost"]), ([], [])])
-def test_a_pod_that_stays_is_told_only_if_its_howbelet_will_take_that_back(features, reasons):
+def test_a_pod_that_stays_is_told_that_its_node_is_lost():
     node, pod = heartbeat_node(ready="Unknown"), owned("ReplicaSet")
-    node.status.node_info.kubelet_version = "v0.3.0"
-    node.status.declared_features.extend(features)
     decision = decide(make_observed(node=node, pods=(pod,), staying=frozenset({pod.metadata.uid})))
     assert not deleted(decision)
     written = [core_pb2.Pod.FromString(each.object.value) for each in decision.operations[1:]]
-    assert [each.status.reason for each in written] == reasons
+    assert [each.status.reason for each in written] == ["NodeLost"]
 
 
 @pytest.mark.parametrize(("apart", "evicted"), [("", []), ("db=n1", []), ("db=", ["db-0"])])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from h9s._pb import core_pb2
-from h9s.api.cluster.components import PRESSURE_FEATURE
 from h9s.controllers.node_pressure import decide
 from h9s.placement.filters import rejections
 from h9s.placement.node import observed_node
@@ -23,7 +22,7 @@ def reporting(node: core_pb2.Node, **states: bool) -> core_pb2.Node:
 
 
 def pressure_node(**allocatable: str) -> core_pb2.Node:
-    return node(features=[PRESSURE_FEATURE], allocatable={"cpu": "1", **allocatable})
+    return node(allocatable={"cpu": "1", **allocatable})
 
 
 def keys(node: core_pb2.Node) -> list[str]:
@@ -43,12 +42,6 @@ def test_taints_follow_the_conditions_and_others_stay():
     assert keys(node) == ["mine", "disk-pressure", "memory-pressure"]
     node = reporting(node, MemoryPressure=False, DiskPressure=True, PIDPressure=True)
     assert keys(node) == ["mine", "disk-pressure", "pid-pressure"]
-
-
-def test_the_last_conditions_of_a_downgraded_node_do_not_count():
-    node = reporting(pressure_node(), DiskPressure=True)
-    del node.status.declared_features[:]
-    assert keys(reporting(node, DiskPressure=True)) == []
 
 
 def test_memory_pressure_keeps_only_best_effort_pods_away():

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from typing import Any
-from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from h9s._pb import api_pb2, cluster_pb2, config_pb2, meta_pb2
-from h9s.api.kinds import EXTENSIONS_LEVEL, kind_of
+from h9s._pb import api_pb2, config_pb2, meta_pb2
+from h9s.api.kinds import kind_of
 from h9s.api.objects import from_any, new_controller_ref
 from h9s.controllers import root_ca
 from h9s.controllers.cluster import Cluster
@@ -23,34 +22,24 @@ def metadata(name: str, **fields: Any) -> meta_pb2.ObjectMeta:
     return meta_pb2.ObjectMeta(name=name, namespace="default", uid=f"uid-{name}", **fields)
 
 
-async def decided(api: FakeApi, owner: Any, *, level: int) -> Decision:
+async def decided(api: FakeApi, owner: Any) -> Decision:
     """By a collector whose shared cache is current, and that has seen no Secret yet."""
     async with new_client(api) as client:
         cluster = Cluster(client)
         for obj in (await client.list(config_pb2.ConfigMap)).items:
             cluster.config_maps.apply(("default", obj.metadata.name), obj)
         cluster.cache.revision = api.objects.revision
-        status = AsyncMock(return_value=cluster_pb2.ClusterStatusResponse(feature_level=level))
-        with patch.object(client, "cluster_status", status):
-            key = OwnerKey(kind_of(owner), "default", owner.metadata.name, owner.metadata.uid)
-            return await GarbageCollector(cluster).decide(key)
+        key = OwnerKey(kind_of(owner), "default", owner.metadata.name, owner.metadata.uid)
+        return await GarbageCollector(cluster).decide(key)
 
 
 @pytest.mark.parametrize(
-    ("finalizer", "has_secret", "level", "is_released"),
-    [
-        ("orphan", True, EXTENSIONS_LEVEL, False),
-        ("orphan", False, EXTENSIONS_LEVEL, True),
-        ("foregroundDeletion", True, EXTENSIONS_LEVEL, False),
-        # During an upgrade, only an orphan must not keep its reference: it would be deleted afterwards.
-        ("orphan", True, EXTENSIONS_LEVEL - 1, False),
-        ("orphan", False, EXTENSIONS_LEVEL - 1, True),
-        ("foregroundDeletion", True, EXTENSIONS_LEVEL - 1, True),
-    ],
+    ("finalizer", "has_secret", "is_released"),
+    [("orphan", True, False), ("orphan", False, True), ("foregroundDeletion", True, False)],
 )
 @virtual
 async def test_an_owner_waits_for_secrets_that_the_watch_has_not_brought(
-    finalizer: str, has_secret: bool, level: int, is_released: bool
+    finalizer: str, has_secret: bool, is_released: bool
 ):
     api = FakeApi()
     owner = config_pb2.ConfigMap(metadata=metadata("owner", finalizers=[finalizer]))
@@ -60,10 +49,11 @@ async def test_an_owner_waits_for_secrets_that_the_watch_has_not_brought(
             config_pb2.Secret(metadata=metadata("a", owner_references=[new_controller_ref(owner)]))
         )
     api.objects.put(owner)
-    decision = await decided(api, owner, level=level)
-    assert [each.verb for each in decision.operations] == ([api_pb2.Operation.UPDATE] if is_released else [])
+    decision = await decided(api, owner)
+    assert [each.verb for each in decision.operations] == (
+        [api_pb2.Operation.UPDATE_OWNERS] if is_released else []
+    )
     assert (decision.requeue_after is None) is is_released
-    assert bool(decision.event_notes) is (level < EXTENSIONS_LEVEL and not is_released)
 
 
 @virtual
@@ -72,7 +62,7 @@ async def test_a_secret_counts_as_existing_until_secrets_are_known():
     api.objects.put(
         config_pb2.ConfigMap(metadata=metadata("a", owner_references=[new_controller_ref(owner)]))
     )
-    decision = await decided(api, owner, level=EXTENSIONS_LEVEL)
+    decision = await decided(api, owner)
     assert not decision.operations
     assert decision.requeue_after
 

@@ -35,8 +35,6 @@ class Story:
         around = surroundings()
         self.nodes = around.nodes
         for node in self.nodes.values():
-            node.status.node_info.kubelet_version = "v1"
-            node.status.declared_features.append(replication.NODE_FEATURE)
             node.metadata.annotations[replication.NODE_OFFER] = replication.Offer("", 9 * GI).annotation()
             node.status.addresses.add(type="InternalIP", address="10.0.0.1")
         assert around.claim is not None
@@ -202,7 +200,7 @@ def test_a_replicated_volume_is_switched_over_unless_that_is_cancelled(story: St
         (lambda s: s.pod.spec.MergeFrom(pod_using("", "logs").spec), "its claim 'logs' is not there"),
         (lambda s: s.pinned.add("owner"), "has a nodeName"),
         (lambda s: s.claim.spec.access_modes.append("ReadWriteMany"), "not ReadWriteMany"),
-        (lambda s: s.nodes["n1"].status.declared_features.pop(), "cannot move volumes"),
+        (lambda s: setattr(s.nodes["n1"].status.node_info, "kubelet_version", "v0.3.0"), "runs h9s 0.3.0"),
         (lambda s: s.nodes["n2"].metadata.annotations.update({replication.NODE_OFFER: "{}"}), "not for 3Gi"),
     ],
 )

@@ -99,7 +99,7 @@ class ModelCluster:
         now = Timestamp(seconds=self.now)
         if operation.verb == Op.CREATE:
             return self._create(state, operation, now)
-        if operation.verb in (Op.UPDATE, Op.UPDATE_STATUS):
+        if operation.verb in (Op.UPDATE, Op.UPDATE_OWNERS, Op.UPDATE_STATUS):
             sent = from_any(operation.object)
             key = _key(sent)
         else:
@@ -113,7 +113,7 @@ class ModelCluster:
         if current is None:
             raise NotFoundError(key)
         changed = copy.deepcopy(current)
-        if operation.verb == Op.UPDATE:
+        if operation.verb in (Op.UPDATE, Op.UPDATE_OWNERS):
             assert sent is not None
             changed = _updated(sent, current)
         elif operation.verb == Op.UPDATE_STATUS:

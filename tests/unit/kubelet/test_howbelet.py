@@ -10,7 +10,7 @@ import pytest
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2, core_pb2, placement_pb2
-from h9s.errors import AdmissionError, InvalidError, UnsupportedError
+from h9s.errors import AdmissionError, InvalidError
 from h9s.kubelet.runtime.interface import Image
 from h9s.kubelet.runtime.timestamps import timestamp
 from h9s.kubelet.volumes.volume_manager import VolumeManager
@@ -335,20 +335,6 @@ async def test_a_howbelet_that_stops_says_so(tmp_path):
     async with Node(tmp_path) as node:
         await until(lambda: len(node.api.heartbeats) >= 1, seconds=4)
     assert node.api.last_heartbeats == [("n1", "stopping")]
-
-
-@virtual
-async def test_heartbeats_are_single_calls_for_apiservers_without_streams(tmp_path):
-    async with Node(tmp_path) as node:
-
-        def refuse(_server: str, method: str, _request: Message) -> None:
-            if method == "HeartbeatStream":
-                raise UnsupportedError("Method not found!")
-
-        node.api.intercept = refuse
-        await until(lambda: node.api.requests.count((node.api.leader, "Heartbeat")) >= 5, seconds=8)
-        node.api.intercept = None
-        await until(lambda: any(method == "HeartbeatStream" for _, method in node.api.requests), seconds=70)
 
 
 @virtual

@@ -16,7 +16,7 @@ import pytest
 from h9s._pb import access_pb2, core_pb2, volumes_pb2
 from h9s.api.access import token_volume
 from h9s.client.caches.object_watches import ObjectWatches
-from h9s.errors import ForbiddenError, H9sError, UnsupportedError
+from h9s.errors import ForbiddenError, H9sError
 from h9s.kubelet.containers.environment import Referenced, TokenSpec
 from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.kernel import linux_mounts
@@ -95,7 +95,7 @@ async def test_a_pod_starts_with_a_bound_token_and_reads_no_config_map(tmp_path:
         (asked,) = node.api.asked
         assert (asked.name, asked.namespace, list(asked.audiences)) == ("robot", "default", [])
         assert (asked.bound_object.kind, asked.bound_object.uid) == ("Pod", "uid-1")
-        assert token_volume.NODE_FEATURE in node.node().status.declared_features
+        assert "ServiceAccountTokens" in node.node().status.declared_features
 
 
 @virtual
@@ -203,19 +203,14 @@ async def test_a_pod_does_not_wait_for_a_token_that_it_has_not_asked_for(tmp_pat
         await until(lambda: node.shown() == "token-1")
 
 
-@pytest.mark.parametrize(
-    ("refusal", "waits"), [(ForbiddenError("no"), True), (UnsupportedError("old"), False)]
-)
 @virtual
-async def test_a_pod_waits_for_its_own_token_if_the_cluster_has_tokens(
-    tmp_path: Path, refusal: H9sError, waits: bool
-):
+async def test_a_pod_waits_for_its_own_token(tmp_path: Path):
     node = TokenNode(tmp_path)
-    node.api.refusal = refusal
+    node.api.refusal = ForbiddenError("no")
     async with node:
         node.put(with_own_token())
-        await until(lambda: bool(node.warnings("FailedMount" if waits else "NoServiceAccountToken")))
-        assert bool(node.running()) is not waits
+        await until(lambda: bool(node.warnings("FailedMount")))
+        assert not node.running()
         node.api.refusal = None
         await until(lambda: bool(node.running()) and node.shown(volume="vault") == "token-1")
 

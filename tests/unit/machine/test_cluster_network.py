@@ -128,11 +128,9 @@ def test_wrong_values_are_refused(tmp_path, options, said):
         load_settings(tmp_path / "none", configuration_of(options))
 
 
-@pytest.mark.parametrize(
-    ("transport", "named"), [("direct", []), ("vxlan", ["old"]), ("wireguard", ["old", "plain"])]
-)
+@pytest.mark.parametrize(("transport", "named"), [("direct", []), ("vxlan", []), ("wireguard", ["plain"])])
 def test_nodes_that_joined_without_the_transport_are_named(transport, named):
-    features = {"old": [], "plain": ["VXLANTransport"], "full": ["VXLANTransport", "WireGuardTransport"]}
+    features = {"plain": ["VXLANTransport"], "full": ["VXLANTransport", "WireGuardTransport"]}
     nodes = [Node(metadata=ObjectMeta(name=name)) for name in (*features, "processes")]
     for node, declared in zip(nodes, features.values(), strict=False):
         node.status.conditions.add(type="NetworkUnavailable", status="False")

@@ -1,13 +1,10 @@
 """`h9s server --default-storage`."""
 
 import asyncio
-from unittest.mock import AsyncMock
 
 import pytest
 
-from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s._pb.volumes_pb2 import StorageClass
-from h9s.api.kinds import REPLICATION_LEVEL
 from h9s.api.objects import from_any
 from h9s.api.volumes import storage
 from h9s.controllers.volumes.classes import decide, local_path_class, replicated_class
@@ -19,19 +16,17 @@ from tests.unit.client.virtual import new_client, virtual
 
 
 @virtual
-async def test_each_server_applies_its_choice_once_when_the_cluster_can(tmp_path_factory, monkeypatch):
+async def test_each_server_applies_its_choice_once_when_the_cluster_can(tmp_path_factory):
     async def defaults():
         return [each.metadata.name for each in (await client.list(StorageClass)).items if is_default(each)]
 
-    client, status = new_client(FakeApi()), ClusterStatusResponse(feature_level=REPLICATION_LEVEL - 1)
-    monkeypatch.setattr(client, "cluster_status", AsyncMock(return_value=status))
+    client = new_client(FakeApi())
     first, second = (Layout(state=tmp_path_factory.mktemp("state")) for _ in range(2))
     await client.create(local_path_class())
-    await client.create(replicated_class())
     applying = asyncio.create_task(apply_once(client, "replicated", first))
     await asyncio.wait([applying], timeout=10)
     assert await defaults() == ["local-path"]
-    status.feature_level = REPLICATION_LEVEL
+    await client.create(replicated_class())
     await applying
     assert await defaults() == ["replicated"]
     await apply_once(client, "local-path", second)

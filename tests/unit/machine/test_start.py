@@ -67,7 +67,7 @@ def test_other_options_of_a_running_machine_need_a_restart(layout, monkeypatch, 
 
 
 def test_a_change_that_may_mend_the_node_does_not_wait_for_it(layout, monkeypatch, capsys):
-    async def ready(*_, awaits_node, is_adopted):
+    async def ready(*_, awaits_node):
         assert not awaits_node
         return [fault("IngressControllerReady is False", "look")]
 

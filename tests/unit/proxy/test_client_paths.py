@@ -4,7 +4,6 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from h9s.api.network.client_addresses import NODE_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.kubelet.network.nftables_rules import TUNNEL_MARK
 from h9s.proxy.client_paths import paths_of
@@ -15,13 +14,11 @@ from tests.builders.nodes import node
 from tests.unit.proxy.support import endpoint, endpoint_slice, service
 
 
-def networked_node(number, *, address="", features=(NODE_FEATURE,)):
+def networked_node(number, *, address=""):
     return node(
         f"n{number}",
         conditions={"NetworkUnavailable": "False"},
         addresses={"InternalIP": address or f"192.0.2.{number}"},
-        features=features,
-        version="v1",
         spec={"pod_cidr": f"10.244.{number}.0/24"},
     )
 
@@ -33,16 +30,12 @@ def test_clients_get_only_endpoints_that_see_their_addresses():
     places = {"192.0.2.1": "n1", "192.0.2.2": "n2", "10.244.2.5": "n2", "203.0.113.1": ""}
     state.slice_changed(None, endpoint_slice(*(endpoint(*each) for each in places.items())))
     state.node_changed(None, networked_node(1))
-    for features, reached, warning in (
-        ([], ["192.0.2.1"], "an older h9s hides clients' addresses on n2"),
-        ([NODE_FEATURE], ["10.244.2.5", "192.0.2.1"], "not forwarded to 192.0.2.2, 203.0.113.1"),
-    ):
-        state.node_changed(None, networked_node(2, features=features))
-        (rules,) = state.take_changes().services.values()
-        (published,) = (each for each in rules.frontends if each.keeps_client_address)
-        assert [each.address for each in published.external.targets] == reached
-        assert len(published.internal.targets) == len(places)
-        assert warning in rules.client_warning
+    state.node_changed(None, networked_node(2))
+    (rules,) = state.take_changes().services.values()
+    (published,) = (each for each in rules.frontends if each.keeps_client_address)
+    assert [each.address for each in published.external.targets] == ["10.244.2.5", "192.0.2.1"]
+    assert len(published.internal.targets) == len(places)
+    assert "not forwarded to 192.0.2.2, 203.0.113.1" in rules.client_warning
     state.node_changed(None, networked_node(2))
     assert not state.take_changes()
     state.service_changed(web, None)

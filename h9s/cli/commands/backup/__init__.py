@@ -19,7 +19,7 @@ from h9s.api.backups.backup_removal import removal_of
 from h9s.cli.commands.backup import views
 from h9s.cli.commands.backup.restore import restore_command
 from h9s.cli.commands.backup.target import keys_of, target_command
-from h9s.cli.commands.backup.waiting import run, until
+from h9s.cli.commands.backup.waiting import until
 from h9s.cli.errors import CommandError
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.tables import printable
@@ -70,7 +70,7 @@ def create(session: Session, name: str | None, target: str) -> None:
         )
         return await until(client, await client.create(backup), lambda it: not backups.is_unfinished(it))
 
-    made = run(session, make)
+    made = session.run(make)
     _show(views.description(made, session.now) if made.status.snapshot else ())
     if problem := backups.problem_of(made):
         raise CommandError(printable(problem))
@@ -91,7 +91,7 @@ def list_backups(session: Session) -> None:
             targets.items, found.items, (await client.list(BackupRestore)).items, session.now
         )
 
-    _show(run(session, read))
+    _show(session.run(read))
 
 
 @backup_command.command("describe")
@@ -99,7 +99,7 @@ def list_backups(session: Session) -> None:
 @pass_session
 def describe(session: Session, name: str) -> None:
     """Show what a backup contains, and what it does not cover."""
-    backup = run(session, lambda client: client.get(ClusterBackup, name))
+    backup = session.run(lambda client: client.get(ClusterBackup, name))
     _show([*views.description(backup, session.now), backups.problem_of(backup) or backup.status.message])
 
 
@@ -116,7 +116,7 @@ def verify(session: Session, name: str) -> None:
         asked = await _ask(client, name, lambda spec: ClusterBackupSpec(trial=spec.trial + 1))
         return await until(client, asked, lambda it: it.status.trial.number >= asked.spec.trial)
 
-    tried = run(session, try_it)
+    tried = session.run(try_it)
     if not tried.status.trial.problem:
         click.echo(f"the trial restore of backup {name} passed: all of its data was read and checked")
     if problem := backups.problem_of(tried):
@@ -151,7 +151,7 @@ def get(session: Session, name: str, claim: str, path: str) -> None:
         inside = posixpath.normpath(f"/{path.lstrip('/')}").rstrip("/")
         await Repository(access).dump(part.snapshot, f"/{part.path}{inside}", sys.stdout.buffer)
 
-    run(session, fetch)
+    session.run(fetch)
 
 
 @backup_command.command("rm")
@@ -183,7 +183,7 @@ def remove(session: Session, name: str, force: bool) -> None:
                     "`howbectl backup target set`"
                 )
 
-    run(session, delete)
+    session.run(delete)
     click.echo(f"backup {name} removed")
 
 

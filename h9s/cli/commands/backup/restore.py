@@ -12,12 +12,13 @@ import click
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, ClusterBackup, RestoreStep
 from h9s.api.backups import backups, restore_steps
-from h9s.cli.commands.backup.waiting import run, until
+from h9s.cli.commands.backup.waiting import until
 from h9s.cli.completion import complete_nodes
 from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
+from h9s.client.cluster.releases import require_supported_server
 from h9s.errors import NotFoundError, UsageError
 from h9s.stacks.members import plain_name
 
@@ -87,7 +88,7 @@ def restore_command(
     if spec.reach and not has_pods:
         raise UsageError("--reach is for the copy of a namespace or a stack: it needs --as")
     runner = click.get_current_context().with_resource(asyncio.Runner())
-    proposed = run(session, lambda client: _propose_restore(client, spec, joins=lost and not dry_run), runner)
+    proposed = session.run(lambda client: _propose_restore(client, spec, joins=lost and not dry_run), runner)
     steps = restore_steps.steps_of(proposed.status)
     for step in steps:
         click.echo(printable(step.text))
@@ -95,7 +96,7 @@ def restore_command(
     asks = replace and not yes and sys.stdin.isatty()
     stops = proposed.status.phase == backups.FAILED or bool(objection) or dry_run
     goes_on = not stops and (not asks or click.confirm(_question(steps)))
-    ended = run(session, lambda client: _finish(client, proposed, goes_on=goes_on), runner)
+    ended = session.run(lambda client: _finish(client, proposed, goes_on=goes_on), runner)
     printed = {step.text for step in steps}
     for step in restore_steps.steps_of(ended.status):
         if step.text not in printed:
@@ -109,13 +110,10 @@ def restore_command(
 
 def _objection(proposed: BackupRestore) -> str:
     """Return why the plan of an older server must not be confirmed, or ""."""
-    if restore_steps.is_exposed_copy(proposed):
-        cause, way_out = backups.EXPOSED_COPY, f"add --reach {backups.REACH_ALL}"
-    elif restore_steps.may_hide_claims(proposed):
-        cause, way_out = backups.HIDDEN_CLAIMS, "restore in parts, with --stack or --claim"
-    else:
+    if not restore_steps.may_hide_claims(proposed):
         return ""
-    return f"{cause}, so nothing was changed: upgrade it, or {way_out}"
+    way_out = "upgrade it, or restore in parts, with --stack or --claim"
+    return f"{backups.HIDDEN_CLAIMS}, so nothing was changed: {way_out}"
 
 
 def _question(steps: Sequence[RestoreStep]) -> str:
@@ -130,6 +128,7 @@ def _question(steps: Sequence[RestoreStep]) -> str:
 async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins: bool) -> BackupRestore:
     """Create an unconfirmed restore, and return it once the coordinator has answered. With `joins`, return
     the restore with which the cluster began instead, if that is under way."""
+    await require_supported_server(client)
     if (await client.look_up(ClusterBackup, spec.backup_name))[0] is None:
         raise CommandError(
             f"there is no backup {spec.backup_name!r}. New backups of other clusters appear within an hour, "

@@ -13,7 +13,7 @@ from h9s._pb.config_pb2 import Secret
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.backups import backups
 from h9s.cli.commands.backup import views
-from h9s.cli.commands.backup.waiting import run, until
+from h9s.cli.commands.backup.waiting import until
 from h9s.cli.errors import CommandError, print_warning
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.tables import align, printable
@@ -82,7 +82,7 @@ def add(session: Session, /, name: str, url: str, **options: Any) -> None:
             raise CommandError(f"{printable(target.status.message)}. The target was not added")
         return target, sum(each.spec.target_name == name for each in (await client.list(ClusterBackup)).items)
 
-    target, count = run(session, create)
+    target, count = session.run(create)
     click.echo(f"target {name} added: {views.schedule_text(target)}")
     click.echo("It has 1 backup." if count == 1 else f"It has {count} backups.")
     click.echo("Keep these outside the cluster. Without them, nobody can restore anything:")
@@ -115,14 +115,14 @@ def change(session: Session, /, name: str, **options: Any) -> None:
 
         return tried
 
-    click.echo(f"target {name} changed: {views.schedule_text(run(session, update))}")
+    click.echo(f"target {name} changed: {views.schedule_text(session.run(update))}")
 
 
 @target_command.command("ls")
 @pass_session
 def list_targets(session: Session) -> None:
     """List backup targets with their status, schedule and retention."""
-    targets = run(session, lambda client: client.list(BackupTarget)).items
+    targets = session.run(lambda client: client.list(BackupTarget)).items
     snapshot = Snapshot(session.now)
     rows = [
         (it.metadata.name, of_target(it, snapshot).label, it.spec.url, views.schedule_text(it))
@@ -139,7 +139,7 @@ def list_targets(session: Session) -> None:
 @pass_session
 def remove(session: Session, name: str) -> None:
     """Remove a backup target and its password from the cluster. Its backups are not deleted."""
-    run(session, lambda client: _delete(client, name))
+    session.run(lambda client: _delete(client, name))
     click.echo(f"target {name} removed; its backups are still there")
 
 

@@ -3,44 +3,25 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 import click
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s.api.backups import backups
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.objects import object_name
-from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import warn_of_silence
-from h9s.cli.session import Session
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.errors import InvalidError, NotFoundError
+from h9s.errors import NotFoundError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
 R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
-T = TypeVar("T")
-
-
-def run(
-    session: Session, work: Callable[[Client], Coroutine[Any, Any, T]], runner: asyncio.Runner | None = None
-) -> T:
-    """Run `work` as `Session.run` does, but fail with a plain message if the servers are too old for backup
-    targets."""
-    try:
-        return session.run(work, runner)
-    except InvalidError as error:
-        if is_unknown_kind(error):
-            raise CommandError(
-                "the cluster runs a version of h9s without backup targets: upgrade it"
-            ) from error
-        raise
 
 
 async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:

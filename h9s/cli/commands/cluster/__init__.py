@@ -13,7 +13,6 @@ import click
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2, services_pb2
 from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s.api.cluster.gateways import API_NAMESPACE, API_SERVICE, gateways_in
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.network.services import SERVICE_NAME_LABEL
 from h9s.cli.cluster_status import (
     ClusterView,
@@ -195,16 +194,13 @@ async def list_components(client: Client) -> list[Component]:
 
 
 async def _list_backup_targets(client: Client) -> list[BackupTarget] | None:
-    """List the backup targets from any replica. Return None if they cannot be read, or if the apiserver is
-    too old to have any."""
+    """List the backup targets from any replica. Return None if they cannot be read."""
     try:
         async with time_limit(_COMPONENTS_TIMEOUT):
             return (await client.list(BackupTarget, stale_ok=True)).items
     except TimeoutError:
         why = "no replica can list them now"
     except H9sError as error:
-        if is_unknown_kind(error):
-            return None
         why = (
             "you are not allowed to list backuptargets"
             if isinstance(error, ForbiddenError)

@@ -10,10 +10,10 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s.api.volumes import host_folders, snapshots
 from h9s.cli.commands.volume.snapshot_requests import carry_out
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
-from h9s.errors import InvalidError, NotFoundError
+from h9s.errors import NotFoundError
 
 _STEPS = {
     snapshots.MEASURING: "measuring its files",
@@ -38,13 +38,6 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> Non
 
     try:
         status = session.run(lambda client: carry_out(client, request, show)).status
-    except InvalidError as error:
-        # An earlier version sees a restore without a source.
-        if "exactly one of snapshotName" in error.message:
-            raise CommandError(
-                "the cluster runs a version of h9s that moves no volumes: upgrade it"
-            ) from error
-        raise
     except KeyboardInterrupt:
         if request.metadata.name:
             with suppress(NotFoundError):

@@ -6,11 +6,10 @@ from collections.abc import Callable
 from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING
 
-from h9s.api.kinds import is_unknown_kind
 from h9s.api.volumes import snapshots
 from h9s.cli.errors import CommandError
 from h9s.cli.printers.tables import printable
-from h9s.errors import AlreadyExistsError, CompactedError, InvalidError, NotFoundError
+from h9s.errors import AlreadyExistsError, CompactedError, NotFoundError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -25,10 +24,6 @@ async def carry_out(
         created = await client.create(request)
     except AlreadyExistsError as error:
         raise CommandError(f"snapshot {request.metadata.name!r} exists already") from error
-    except InvalidError as error:
-        if is_unknown_kind(error):
-            raise CommandError("the cluster runs a version of h9s without snapshots: upgrade it") from error
-        raise
     show(created)
     ended = await _end_of(client, created, show)
     metadata = ended.metadata

@@ -21,7 +21,6 @@ from h9s.clock import Clock
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import (
     CompactedError,
-    ForbiddenError,
     FutureRevisionError,
     H9sError,
     InvalidError,
@@ -71,9 +70,6 @@ def _status(error: H9sError | StatusError, options: Options) -> StatusError:
     # A revision that does not exist yet is one from before the cluster was restored.
     if isinstance(error, CompactedError | FutureRevisionError):
         return StatusError(410, "Expired", error.message)
-    if isinstance(error, ForbiddenError):
-        hint = "apiservers that are older than this gateway serve the stream only to who may read everything"
-        return StatusError(403, "Forbidden", f"{error.message} ({hint})")
     return status_of(error)
 
 
@@ -204,7 +200,6 @@ class _Stream:
         has_begun = False
         while True:
             wanted = api_pb2.WatchRequest(
-                # Older apiservers do not know `kinds`. They send all kinds.
                 key=api_pb2.ObjectKey(feature_level=ALL_KINDS_LEVEL),
                 kinds=kinds.values(),
                 after_revision=self._revision,

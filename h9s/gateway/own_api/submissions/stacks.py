@@ -55,7 +55,6 @@ async def deploy(
         problems += (_problem(WARNING, each, f"{LOST}: ") for each in conversion.losses)
         problems += (_problem(WARNING, each) for each in conversion.notes)
         writer = StackWriter(request.client, stack, commit, warn, project.inactive, compute=budget.run)
-        await writer.require_upgraded_cluster()
         plan = await writer.write(conversion.objects, dry_run=True)
         await writer.warn_of_risks(conversion.objects)
         if not dry_run:

@@ -13,7 +13,7 @@ from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_object
 from h9s.client import operations
 from h9s.client.objects.served_objects import as_served, find_object
-from h9s.client.objects.updates import RACES, has_moved, read_merge_write, require_support, write_operation
+from h9s.client.objects.updates import RACES, has_moved, read_merge_write, write_operation
 from h9s.errors import (
     AdmissionError,
     ForbiddenError,
@@ -126,7 +126,6 @@ class Transaction:
             work.sort(key=lambda step: operations.creation_order(step.manifest.message))
             is_dry = dry_run or any(each.severity != WARNING for step in steps for each in step.problems)
             try:
-                await require_support(self._client, (step.manifest.message for step in work))
                 return work, await self._client.commit([step.operation() for step in work], dry_run=is_dry)
             except REFUSALS as error:
                 failed = None if error.operation is None else work[error.operation]

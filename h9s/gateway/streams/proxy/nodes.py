@@ -59,8 +59,6 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
 
 async def _report(request: ApiRequest, name: str, path: str) -> web.StreamResponse:
     body = (await request.client.inspect_node(name, path=path)).gzipped_body
-    if not body:
-        raise unavailable(f'the howbelet of node "{name}" is too old to have /{path}: upgrade it')
     headers = {"Content-Type": _REPORTS[path], "Vary": "Accept-Encoding"}
     if accepts_gzip(request.http.headers.get("Accept-Encoding", "")):
         return web.Response(body=body, headers={**headers, "Content-Encoding": "gzip"})

@@ -9,7 +9,6 @@ from contextlib import AsyncExitStack, closing, suppress
 import pytest
 
 from h9s._pb import core_pb2, network_pb2
-from h9s.api.network.client_addresses import NODE_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
 from h9s.network import wireguard
 from h9s.network.namespaces import run_inside
@@ -78,8 +77,8 @@ class Site:
     def __init__(self, client, router, nodes, proxies):
         self.client, self.router, self.nodes, self.proxies = client, router, nodes, proxies
 
-    def publish(self, node, address, *, keep=True, older=None, **spec):
-        """Publish the pod with this address. The node `older` acts as a released version does."""
+    def publish(self, node, address, *, keep=True, **spec):
+        """Publish the pod with this address."""
         published = service(type="LoadBalancer", **spec)
         endpoints = endpoint_slice(endpoint(address, node.name))
         del published.spec.ports[:]
@@ -92,11 +91,11 @@ class Site:
             published.status.load_balancer.ingress.add(ip=each)
         network = network_pb2.ClusterNetwork(spec=network_pb2.ClusterNetworkSpec(transport=node.transport))
         network.spec.pod_cidr, network.spec.service_cidr = str(RANGES.pods), str(RANGES.services)
-        for own, proxy in zip(self.nodes, self.proxies, strict=True):
-            published.metadata.annotations[CLIENT_ADDRESS] = KEEP if keep and own is not older else ""
+        published.metadata.annotations[CLIENT_ADDRESS] = KEEP if keep else ""
+        for proxy in self.proxies:
             proxy.state.network_changed(None, network)
             for each in self.nodes:
-                proxy.state.node_changed(None, node_object(each, is_older=each is older))
+                proxy.state.node_changed(None, node_object(each))
             proxy.state.service_changed(published, published)
             proxy.state.slice_changed(None, endpoints)
             proxy.apply()
@@ -106,13 +105,11 @@ class Site:
         self.router.run("ip", "route", "replace", VIRTUAL, "via", str(node.address))
 
 
-def node_object(node, *, is_older):
+def node_object(node):
     made = core_pb2.Node()
     made.metadata.name, made.spec.pod_cidr = node.name, str(node.pods)
     made.status.addresses.add(type="InternalIP", address=str(node.address))
     made.status.conditions.add(type="NetworkUnavailable", status="False")
-    made.status.node_info.kubelet_version = "v1"
-    made.status.declared_features.extend([] if is_older else [NODE_FEATURE])
     return made
 
 
@@ -214,20 +211,6 @@ async def test_a_flow_follows_the_virtual_address_to_a_machine_without_a_route_t
             flow.sendto(b"?", (VIRTUAL, 80))
             assert flow.recvfrom(100) == (CLIENT.encode(), (VIRTUAL, 80))
             site.router.run("ip", "link", "set", f"eth{number}-peer", "down")
-
-
-@pytest.mark.parametrize("site", ["direct", "vxlan"], indirect=True)
-async def test_no_client_is_forwarded_from_or_to_an_older_node(site):
-    older, second, _ = site.nodes
-    older_pod, older_address = await older.connect()
-    site.publish(second, (await second.connect())[1], older=older)
-    assert site.client.ask(ADDRESSES[2], 80) == CLIENT
-    assert older_pod.ask(ADDRESSES[0], 80)
-    assert older_pod.ask(ADDRESSES[1], 80)
-    assert site.client.is_ignored(ADDRESSES[0], 80)
-    site.publish(older, older_address, older=older)
-    assert site.client.is_ignored(ADDRESSES[1], 80)
-    assert "an older h9s hides clients' addresses on n0" in site.proxies[1].warnings[-1]
 
 
 async def test_pods_stay_closed_to_neighbours_and_only_nodes_use_the_tunnel(site):

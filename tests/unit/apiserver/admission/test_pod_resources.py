@@ -4,19 +4,17 @@ import copy
 
 import pytest
 
-from h9s._pb import config_pb2, core_pb2
+from h9s._pb import config_pb2
 from h9s.api.validation import validate_create, validate_update
-from h9s.api.workloads import pods, resize
+from h9s.api.workloads import resize
 from h9s.client.operations import create, update, update_status
-from h9s.errors import ForbiddenError, InvalidError, RefusedError
-from h9s.placement.node import observed_node
+from h9s.errors import ForbiddenError, InvalidError
 from h9s.placement.pod_requirements import held_by, requirements_of
 from tests.builders.access import granted, rule
 from tests.builders.metadata import meta
 from tests.unit.api.sample_objects import complete
 from tests.unit.apiserver.auth.roles import ALICE, cluster_with
 from tests.unit.apiserver.support import virtual
-from tests.unit.placement.batches import schedule_pods
 
 SMALL = "requests: {cpu: 100m}"
 
@@ -169,23 +167,8 @@ async def test_limit_ranges_and_quotas_hold_and_a_smaller_pod_frees_nothing_unti
 
 
 @virtual
-async def test_older_nodes_and_replicas_are_not_asked_for_what_they_would_ignore(monkeypatch):
-    old = core_pb2.Node(metadata=meta("old"))
-    old.status.node_info.kubelet_version = "v0.1"
-    old.status.conditions.add(type="Ready", status="True")
-    cluster, _ = await cluster_with(old, pod_with_resources())
-    limited = pod_with_resources("", "nodeName: old, resources: {limits: {cpu: 1}, requests: {cpu: 0}}")
-    limited.metadata.name = "limited"
-    with pytest.raises(RefusedError, match="node old would ignore pod-level limits"):
-        await cluster.commit(create(limited))
-    assert not schedule_pods([("a", requirements_of(limited))], [observed_node(old)]).nodes
-    old.status.declared_features.append(pods.OWN_RESOURCES_FEATURE)
-    assert schedule_pods([("a", requirements_of(limited))], [observed_node(old)]).nodes == {"a": "old"}
-    with monkeypatch.context() as upgrade:
-        upgrade.setattr(cluster.store, "cluster_level", lambda: resize.LEVEL - 1)
-        for operation in (create(limited), resizing(cluster, pod_with_resources("requests: {cpu: 1}"))):
-            with pytest.raises(RefusedError, match="until every replica"):
-                await cluster.commit(operation)
+async def test_a_pod_whose_node_reports_no_resources_cannot_be_resized():
+    cluster, _ = await cluster_with(pod_with_resources())
     await cluster.commit(update_status(reporting(cluster.get(pod_with_resources()), "")))
     with pytest.raises(InvalidError, match="no support for resize"):
         await cluster.commit(resizing(cluster, pod_with_resources("requests: {cpu: 1}")))

@@ -4,7 +4,7 @@ import pytest
 
 from h9s._pb.pod_classes_pb2 import PriorityClass
 from h9s.api.access.confinement import CONFINED
-from h9s.api.scheduling.priorities import CRITICAL, NEVER, PREEMPT_LOWER, PRIORITY_LEVEL
+from h9s.api.scheduling.priorities import CRITICAL, NEVER, PREEMPT_LOWER
 from h9s.api.workloads import pods
 from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.system_objects.bootstrap import create_permanent_objects
@@ -114,11 +114,11 @@ async def test_a_missing_class_gives_no_rank_that_a_quota_of_the_default_class_w
 
 
 @virtual
-async def test_classes_act_on_pods_that_are_made_after_the_upgrade(monkeypatch):
+async def test_a_pod_that_was_stored_without_a_priority_gets_none_later(monkeypatch):
     cluster, sent = await with_classes(), pod_with_spec("priorityClassName: high")
-    with monkeypatch.context() as upgrade:
-        upgrade.setattr(cluster.store, "cluster_level", lambda: PRIORITY_LEVEL - 1)
-        assert await warned(cluster, create(sent)) == ["spec.priorityClassName"]
+    with monkeypatch.context() as old_release:
+        old_release.setattr("h9s.apiserver.admission.priority.set_priority", lambda *_: None)
+        await cluster.commit(create(sent))
     assert not (await cluster.commit_one(update(sent))).spec.HasField("priority")
 
 

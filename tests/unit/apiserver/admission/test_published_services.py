@@ -2,13 +2,10 @@
 
 import pytest
 
-from h9s._pb.core_pb2 import Node
-from h9s.api.network.client_addresses import NODE_FEATURE
 from h9s.api.stacks.stack_labels import CLIENT_ADDRESS, KEEP
-from h9s.client.operations import create, update, update_status
+from h9s.client.operations import create, update
 from h9s.errors import InvalidError, RefusedError
 from h9s.stacks.ports import claims
-from tests.builders.metadata import meta
 from tests.builders.services import cluster_network, service_with_ports
 from tests.unit.apiserver.allocations import POOL, world_with
 
@@ -55,25 +52,6 @@ def test_an_address_in_use_cannot_leave_the_pools(pools):
         world.commit(update(cluster_network(load_balancer_addresses=pools)))
     world.commit(update(balancer(address="192.0.2.1") if pools else service_with_ports(type="NodePort")))
     world.commit(update(cluster_network(load_balancer_addresses=pools)))
-
-
-def test_no_service_begins_to_keep_addresses_while_a_node_is_older():
-    world = world_with()
-    world.commit(create(Node(metadata=meta("n1", ""))))
-
-    def report(*features):
-        node = world.get(Node, "n1")
-        node.status.node_info.kubelet_version = "v1"
-        node.status.declared_features[:] = features
-        world.commit(update_status(node))
-
-    report()
-    with pytest.raises(RefusedError, match="run an older h9s: n1"):
-        world.commit(create(keeping()))
-    report(NODE_FEATURE)
-    world.commit(create(keeping()))
-    report()
-    world.commit(update(keeping(kind="LoadBalancer")))
 
 
 def test_an_annotation_that_would_not_act_is_named():

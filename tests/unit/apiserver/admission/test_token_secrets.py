@@ -127,14 +127,11 @@ async def test_a_dry_run_makes_no_token():
 
 
 @virtual
-async def test_a_warning_says_why_it_stays_empty(monkeypatch: pytest.MonkeyPatch):
+async def test_a_warning_says_why_it_stays_empty():
     cluster = await new_cluster(*granted(rule("update", "secrets")))
     advice = "create the service account 'ci' first, then delete the Secret and create it again"
     assert advice in await warning_of(cluster, create(secret()))
     await cluster.commit(create(ACCOUNT))
-    assert "permission to get" in await warning_of(cluster, update(secret()), ALICE)
-    with monkeypatch.context() as upgrade:
-        upgrade.setattr(cluster.store, "cluster_level", lambda: 4)
-        assert "upgraded, delete the Secret" in await warning_of(cluster, update(secret(immutable=True)))
+    assert "permission to get" in await warning_of(cluster, update(secret(immutable=True)), ALICE)
     assert "immutable" in await warning_of(cluster, update(secret(immutable=True)))
     assert not (await cluster.commit_one(update(secret(immutable=True)))).data

@@ -395,14 +395,10 @@ async def test_the_default_roles_build_on_each_other_and_take_in_labelled_roles(
 
 
 @virtual
-async def test_default_roles_wait_for_all_replicas_and_leave_the_roles_of_others(monkeypatch):
+async def test_default_roles_leave_the_roles_of_others():
     own = role("view", rule("get", "pods"), ns="")
     cluster, _ = await cluster_with(own)
     keeper = SystemRoles(cluster.store, cluster.committer)
-    with monkeypatch.context() as patch:
-        patch.setattr(cluster.store, "cluster_level", lambda: 4)
-        await keeper.check()
-    assert cluster.get(role("edit", ns="")) is None
     await keeper.check()
     assert cluster.get(own).rules == own.rules
     await cluster.commit(

@@ -184,10 +184,6 @@ async def test_one_that_reaches_no_leader_sends_its_nodes_elsewhere(world: Repli
     world.replicas.failure = UnavailableError("cut off")
     with pytest.raises(UnavailableError, match="cannot report heartbeats"):
         await howbelet.call
-    howbelet = Howbelet(world.streams, "n1")
-    world.replicas.failure = UnsupportedError("Method not found!")
-    with pytest.raises(UnsupportedError):
-        await howbelet.call
 
 
 @streaming

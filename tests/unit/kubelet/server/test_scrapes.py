@@ -16,7 +16,7 @@ from h9s import pki
 from h9s._pb.access_pb2 import ReviewScrapeResponse
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
-from h9s.errors import UnavailableError, UnsupportedError
+from h9s.errors import UnavailableError
 from h9s.kubelet.server.scrape_port import open_scrape_port
 from h9s.kubelet.server.scrapes import MAX_CONNECTIONS, ScrapeServer
 
@@ -79,7 +79,6 @@ async def test_there_is_nothing_else(node):
         (ReviewScrapeResponse(reason="revoked"), 401, "revoked"),
         (ReviewScrapeResponse(authenticated=True, reason="no role"), 403, "no role"),
         (UnavailableError("no leader"), 503, "no leader"),
-        (UnsupportedError("no method"), 503, "until all servers are upgraded"),
     ],
 )
 async def test_each_request_is_judged_anew(node, review, status, reason):
