@@ -1,4 +1,8 @@
-"""When to order which certificate, within the limits of Let's Encrypt. Pure."""
+"""Decides when to order which certificate. Pure.
+
+The invariant: orders stay within the limits of Let's Encrypt, however often they fail. A host that fails does
+not keep the other hosts of its certificate from getting one.
+"""
 
 from __future__ import annotations
 
@@ -70,6 +74,13 @@ class Step(NamedTuple):
     failures: int = 0
 
 
+class _Wait(NamedTuple):
+    """One reason to put an order off: until when, and what the Ingresses are told about it."""
+
+    until: float = 0.0
+    notices: tuple[Notice, ...] = ()
+
+
 def next_step(
     wanted: Wanted,
     stored: Stored,
@@ -84,61 +95,96 @@ def next_step(
     wants the stored one renewed."""
     if stored.is_foreign:
         return Step()
-    notices = [Notice(problem) for problem in wanted.problems]
 
-    def warn(reason: str, message: str, since: float = 0.0) -> None:
-        notices.extend(Notice(Problem(key, reason, message), since) for key in wanted.ingresses)
-
+    # Leave out the hosts that have failed lately.
     failed = {host: state.host_failures[host] for host in wanted.hosts if host in state.host_failures}
     retries = {
         host: _backoff_of(failure).retry_time(failure, versions[host]) for host, failure in failed.items()
     }
+    usable = tuple(host for host in wanted.hosts if retries.get(host, 0.0) <= now)
+    next_retry = min((time for time in retries.values() if time > now), default=float("inf"))
+    notices = _notices_about_hosts(wanted, failed, versions)
+
+    # Go on with an order that was placed. Otherwise wait until a new one is needed.
+    order = state.orders.get("/".join(wanted.secret))
+    if order is not None and order.url and set(order.hosts) <= set(usable):
+        hosts, is_placed = tuple(order.hosts), True
+    else:
+        hosts, is_placed = usable, False
+        due = _due_time(wanted, usable, stored, suggested)
+        if due > now:
+            return Step((), min(due, next_retry), notices)
+
+    # Wait after errors. The authority's limits hold up only a new order.
+    own_failure = state.certificate_failures.get(digest(*wanted.hosts))
+    counts = [failure.count for failure in (*map(failed.get, hosts), own_failure) if failure is not None]
+    failures = max(counts, default=0)
+    waits = [_after_error(wanted, state.authority_failure, email), _after_error(wanted, own_failure, "")]
+    if not is_placed:
+        waits.append(_after_same_hosts(wanted, hosts, stored, state, now, is_suggested=suggested is not None))
+        waits.append(_after_many_orders(wanted, state, now, is_retry=failures > 0))
+    for wait in waits:
+        notices += wait.notices
+    allowed = max(wait.until for wait in waits)
+    if allowed > now:
+        return Step((), min(allowed, next_retry), notices)
+    return Step(hosts, notices=notices, failures=failures)
+
+
+def _warn(wanted: Wanted, reason: str, message: str, since: float = 0.0) -> tuple[Notice, ...]:
+    """Return the same warning for each Ingress that wants the certificate."""
+    return tuple(Notice(Problem(key, reason, message), since) for key in wanted.ingresses)
+
+
+def _notices_about_hosts(
+    wanted: Wanted, failed: Mapping[str, AcmeFailure], versions: Mapping[str, str]
+) -> tuple[Notice, ...]:
+    """Return the warnings about hosts that cannot be ordered, or have failed."""
+    notices = tuple(Notice(problem) for problem in wanted.problems)
     for host, failure in failed.items():
         # A fault of the settings for DNS may be mended by their change; the next attempt tells soon.
         if failure.version == versions[host] or not failure.kind.startswith(DNS_FAILURE):
-            warn(FAILED, f"{host}: {failure.message}", failure.described)
-    usable = tuple(host for host in wanted.hosts if retries.get(host, 0.0) <= now)
-    next_retry = min((time for time in retries.values() if time > now), default=float("inf"))
+            notices += _warn(wanted, FAILED, f"{host}: {failure.message}", failure.described)
+    return notices
 
-    order = state.orders.get("/".join(wanted.secret))
-    if order is not None and order.url and set(order.hosts) <= set(usable):
-        hosts, time = tuple(order.hosts), now
-    else:
-        hosts, time, order = usable, _due_time(wanted, usable, stored, suggested), None
-    if time > now:
-        return Step((), min(time, next_retry), tuple(notices))
 
-    own_failure = state.certificate_failures.get(digest(*wanted.hosts))
-    for blocking, version in ((state.authority_failure, email), (own_failure, "")):
-        if blocking is not None and blocking.count:
-            warn(FAILED, f"secret {wanted.secret[1]!r}: {blocking.message}", blocking.described)
-            time = max(time, ERROR_BACKOFF.retry_time(blocking, version))
-    failures = max(
-        (one.count for one in (*map(failed.get, hosts), own_failure) if one is not None), default=0
-    )
-    if order is None:
-        same_hosts = digest(*hosts)
-        duplicates = sorted(use.time for use in state.issued if use.key == same_hosts)
-        if stored.hosts == set(hosts):
-            gap = max((stored.not_after - stored.not_before) * _RENEWAL_GAP, MINUTE)
-            if suggested is not None and len(duplicates) < _QUICK_DUPLICATES:
-                gap = min(gap, _SUGGESTED_GAP)
-            if duplicates:
-                time = max(time, duplicates[-1] + gap)
-        elif (allowed := _duplicate_time(duplicates)) > now:
-            reason = f"its hosts have had {_QUICK_DUPLICATES} certificates in a week"
-            warn(
-                DELAYED,
-                f"secret {wanted.secret[1]!r}: {reason}; the next can be ordered at {date_of(allowed)}",
-            )
-            time = max(time, allowed)
-        if (allowed := _order_time(state, wanted.secret[0], is_retry=failures > 0)) > now:
-            if not failures:
-                warn(DELAYED, f"secret {wanted.secret[1]!r}: waiting after too many orders in 3 hours")
-            time = max(time, allowed)
-    if time > now:
-        return Step((), min(time, next_retry), tuple(notices))
-    return Step(hosts, notices=tuple(notices), failures=failures)
+def _after_error(wanted: Wanted, failure: AcmeFailure | None, version: str) -> _Wait:
+    """Return the wait after a failure that is not that of one host."""
+    if failure is None or not failure.count:
+        return _Wait()
+    notices = _warn(wanted, FAILED, f"secret {wanted.secret[1]!r}: {failure.message}", failure.described)
+    return _Wait(ERROR_BACKOFF.retry_time(failure, version), notices)
+
+
+def _after_same_hosts(
+    wanted: Wanted, hosts: Sequence[str], stored: Stored, state: AcmeState, now: float, *, is_suggested: bool
+) -> _Wait:
+    """Return the wait after the earlier certificates for exactly these hosts."""
+    same_hosts = digest(*hosts)
+    duplicates = sorted(use.time for use in state.issued if use.key == same_hosts)
+    if not duplicates:
+        return _Wait()
+    if stored.hosts == set(hosts):
+        # A renewal only keeps its distance from the last one.
+        gap = max((stored.not_after - stored.not_before) * _RENEWAL_GAP, MINUTE)
+        if is_suggested and len(duplicates) < _QUICK_DUPLICATES:
+            gap = min(gap, _SUGGESTED_GAP)
+        return _Wait(duplicates[-1] + gap)
+    allowed = _duplicate_time(duplicates)
+    if allowed <= now:
+        return _Wait()
+    reason = f"its hosts have had {_QUICK_DUPLICATES} certificates in a week"
+    message = f"secret {wanted.secret[1]!r}: {reason}; the next can be ordered at {date_of(allowed)}"
+    return _Wait(allowed, _warn(wanted, DELAYED, message))
+
+
+def _after_many_orders(wanted: Wanted, state: AcmeState, now: float, *, is_retry: bool) -> _Wait:
+    """Return the wait after too many orders. A retry has a warning about its failure already."""
+    allowed = _order_time(state, wanted.secret[0], is_retry=is_retry)
+    if allowed <= now or is_retry:
+        return _Wait(allowed)
+    message = f"secret {wanted.secret[1]!r}: waiting after too many orders in 3 hours"
+    return _Wait(allowed, _warn(wanted, DELAYED, message))
 
 
 def _backoff_of(failure: AcmeFailure) -> Backoff:
