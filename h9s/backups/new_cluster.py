@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 
 from h9s._pb.apps_pb2 import DaemonSet
 from h9s._pb.batch_pb2 import CronJob
-from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
+from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, BackupTarget, ClusterBackup
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node, Pod, PodStatus
@@ -163,25 +163,41 @@ def _gone(state: SavedState) -> Iterator[ApiObject]:
 
 
 def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
+    """Yield the objects that a new cluster gets in another form, so that nothing starts without its data."""
+    # No node has an image any more.
     for image in state.of(LoadedImage):
         image.ClearField("status")
         yield image
     for sync in state.of(Sync):
         sync.spec.awaits_volumes = True
         yield sync
+    yield from _claims_without_data(state, backup)
+    folders = [part for part in backup.status.parts if is_awaited(part)]
+    yield from _gated_workloads(state, folders)
+    yield from _pods_to_place_again(state, folders)
+
+
+def _claims_without_data(state: SavedState, backup: ClusterBackup) -> Iterator[PersistentVolumeClaim]:
+    """Yield the claims that the backup has left out on purpose, unbound, so that they get empty volumes."""
     taken = {(part.namespace, part.name) for part in backup.status.parts}
     for claim in state.of(PersistentVolumeClaim):
+        if (claim.metadata.namespace, claim.metadata.name) in taken:
+            continue
         volume = state.find(PersistentVolume, "", claim.spec.volume_name)
-        if (claim.metadata.namespace, claim.metadata.name) not in taken and (
-            volume is None or is_provisioned(volume)
-        ):
-            # It was left out on purpose, and gets an empty volume.
-            claim.ClearField("status")
-            claim.spec.volume_name, claim.status.phase = "" if volume else claim.spec.volume_name, "Pending"
-            for key in BINDING:
-                claim.metadata.annotations.pop(key, "")
-            yield claim
-    folders = [part for part in backup.status.parts if is_awaited(part)]
+        if volume is not None and not is_provisioned(volume):
+            # A volume that h9s has not made is still in the state, and so the claim stays bound.
+            continue
+        if volume is not None:
+            claim.spec.volume_name = ""
+        claim.ClearField("status")
+        claim.status.phase = "Pending"
+        for key in BINDING:
+            claim.metadata.annotations.pop(key, "")
+        yield claim
+
+
+def _gated_workloads(state: SavedState, folders: Sequence[BackupPart]) -> Iterator[CronJob | DaemonSet]:
+    """Yield the workloads that would create pods on one of these folders, with a gate that stops them."""
     workloads: list[CronJob | DaemonSet] = [*state.of(CronJob), *state.of(DaemonSet)]
     for workload in workloads:
         if any(would_use(workload, part) for part in folders):
@@ -189,20 +205,29 @@ def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
             if isinstance(workload, DaemonSet):
                 workload.ClearField("status")
             yield workload
+
+
+def _pods_to_place_again(state: SavedState, folders: Sequence[BackupPart]) -> Iterator[Pod]:
+    """Yield the pods that stay in the new cluster, pending and without a node.
+
+    A pod stays if it has no owner that would create it again, or if it has to wait for a folder: its owner
+    would create it without a gate. A DaemonSet is gated as a whole instead.
+    """
     for pod in filter(pods.is_active, state.of(Pod)):
         owner = controller_of(pod)
-        waits = any(uses(pod, part) for part in folders) and (owner is None or owner.kind != "DaemonSet")
-        # The others are made anew by their owners.
-        if waits or owner is None:
-            if waits:
-                pod.spec.scheduling_gates.add(name=backups.GATE)
-            pod.spec.ClearField("ephemeral_containers")
-            pod.status.CopyFrom(PodStatus(phase="Pending", qos_class=pod.status.qos_class))
-            # Its node may never return, so the scheduler chooses one. If its creator had named the old
-            # node, it stays on the new one in the same way, and is not evicted for good.
-            pod.created_with_node = pods.was_created_with_node(pod)
-            pod.spec.node_name = ""
-            yield pod
+        is_daemon = owner is not None and owner.kind == "DaemonSet"
+        waits = not is_daemon and any(uses(pod, part) for part in folders)
+        if waits:
+            pod.spec.scheduling_gates.add(name=backups.GATE)
+        elif owner is not None:
+            continue
+        pod.spec.ClearField("ephemeral_containers")
+        pod.status.CopyFrom(PodStatus(phase="Pending", qos_class=pod.status.qos_class))
+        # Its node may never return, so the scheduler chooses one. If its creator had named the old node, it
+        # stays on the new one in the same way, and is not evicted for good.
+        pod.created_with_node = pods.was_created_with_node(pod)
+        pod.spec.node_name = ""
+        yield pod
 
 
 def _key(obj: ApiObject) -> str:

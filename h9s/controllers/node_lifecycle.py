@@ -8,10 +8,11 @@ than it was watched.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import core_pb2, volumes_pb2
+from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import conditions
 from h9s.api.cluster.components import RUNTIME_UNAVAILABLE
 from h9s.api.volumes import replication, storage
@@ -129,35 +130,45 @@ class NodeLifecycleController(Controller[str]):
         return Decision(decision.operations, (announcement, *decision.event_notes), decision.requeue_after)
 
     def _staying(self, node: str, members: Iterable[core_pb2.Pod]) -> frozenset[str]:
-        """Return the uids of the active pods that no other node could run."""
+        """Return the uids of the active pods that no other node could run.
+
+        A pod stays for a reason of its own, or because one of its replicated volumes has to stay.
+        """
         cluster, nodes = self._cluster, self._cluster.nodes.items()
         active = list(filter(pods.is_active, members))
-        # While its howbelet runs, a pod that nobody would replace can only start again where it is.
         found = cluster.nodes.get("", node)
         has_howbelet = found is not None and (is_ready(found) or why_not_ready(found) == RUNTIME_UNAVAILABLE)
-        staying = {
-            pod.metadata.uid
-            for pod in active
-            if (has_howbelet and not may_be_replaced(pod))
-            or lost_pods.tied_folder(pod, cluster.claims)
-            or not lost_pods.can_move(pod, self._volumes_of([pod]), nodes)
-        }
-        # A howbelet that runs hands a volume over only to a current copy, and with all that belong to it.
-        kept = {
-            record.spec.group or record.metadata.name
-            for pod in active
-            for record in cluster.records_of(pod)
-            if record.status.primary == node
-            if pod.metadata.uid in staying
-            or not is_given_up(pod)
-            or not can_do_without(record, node, self._ready)
-        }
-        staying.update(
-            pod.metadata.uid
-            for pod in active
-            if any((each.spec.group or each.metadata.name) in kept for each in cluster.records_of(pod))
-        )
+        staying = set()
+        for pod in active:
+            # While its howbelet runs, a pod that nobody would replace can only start again where it is.
+            restarts_here = has_howbelet and not may_be_replaced(pod)
+            if (
+                restarts_here
+                or lost_pods.tied_folder(pod, cluster.claims)
+                or not lost_pods.can_move(pod, self._volumes_of([pod]), nodes)
+            ):
+                staying.add(pod.metadata.uid)
+        groups = self._staying_groups(node, active, staying)
+        for pod in active:
+            if any(_group_of(record) in groups for record in cluster.records_of(pod)):
+                staying.add(pod.metadata.uid)
         return frozenset(staying)
+
+    def _staying_groups(self, node: str, active: Iterable[core_pb2.Pod], staying: Container[str]) -> set[str]:
+        """Return the groups of replicated volumes that the node will not hand over.
+
+        A howbelet that runs hands a volume over only to a current copy, only when all its pods leave, and
+        only with its whole group.
+        """
+        groups = set()
+        for pod in active:
+            is_leaving = is_given_up(pod) and pod.metadata.uid not in staying
+            for record in self._cluster.records_of(pod):
+                if record.status.primary != node:
+                    continue
+                if not is_leaving or not can_do_without(record, node, self._ready):
+                    groups.add(_group_of(record))
+        return groups
 
     def _led_from(self, node: str, members: Iterable[core_pb2.Pod]) -> dict[str, bool]:
         """Return, for the uid of each pod that has primaries of volumes on this node, whether all of them are
@@ -251,6 +262,11 @@ class NodeLifecycleController(Controller[str]):
             each is not None and is_ready(each) for each in (old, new)
         )
         return (node.metadata.name, *(self._not_ready_since if is_decisive else ()))
+
+
+def _group_of(record: ReplicatedVolume) -> str:
+    """Return the name of the volume's group. A volume without one is a group by itself."""
+    return record.spec.group or record.metadata.name
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:

@@ -7,7 +7,7 @@ pod or the Job has changed since it was read. This holds for any number of copie
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from h9s._pb import batch_pb2, core_pb2, meta_pb2
@@ -56,28 +56,45 @@ class ObservedJob:
 
 
 def decide(observed: ObservedJob) -> Decision:
-    """Return one commit that adopts and releases pods, or counts terminated pods, creates or deletes pods,
-    and updates the status."""
-    job, now = observed.job, observed.now
+    """Return the next commit for a Job.
+
+    A Job that has ended only lets its pods go. Any other first settles which pods are its own, in commits of
+    their own, so that it never counts or replaces a pod that is somebody else's.
+    """
+    job = observed.job
     if is_managed_elsewhere(job):
         return NOTHING_TO_DO
     own = [pod for pod in observed.pods if is_controlled_by(pod, job)]
     if job.metadata.HasField("deletion_timestamp"):
         return release_pods(own)
     if is_finished(job):
-        return release_pods(own) if any(map(is_tracked, own)) else _expire(job, now)
+        # The pods lose their finalizers before the Job expires.
+        return release_pods(own) if any(map(is_tracked, own)) else _expire(job, observed.now)
+
     selector = selector_of(job)
     if strays := [pod for pod in own if _is_stray(selector, pod)]:
         return release_pods(strays)
     claimed = claim_objects(job, selector, observed.pods)
     if claimed.adopt or claimed.release:
-        adoptions = [operations.update(_tracked(with_controller(job, pod))) for pod in claimed.adopt]
-        releases = [
-            operations.update(_untracked(without_owners(pod, {job.metadata.uid}))) for pod in claimed.release
-        ]
-        guard = operations.unchanged(job)
-        return Decision((guard, *(adoptions + releases)[:BATCH_SIZE]))
-    changes = JobChanges(JobPods(job, claimed.held), now=now)
+        return _change_owners(job, adopt=claimed.adopt, release=claimed.release)
+    return _run(observed, JobChanges(JobPods(job, claimed.held), now=observed.now))
+
+
+def _change_owners(
+    job: batch_pb2.Job, *, adopt: Sequence[core_pb2.Pod], release: Sequence[core_pb2.Pod]
+) -> Decision:
+    """Adopt the ownerless pods that match the Job's selector, and release its own that no longer do."""
+    adoptions = [operations.update(_tracked(with_controller(job, pod))) for pod in adopt]
+    releases = [operations.update(_untracked(without_owners(pod, {job.metadata.uid}))) for pod in release]
+    return Decision((operations.unchanged(job), *(adoptions + releases)[:BATCH_SIZE]))
+
+
+def _run(observed: ObservedJob, changes: JobChanges) -> Decision:
+    """Finish the Job, suspend it, or give it the pods that it needs.
+
+    The end comes before a suspension, so that a Job that has succeeded or failed cannot be resumed.
+    """
+    job, now = observed.job, observed.now
     final = final_condition(changes.job_pods, now=now)
     if final is not None:
         return _finish(changes, final)
@@ -85,6 +102,7 @@ def decide(observed: ObservedJob) -> Decision:
         return _suspend(changes)
     _begin(changes)
     requeue_after = seconds_until_deadline(job, now)
+    # Pods are created only when all that have ended are counted.
     if changes.count(_countable(changes.job_pods)):
         most = observed.most if observed.namespace_active else 0
         wait = scaling.scale(changes, observed.backoff_seconds, now=now, most=most)

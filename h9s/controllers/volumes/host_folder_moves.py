@@ -20,35 +20,46 @@ from h9s.errors import RefusedError
 
 def require_adoptable(claim: PersistentVolumeClaim, workloads: Iterable[ApiObject]) -> None:
     """Raise RefusedError if something would go on with the folder, and so with other files than the stack.
-    `workloads` are all of the cluster, and its active pods."""
+
+    `workloads` has all workloads of the cluster, and its active pods.
+    """
     folder = host_folders.folder_of(claim)
     if apart := host_folders.services_apart(claim):
         service, node = next(iter(apart.items()))
         where = f"on node {node}" if node else "on each machine that it runs on"
         raise RefusedError(f"{folder} cannot be adopted: service {service} has its own {where}")
-    for each in workloads:
-        pod = each if isinstance(each, Pod) else template_of(each)
-        paths = (
-            [it for it in host_folders.data_paths(pod.spec) if host_folders.overlaps(it, folder)]
-            if pod
-            else []
+    for workload in workloads:
+        _require_to_follow(claim, workload)
+
+
+def _require_to_follow(claim: PersistentVolumeClaim, workload: ApiObject) -> None:
+    """Raise RefusedError if a workload or a pod uses the claim's folder, and would not follow its files."""
+    folder = host_folders.folder_of(claim)
+    pod = workload if isinstance(workload, Pod) else template_of(workload)
+    if pod is None:
+        return
+    paths = [path for path in host_folders.data_paths(pod.spec) if host_folders.overlaps(path, folder)]
+    if not paths:
+        return
+
+    # Only a service of the claim's own stack gets the volume, if it has one pod and mounts nothing above.
+    namespace, stack = workload.metadata.namespace, pod.metadata.labels.get(STACK_LABEL)
+    is_own = namespace == claim.metadata.namespace and host_folders.is_for(claim, pod.metadata.labels)
+    stays_inside = all(host_folders.is_inside(path, folder) for path in paths)
+    if not (is_own and has_one_pod(workload) and stays_inside):
+        who = f"stack {stack}" if stack and not is_own else object_name(workload)
+        raise RefusedError(
+            f"{folder} cannot be adopted: {who} in namespace {namespace} mounts {paths[0]}, and would "
+            "keep using the old files"
         )
-        if pod is None or not paths:
-            continue
-        namespace, stack = each.metadata.namespace, pod.metadata.labels.get(STACK_LABEL)
-        is_own = namespace == claim.metadata.namespace and host_folders.is_for(claim, pod.metadata.labels)
-        if not (is_own and has_one_pod(each) and all(host_folders.is_inside(it, folder) for it in paths)):
-            who = f"stack {stack}" if stack and not is_own else object_name(each)
-            raise RefusedError(
-                f"{folder} cannot be adopted: {who} in namespace {namespace} mounts {paths[0]}, and would "
-                "keep using the old files"
-            )
-        owner = controller_of(each)
-        if isinstance(each, Pod) and (owner is None or owner.kind != "ReplicaSet"):
-            raise RefusedError(
-                f"pod {each.metadata.name!r} uses {folder} and might not start again: wait until it has "
-                "finished, or delete it"
-            )
+
+    # The move stops the pods, and only a ReplicaSet is sure to create them again.
+    owner = controller_of(workload)
+    if isinstance(workload, Pod) and (owner is None or owner.kind != "ReplicaSet"):
+        raise RefusedError(
+            f"pod {workload.metadata.name!r} uses {folder} and might not start again: wait until it has "
+            "finished, or delete it"
+        )
 
 
 def without_earlier_pods(claim: PersistentVolumeClaim, near: Iterable[Pod]) -> list[Operation]:
