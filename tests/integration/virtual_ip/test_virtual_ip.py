@@ -170,19 +170,19 @@ def check_a_stopped_holder_gives_the_address_up(machines, first, second):
     block_until(lambda: holders_among(machines) == [second])
 
 
-def holders_among(machines) -> list[Host]:
+def holders_among(machines: list[Host]) -> list[Host]:
     found = [machine for machine in machines if machine.has_address]
     assert len(found) < 2, "both machines have the address"
     return found
 
 
-def assert_address_stays(machines, seconds: float, expected: Host) -> None:
+def assert_address_stays(machines: list[Host], seconds: float, expected: Host) -> None:
     end = time.monotonic() + seconds
     while time.monotonic() < end:
         assert holders_among(machines) == [expected]
 
 
-def answering_arp(client) -> str | None:
+def answering_arp(client: Host) -> str | None:
     """Who answers ARP requests for the address."""
     address = IPv4Address(VIP)
     found = client.namespace.call(lambda: arp.find_users("eth0", {address}, clock=SystemClock()))
