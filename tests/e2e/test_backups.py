@@ -488,8 +488,8 @@ def test_a_target_that_only_claims_to_be_append_only_gets_a_warning(site):
 @pytest.fixture
 def vault(site):
     """Serves the site's target append-only, and gives the command that adds it."""
-    site.ok("backup target rm away")
     with served(site.target, "restic", "--append-only") as url:
+        site.ok("backup target rm away")
         yield site.adding.replace(str(site.target), f"rest:{url}/")
 
 
