@@ -97,7 +97,7 @@ BASIC = (
 
 _STORED_STATE = (
     "robustness/test_mixed_versions.py integration/kubelet/test_checkpoint.py"
-    " integration/kubelet/test_legacy_sandboxes.py"
+    " integration/kubelet/test_old_formats.py"
 )
 _POD_NETWORK = "integration/kubelet/network"
 _SNAPSHOTS = "integration/kubelet/snapshots"

@@ -16,7 +16,7 @@ from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import FIRST_NAMESPACES, SYSTEM_NAMESPACES
 from h9s.apiserver.stored_objects import find
-from h9s.apiserver.system_objects.shared_networks import NetworkLists
+from h9s.apiserver.system_objects.old_formats import NetworkLists
 from h9s.client import operations
 from h9s.concurrency.periods import sleep_until_next
 from h9s.errors import AlreadyExistsError, H9sError

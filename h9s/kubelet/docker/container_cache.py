@@ -16,7 +16,7 @@ from typing import Any
 
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import is_set_within
-from h9s.kubelet.docker import engine_answers, health, labels, legacy_sandboxes
+from h9s.kubelet.docker import engine_answers, health, labels, old_formats
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.oom_events import OomEvents
 from h9s.kubelet.docker.request_coalescer import RequestCoalescer
@@ -51,7 +51,7 @@ class InspectedContainer:
     found: ObservedContainer | ObservedSandbox
     stop_signal: str
     tty: bool
-    #: See `legacy_sandboxes`.
+    #: See `old_formats`.
     is_legacy: bool
     #: The pid of its first process; 0 if it does not run.
     process_id: int
@@ -192,13 +192,13 @@ class ContainerCache:
         inspected = await self._engine.call("inspect", "GET", f"/containers/{container_id}/json")
         config, state = inspected["Config"], inspected["State"]
         role = config["Labels"][labels.ROLE]
-        is_sandbox, is_legacy = role != labels.CONTAINER_ROLE, role == legacy_sandboxes.ROLE
-        if is_legacy and legacy_sandboxes.is_unassigned(inspected["Name"]):
+        is_sandbox, is_legacy = role != labels.CONTAINER_ROLE, role == old_formats.ROLE
+        if is_legacy and old_formats.is_unassigned(inspected["Name"]):
             raise GoneError(f"sandbox {container_id} has no pod")
         pod = engine_answers.identity_of(inspected)
         if is_legacy:
             self._legacy[pod.uid].add(container_id)
-        if legacy_sandboxes.waits_for_hostname(inspected):
+        if old_formats.waits_for_hostname(inspected):
             logger.warning("container %s waits for its host name forever: creating it again", container_id)
             await self._remove(container_id)
             raise GoneError(f"container {container_id} has never run its program")
@@ -311,7 +311,7 @@ class ContainerCache:
         there = [
             entry
             for entry in listed
-            if entry["State"] != "removing" and not legacy_sandboxes.is_unassigned(entry["Names"][0])
+            if entry["State"] != "removing" and not old_formats.is_unassigned(entry["Names"][0])
         ]
         # A container that starts slowly must neither make the engine look dead nor hide the others.
         timeout = _START_SECONDS if whose == _ALL_PODS else None

@@ -9,7 +9,7 @@ from ipaddress import IPv4Address, IPv4Interface
 from typing import Any
 
 from h9s.api.details import Details, Fault
-from h9s.kubelet.docker import cdi, health, labels, legacy_sandboxes
+from h9s.kubelet.docker import cdi, health, labels, old_formats
 from h9s.kubelet.network.nftables_rules import EVERY_ADDRESS, HostPort
 from h9s.kubelet.runtime.interface import GO_ARCHITECTURES, ContainerSample, RuntimeInfo, StartContainerError
 from h9s.kubelet.runtime.observed import (
@@ -58,20 +58,20 @@ def host_address(host_ip: str) -> IPv4Address:
 def identity_of(inspected: Mapping[str, Any]) -> PodIdentity:
     """Return the pod that an inspected container belongs to."""
     known = inspected["Config"]["Labels"]
-    if known[labels.ROLE] == legacy_sandboxes.ROLE:
-        return legacy_sandboxes.assigned_pod(inspected["Name"])[0]
+    if known[labels.ROLE] == old_formats.ROLE:
+        return old_formats.assigned_pod(inspected["Name"])[0]
     return labels.pod_identity(known)
 
 
 def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
     """Return the sandbox that an inspection describes."""
-    is_legacy = inspected["Config"]["Labels"][labels.ROLE] == legacy_sandboxes.ROLE
+    is_legacy = inspected["Config"]["Labels"][labels.ROLE] == old_formats.ROLE
     state = inspected["State"]
     own = address_of(inspected)
     networks = inspected["NetworkSettings"].get("Networks") or {}
     addresses = [str(own.ip) if own else "", *(network.get("IPAddress") for network in networks.values())]
     if is_legacy:
-        _, attempt = legacy_sandboxes.assigned_pod(inspected["Name"])
+        _, attempt = old_formats.assigned_pod(inspected["Name"])
     else:
         attempt = _number(inspected, labels.ATTEMPT)
     return ObservedSandbox(

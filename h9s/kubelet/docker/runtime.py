@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
-from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, labels, legacy_sandboxes
+from h9s.kubelet.docker import cgroup_stats, engine_answers, engine_requests, labels, old_formats
 from h9s.kubelet.docker.archive_command import DockerArchive
 from h9s.kubelet.docker.cgroups import CgroupReader
 from h9s.kubelet.docker.client import DockerClient, says_not_running
@@ -401,8 +401,8 @@ class DockerRuntime:
                         attributes = actor["Attributes"]
                         if labels.POD_UID in attributes:
                             yield attributes[labels.POD_UID]
-                        elif not legacy_sandboxes.is_unassigned(attributes["name"]):
-                            yield legacy_sandboxes.assigned_pod(attributes["name"])[0].uid
+                        elif not old_formats.is_unassigned(attributes["name"]):
+                            yield old_formats.assigned_pod(attributes["name"])[0].uid
                 logger.warning("the Docker Engine closed the event stream; reconnecting")
             except RuntimeFailureError as error:
                 if not is_away:

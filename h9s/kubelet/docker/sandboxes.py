@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from ipaddress import IPv4Interface
 from typing import Any
 
-from h9s.kubelet.docker import engine_answers, engine_requests, labels, legacy_sandboxes, pause_image
+from h9s.kubelet.docker import engine_answers, engine_requests, labels, old_formats, pause_image
 from h9s.kubelet.docker.client import DockerClient
 from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.docker.images import inspect_image
@@ -59,10 +59,10 @@ class Sandboxes:
         await self._cache.observe_all()
 
     async def _remove_unassigned(self) -> None:
-        filters = json.dumps({"label": self._owner.filters(**{labels.ROLE: legacy_sandboxes.ROLE})})
+        filters = json.dumps({"label": self._owner.filters(**{labels.ROLE: old_formats.ROLE})})
         query = {"all": 1, "filters": filters}
         listed = await self._engine.call("list", "GET", "/containers/json", query=query)
-        untaken = [entry["Id"] for entry in listed if legacy_sandboxes.is_unassigned(entry["Names"][0])]
+        untaken = [entry["Id"] for entry in listed if old_formats.is_unassigned(entry["Names"][0])]
         await asyncio.gather(*(force_remove(self._engine, sandbox_id) for sandbox_id in untaken))
 
     async def create(self, config: SandboxConfig) -> str:

@@ -32,6 +32,7 @@ from h9s.machine.joining.addresses import find_address, source_address
 from h9s.machine.joining.server_files import Cluster, ServerFiles
 from h9s.machine.joining.timeout import retry_on
 from h9s.machine.takeover.join_tokens import derive_tokens
+from h9s.machine.takeover.old_formats import separate_replica_data
 from h9s.machine.takeover.options import differences, options_of
 from h9s.machine.takeover.processes import (
     APISERVER_PROGRAM,
@@ -45,7 +46,6 @@ from h9s.machine.takeover.processes import (
     stop,
 )
 from h9s.machine.takeover.record import save_taken_over_paths
-from h9s.machine.takeover.replica_data import separate_replica_data
 from h9s.machine.upgrade import skipped_releases
 from h9s.machine.upgrade.majority import check_majority
 from h9s.machine_parts.inventory import MachineSpec, inventory_of

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from h9s.kubelet.docker import labels, legacy_sandboxes
+from h9s.kubelet.docker import labels, old_formats
 from h9s.kubelet.runtime.configs import SandboxConfig
 from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError, SandboxError
 from h9s.kubelet.runtime.observed import State
@@ -94,7 +94,7 @@ async def test_only_a_container_that_still_waits_for_its_host_name_is_removed(
 ):
     (tmp_path / "7").mkdir()
     (tmp_path / "7" / "comm").write_text(f"{program}\n")
-    monkeypatch.setattr(legacy_sandboxes, "PROC", tmp_path)
+    monkeypatch.setattr(old_formats, "PROC", tmp_path)
     box = left_by_an_earlier_version(node, f"h9s_POD_web_default_{POD.uid}_0")
     container = await node.run(box)
     one = node.engine.there[container]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from h9s.apiserver.system_objects.shared_networks import NetworkLists
+from h9s.apiserver.system_objects.old_formats import NetworkLists
 from h9s.client import operations
 from h9s.errors import ForbiddenError
 from tests.builders.workloads import replica_set
