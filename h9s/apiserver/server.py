@@ -91,7 +91,6 @@ from h9s.apiserver.settings import Settings
 from h9s.apiserver.succession import Succession
 from h9s.apiserver.system_objects.address_repair import AddressRepair
 from h9s.apiserver.system_objects.bootstrap import (
-    complete_network,
     create_permanent_objects,
     create_system_objects,
     keep_permanent_objects,
@@ -99,6 +98,7 @@ from h9s.apiserver.system_objects.bootstrap import (
 from h9s.apiserver.system_objects.extension_authentication import ExtensionAuthentication
 from h9s.apiserver.system_objects.gateway_monitor import GatewayMonitor
 from h9s.apiserver.system_objects.identity_leases import IdentityLeases
+from h9s.apiserver.system_objects.old_formats import complete_network
 from h9s.apiserver.system_objects.roles import SystemRoles
 from h9s.apiserver.system_objects.services import SystemServices
 from h9s.apiserver.system_objects.signer import Signer

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from h9s._pb import network_pb2
 from h9s.api.access.sessions import sign_in_link
+from h9s.api.cluster.releases import is_too_old
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import load_manifests
 from h9s.api.network import cluster_network
@@ -18,11 +19,10 @@ from h9s.client.client import Client
 from h9s.clock import SystemClock, system_random
 from h9s.concurrency.waiting import wait_until
 from h9s.config import ClientConfig
-from h9s.errors import AlreadyExistsError, NotFoundError, TimeoutExpiredError, UnsupportedError, UsageError
+from h9s.errors import AlreadyExistsError, NotFoundError, TimeoutExpiredError, UsageError
 from h9s.ingress.acme.permission import allow_acme
 from h9s.local_cluster.configuration import write_configuration, write_gateways
 from h9s.local_cluster.layout import GATEWAYS, HOST, Layout
-from h9s.local_cluster.machines import KILL_OPTION
 from h9s.local_cluster.manager import LocalCluster, check_ports, exclusive
 from h9s.local_cluster.settings import (
     Engine,
@@ -49,6 +49,7 @@ from h9s.machine_parts.probes import (
     missing_nodes,
     missing_proxy,
     missing_replicas,
+    replica_statuses,
 )
 from h9s.programs.progress import Progress
 
@@ -67,8 +68,8 @@ class Running:
     choice: RuntimeChoice
     leader_id: str
     answers: tuple[PodAnswer, ...]
-    #: For the administrator. Empty if apiservers of an older version run.
-    sign_in_link: str = ""
+    #: The link that signs the administrator in to the web page.
+    sign_in_link: str
 
 
 def open_client(layout: Layout, *, name: str = "local") -> Client:
@@ -116,7 +117,8 @@ async def bring_up(
         _require_programs(cluster)
         if running and previous is not None and settings.gateways and not previous.gateways:
             _stop_for_gateways(cluster, previous, progress)
-        _stop_if_outdated(cluster, progress)
+        if running:
+            await _stop_if_too_old(cluster, progress)
         _configure(cluster, previous, progress)
         example = example and not settings.example_applied
         if example and choice.runtime == "docker":
@@ -127,15 +129,8 @@ async def bring_up(
             if settings.acme_email:
                 await allow_acme(client)
             answers = await _await_example(cluster, client, progress, first=example)
-            link = await _sign_in_link(cluster.layout, client)
+            link = sign_in_link(cluster.layout.local_api_address, (await client.sessions.create_link()).code)
     return Running(cluster, choice, leader_id, answers, link)
-
-
-async def _sign_in_link(layout: Layout, client: Client) -> str:
-    try:
-        return sign_in_link(layout.local_api_address, (await client.sessions.create_link()).code)
-    except UnsupportedError:
-        return ""
 
 
 def _require_programs(cluster: LocalCluster) -> None:
@@ -155,10 +150,11 @@ def _stop_for_gateways(cluster: LocalCluster, previous: Settings, progress: Prog
         step.result = "the running processes did not know about gateways; pods keep running"
 
 
-def _stop_if_outdated(cluster: LocalCluster, progress: Progress) -> None:
-    """Stop a cluster that an earlier version has started. Its gateways show that by their command line."""
-    commands = [record.command() for name in GATEWAYS if (record := cluster.record(name)) is not None]
-    if any(command and KILL_OPTION not in command for command in commands):
+async def _stop_if_too_old(cluster: LocalCluster, progress: Progress) -> None:
+    """Stop a cluster that is older than the previous release, because this version cannot run beside it."""
+    async with open_client(cluster.layout, name="up") as client:
+        statuses = await replica_statuses(client, client.config.servers)
+    if any(is_too_old(status.version) for status in statuses.values()):
         with progress.step("restart") as step:
             cluster.stop_all()
             step.result = "the running processes were from an earlier version; pods keep running"

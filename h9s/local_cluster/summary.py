@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from h9s.api.access.sessions import CA_NOTE, LINK_NOTE, page_url
+from h9s.api.access.sessions import CA_NOTE, LINK_NOTE
 from h9s.local_cluster.bring_up import Running
 from h9s.local_cluster.layout import HOST, REPLICA_IDS, Layout
 from h9s.local_cluster.manager import Stopped
@@ -41,13 +41,6 @@ def up_summary(running: Running, *, is_default: bool, on_path: bool, has_context
 
 
 def _web_page_lines(running: Running) -> list[str]:
-    if not running.sign_in_link:
-        url = page_url(running.cluster.layout.local_api_address)
-        return [
-            "web page:",
-            f"  {url}",
-            "  no sign-in link: an older version is running; `h9s down` stops it",
-        ]
     return ["web page:", f"  {running.sign_in_link}", f"  {LINK_NOTE}", f"  {CA_NOTE}"]
 
 

@@ -12,10 +12,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from h9s.store.old_formats import TWO_CLOCKS_LEVEL
 from h9s.store.requests import MAX_AHEAD_MS
-
-#: Versions below this feature level had only `ids_ms`, which stood still while it was ahead.
-TWO_CLOCKS_LEVEL = 3
 
 #: If more time passes between two entries, it was rather a clock that was set.
 _LONGEST_PAUSE_MS = 60_000

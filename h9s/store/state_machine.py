@@ -14,18 +14,17 @@ from collections.abc import Iterable, Sequence
 
 from h9s._pb import log_pb2
 from h9s.errors import CompactedError
-from h9s.store.clocks import TWO_CLOCKS_LEVEL, Clocks
+from h9s.store.clocks import Clocks
 from h9s.store.history import History
 from h9s.store.keyspace import EMPTY, KeyspaceEditor, KeyspaceView, undo
 from h9s.store.model import Change, Failure, FailureKind, KeyValue, Outcome, RevisionRecord
+from h9s.store.old_formats import RENEWALS_LEVEL, TWO_CLOCKS_LEVEL
 from h9s.store.requests import MAX_FORGOTTEN_AT_ONCE, RequestTable
 from h9s.store.snapshot import StateSnapshot
 from h9s.store.sorted_keys import Groups, SortedKeys
 
 #: The format of LogEntry. A replica must stop at a newer one, because it cannot know what it means.
 FORMAT_VERSION = 1
-#: The feature level from which `Transaction.shares_revision` acts.
-RENEWALS_LEVEL = 14
 
 _HEADER = struct.Struct("<QQ")
 #: Revision, length of the key, length of the value, whether it is a deletion.

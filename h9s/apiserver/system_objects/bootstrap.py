@@ -9,13 +9,11 @@ from collections.abc import Sequence
 
 from h9s._pb import core_pb2, network_pb2
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.network import cluster_network
 from h9s.api.objects import object_key
 from h9s.api.scheduling.priorities import SYSTEM_CLASSES
 from h9s.apiserver.admission.priority import system_class
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.object_metadata import FIRST_NAMESPACES, SYSTEM_NAMESPACES
-from h9s.apiserver.stored_objects import find
 from h9s.apiserver.system_objects.old_formats import NetworkLists
 from h9s.client import operations
 from h9s.concurrency.periods import sleep_until_next
@@ -52,30 +50,13 @@ async def create_permanent_objects(store: Store, committer: Committer) -> None:
 
 
 async def keep_permanent_objects(store: Store, committer: Committer) -> None:
-    """Repair what an older leader has left behind, until cancelled. It may have begun to delete a permanent
+    """Repair what an earlier release has stored, until cancelled. It may have begun to delete a permanent
     object, and it has confined namespaces without listing their shared networks."""
     network_lists = NetworkLists(store, committer)
     while True:
         await sleep_until_next(_UPGRADE_LOOK_SECONDS)
         await create_permanent_objects(store, committer)
         await network_lists.add_missing()
-
-
-async def complete_network(store: Store, committer: Committer) -> None:
-    """Return once the ClusterNetwork has a transport. If it was stored without one, the leader writes down
-    what that meant: direct routes that are open to every network."""
-    while network := find(store.view(), network_pb2.ClusterNetwork, "", cluster_network.NAME):
-        if network.spec.transport:
-            return
-        if store.leadership().ready:
-            network.spec.transport = cluster_network.DIRECT
-            network.spec.trusted_networks[:] = [cluster_network.EVERY_NETWORK]
-            try:
-                await committer.commit_own(operations.update(network))
-                return
-            except H9sError as error:
-                logger.warning("cannot write the transport into the ClusterNetwork yet: %s", error.message)
-        await sleep_until_next(_UPGRADE_LOOK_SECONDS)
 
 
 def _namespace(name: str) -> core_pb2.Namespace:

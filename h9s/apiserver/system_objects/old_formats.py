@@ -1,8 +1,4 @@
-"""Lists the shared networks that a namespace uses, if an earlier version has confined it.
-
-This happens once for each namespace, at the end of an upgrade or after the restore of an older cluster. It
-waits for the last server, because an older leader would still admit other networks.
-"""
+"""Completes the objects that released versions have stored, after an upgrade or the restore of a cluster."""
 
 from __future__ import annotations
 
@@ -11,20 +7,46 @@ import copy
 import logging
 
 from h9s._pb.core_pb2 import Namespace
+from h9s._pb.network_pb2 import ClusterNetwork
+from h9s.api.network import cluster_network
 from h9s.api.stacks.shared_networks import LEVEL, SHARED_NETWORKS, lacks_list
 from h9s.apiserver.admission.security.networks import stored_networks
 from h9s.apiserver.commit.committer import Committer
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
-from h9s.apiserver.stored_objects import DecodedObjects
+from h9s.apiserver.stored_objects import DecodedObjects, find
 from h9s.client import operations
+from h9s.concurrency.periods import sleep_until_next
 from h9s.errors import H9sError
 from h9s.store.protocol import Store
 
 logger = logging.getLogger(__name__)
 
+_LOOK_SECONDS = 2.0
+
+
+async def complete_network(store: Store, committer: Committer) -> None:
+    """Return once the ClusterNetwork has a transport. If it was stored without one, the leader writes down
+    what that meant: direct routes that are open to every network."""
+    while network := find(store.view(), ClusterNetwork, "", cluster_network.NAME):
+        if network.spec.transport:
+            return
+        if store.leadership().ready:
+            network.spec.transport = cluster_network.DIRECT
+            network.spec.trusted_networks[:] = [cluster_network.EVERY_NETWORK]
+            try:
+                await committer.commit_own(operations.update(network))
+                return
+            except H9sError as error:
+                logger.warning("cannot write the transport into the ClusterNetwork yet: %s", error.message)
+        await sleep_until_next(_LOOK_SECONDS)
+
 
 class NetworkLists:
-    """Gives a list to each confined namespace that has none. A list that exists is never changed."""
+    """Lists the shared networks that a namespace uses, if 0.4.0 or earlier has confined it.
+
+    A list that exists is never changed. This waits until the last server is upgraded, because a leader of
+    0.4.0 would still admit other networks.
+    """
 
     def __init__(self, store: Store, committer: Committer) -> None:
         self._store = store

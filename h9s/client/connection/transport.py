@@ -126,12 +126,8 @@ SIGN_OUT = _rpc(access_pb2.SignOutRequest, access_pb2.SignOutResponse)
 TRY_PROVIDER = _rpc(access_pb2.TryProviderRequest, access_pb2.TryProviderResponse)
 ASK_PROVIDER = _rpc(access_pb2.AskProviderRequest, access_pb2.AskProviderResponse)
 
-#: The key of a serialized Delegation in a call's metadata. Apiservers before feature level 5 ignore it.
+#: The key of a serialized Delegation in a call's metadata.
 DELEGATION_KEY = "h9s-delegation-bin"
-#: The keys in a call's metadata with which a gateway names the user that it asks for. Values are UTF-8.
-#: They count only without a Delegation.
-USER_NAME_KEY = "h9s-user-name-bin"
-USER_ROLE_KEY = "h9s-user-role-bin"
 
 
 class NotConnectedError(UnavailableError):

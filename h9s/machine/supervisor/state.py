@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from h9s.errors import UsageError
 from h9s.files.durable import ORDINARY, replacing
-from h9s.machine_parts.layout import BACKUPS, NOTIFIER
 
 #: The first word in the command line of a supervised process. The names of its components follow.
 TITLE = "h9s:"
-#: The version that carries out an upgrade reads the new one's file. Earlier versions fail at a key or a
-#: component that they do not know, so these components are only in a second, complete file.
-_ADDED = (NOTIFIER, BACKUPS)
+#: Previous release: 0.4.0 lists some of its components only in a second, complete file.
 _COMPLETE_SUFFIX = ".v2.json"
 
 
@@ -40,11 +37,10 @@ class SupervisorState:
     components: tuple[ComponentState, ...]
 
     def save(self, path: Path) -> None:
-        """Write each of the two files in one step."""
-        known = replace(self, components=tuple(each for each in self.components if each.name not in _ADDED))
-        for state, where in ((self, path.with_suffix(_COMPLETE_SUFFIX)), (known, path)):
-            with replacing(where, sync="nothing", mode=ORDINARY) as file:
-                file.write(json.dumps(asdict(state), indent=1).encode() + b"\n")
+        """Write the file in one step. The version that carries out an upgrade reads the new version's file,
+        and fails at a key that it does not know."""
+        with replacing(path, sync="nothing", mode=ORDINARY) as file:
+            file.write(json.dumps(asdict(self), indent=1).encode() + b"\n")
 
     @classmethod
     def load(cls, path: Path) -> SupervisorState | None:
@@ -52,7 +48,7 @@ class SupervisorState:
         if (state := cls._read(path)) is None:
             return None
         complete = cls._read(path.with_suffix(_COMPLETE_SUFFIX))
-        # After a rollback, the second file is of the supervisor before.
+        # After an upgrade, the second file is of the supervisor before.
         return complete if complete is not None and complete.started_at == state.started_at else state
 
     @classmethod

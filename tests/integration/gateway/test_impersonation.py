@@ -12,11 +12,12 @@ from google.protobuf import descriptor_pool
 from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import config_pb2
+from h9s.apiserver.auth.released_clients import USER_NAME_KEY, USER_ROLE_KEY
 from h9s.apiserver.rpc import objects
 from h9s.apiserver.rpc.commit_stream import CommitStreamSession
 from h9s.apiserver.server import SERVICES
 from h9s.client.connection import grpc_transport
-from h9s.client.connection.transport import STATUS, USER_NAME_KEY, USER_ROLE_KEY
+from h9s.client.connection.transport import STATUS
 from h9s.client.operations import key_of
 from h9s.errors import ForbiddenError, InvalidError
 from tests.builders.configuration import config_map

@@ -6,19 +6,20 @@ import shutil
 import signal
 from collections.abc import Iterator
 from dataclasses import replace
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
+from h9s._pb.cluster_pb2 import ClusterStatusResponse
+from h9s.api.cluster.releases import PREVIOUS_VERSION
 from h9s.errors import UsageError
 from h9s.local_cluster import bring_up, restarts
 from h9s.local_cluster.layout import REPLICA_IDS, Layout
-from h9s.local_cluster.machines import KILL_OPTION
 from h9s.local_cluster.manager import LocalCluster, exclusive, existing_cluster
 from h9s.local_cluster.settings import Settings, save_settings
 from h9s.programs.processes import ProcessRecord, save_record, start_detached
 from h9s.programs.progress import NoProgress
 from h9s.programs.runner import ProcessError
-from tests.waiting import until
 
 SLEEP = (shutil.which("sleep") or "sleep", "1000")
 #: It takes any further arguments, and waits for a signal without a child.
@@ -104,9 +105,10 @@ def test_nothing_is_killed_that_is_no_replica_or_would_not_come_back(cluster, mo
     assert cluster.running() == [*REPLICA_IDS, "scheduler"]
 
 
-@pytest.mark.parametrize(("options", "left"), [((KILL_OPTION, "h9s"), [*REPLICA_IDS, "g1"]), ((), [])])
-async def test_up_stops_processes_whose_gateways_cannot_kill_the_leader(cluster, options, left):
-    gateway = run(cluster, "g1", (*IDLE, *options))
-    await until(lambda: gateway.command() == [*IDLE, *options])
-    bring_up._stop_if_outdated(cluster, NoProgress())
+@pytest.mark.parametrize(("version", "left"), [(PREVIOUS_VERSION, [*REPLICA_IDS]), ("0.3.0", [])])
+async def test_up_stops_processes_that_are_too_old(cluster, monkeypatch, version, left):
+    statuses = {"r1": ClusterStatusResponse(version=version)}
+    monkeypatch.setattr(bring_up, "open_client", MagicMock())
+    monkeypatch.setattr(bring_up, "replica_statuses", AsyncMock(return_value=statuses))
+    await bring_up._stop_if_too_old(cluster, NoProgress())
     assert cluster.running() == left

@@ -83,7 +83,7 @@ def output_of(lab: BareLaboratory, host: str, line: str) -> str:
 
 def processes(lab: BareLaboratory, host: str) -> dict[str, int]:
     """Return the process ids of the supervisor and its components; none while h9s restarts."""
-    text = shell(lab, host, "cat /run/h9s/supervisor.v2.json 2>/dev/null || true")
+    text = shell(lab, host, "cat /run/h9s/supervisor.json 2>/dev/null || true")
     if not text:
         return {}
     state = json.loads(text)

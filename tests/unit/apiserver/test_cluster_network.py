@@ -14,10 +14,10 @@ from h9s.apiserver.auth.user_info import SYSTEM
 from h9s.apiserver.commit.object_metadata import FIRST_NAMESPACES, NAMESPACE, SYSTEM_NAMESPACES
 from h9s.apiserver.settings import default_network
 from h9s.apiserver.system_objects.bootstrap import (
-    complete_network,
     create_system_objects,
     keep_permanent_objects,
 )
+from h9s.apiserver.system_objects.old_formats import complete_network
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError, InvalidError, RefusedError
 from h9s.store.protocol import Leadership

@@ -16,7 +16,7 @@ from h9s.client.operations import create, delete, update
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.config import ClientConfig
 from h9s.errors import ConflictError, ForbiddenError, NotFoundError, UnavailableError
-from h9s.store.state_machine import RENEWALS_LEVEL
+from h9s.store.old_formats import RENEWALS_LEVEL
 from tests.builders.leases import lease
 from tests.builders.metadata import namespace
 from tests.unit.apiserver.support import ADMIN, NODE_1, SCHEDULER, Cluster, virtual

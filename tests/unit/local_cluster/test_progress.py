@@ -37,7 +37,7 @@ def running(answers: tuple[PodAnswer, ...] = ()) -> Running:
     cluster = LocalCluster(
         Layout(Path("/state"), 7400), Settings("c", 7400, 2, "docker"), programs=Path("/programs")
     )
-    return Running(cluster, RuntimeChoice("docker", "Docker Engine 27 is running"), "r2", answers)
+    return Running(cluster, RuntimeChoice("docker", "Docker Engine 27 is running"), "r2", answers, "")
 
 
 def test_the_summary_of_up():
@@ -54,12 +54,11 @@ def test_the_summary_of_up():
     assert "h9s down --state-dir /state" in text
 
 
-def test_the_summary_has_a_sign_in_link_or_says_why_not():
+def test_the_summary_has_a_sign_in_link():
     link = "https://127.0.0.1:7443/ui/#/sign-in/c0de"
     text = up_summary(replace(running(), sign_in_link=link), is_default=True, on_path=True)
     assert f"\n  {link}\n" in text
     assert "browser will warn" in text
-    assert "no sign-in link" in up_summary(running(), is_default=True, on_path=True)
 
 
 def test_the_summary_suggests_only_working_commands():

@@ -6,9 +6,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from h9s.store.clocks import TWO_CLOCKS_LEVEL, Clocks
+from h9s.store.clocks import Clocks
 from h9s.store.history_view import HistoryView
 from h9s.store.model import FailureKind
+from h9s.store.old_formats import TWO_CLOCKS_LEVEL
 from h9s.store.requests import RequestTable
 from h9s.store.snapshot import decode, encode
 from h9s.store.state_machine import StateMachine

@@ -11,9 +11,10 @@ from hypothesis import strategies as st
 from h9s._pb import log_pb2
 from h9s.errors import CompactedError, FutureRevisionError
 from h9s.store.model import FailureKind
+from h9s.store.old_formats import RENEWALS_LEVEL
 from h9s.store.requests import RequestTable
 from h9s.store.sorted_keys import SortedKeys
-from h9s.store.state_machine import RENEWALS_LEVEL, StateMachine
+from h9s.store.state_machine import StateMachine
 from tests.unit.store.transactions import KEYS, apply, delete, entry, mutations, put
 
 

@@ -1,0 +1,29 @@
+"""Reads the steps of a restore that 0.4.0 or earlier has planned, whose status has only sentences. Pure.
+
+Those versions no longer change, so neither do their sentences.
+"""
+
+from __future__ import annotations
+
+import re
+
+from h9s.api.backups import backups
+
+_REPLACE_DATA = re.compile(r"replace the data of claim ([^/]+)/([^:]+):")
+_MORE = re.compile(r"and \d+ more")
+
+
+def replaced_claim(sentence: str) -> tuple[str, str] | None:
+    """Return the namespace and name of the claim whose data the step replaces, or None for other steps."""
+    found = _REPLACE_DATA.match(sentence)
+    return (found[1], found[2]) if found else None
+
+
+def counts_more_steps(sentence: str) -> bool:
+    """Return whether the sentence stands for the steps that were cut off."""
+    return _MORE.fullmatch(sentence) is not None
+
+
+def says_what_a_copy_reaches(sentence: str) -> bool:
+    """Return whether the step says what a restored copy can connect to."""
+    return sentence.startswith(backups.REACHES)
