@@ -45,14 +45,14 @@ class Delivery:
     part: BackupPart
     node: str = ""
     #: The ClaimRestore through which the part becomes a claim's new volume. A folder has none.
-    order: ClaimRestore | None = None
+    claim_restore: ClaimRestore | None = None
     #: The claim that exists under the part's name, if there is one.
     claim_uid: str = ""
 
     @property
     def is_host_path(self) -> bool:
         """Whether the part goes into a folder of the node that is not h9s' own."""
-        return self.order is None and not self.part.source.HasField("nfs")
+        return self.claim_restore is None and not self.part.source.HasField("nfs")
 
     @property
     def path(self) -> PurePosixPath:
@@ -176,7 +176,7 @@ class Placement:
     def _best_node(self, possible: Sequence[str], group: Group, deliveries: Sequence[Delivery]) -> str:
         """Return the best of the nodes that can take the group. Each wish only breaks ties of those above."""
         in_use = {*self._settled_on(group), *(self._places.get(key) for key in _keys_of(group))}
-        claim_restores = [each.order for each in deliveries if each.order]
+        claim_restores = [each.claim_restore for each in deliveries if each.claim_restore]
         old_node = group.parts[0].node_name
         home = self._homes.get(old_node) or self._successors.get(old_node, old_node)
         load = Counter(self._homes.values())
@@ -279,17 +279,17 @@ class Placement:
 
     def _assign(self, delivery: Delivery, node: str) -> None:
         """Give the delivery its node and its class, and add its step to the plan."""
-        delivery.node, order, size = node, delivery.order, size_text(delivery.part.size_bytes)
-        if order is None:
+        delivery.node, claim_restore, size = node, delivery.claim_restore, size_text(delivery.part.size_bytes)
+        if claim_restore is None:
             text = f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}"
             if delivery.is_host_path:
                 text += ", where its pods have to run"
             self.steps.append(restore_steps.step(FILL, text))
             return
-        spec, wanted = order.spec, order.spec.storage_class_name
+        spec, wanted = claim_restore.spec, claim_restore.spec.storage_class_name
         if not spec.node_name:
-            spec.node_name, spec.storage_class_name = node, self._class_on(node, order)
-        namespace = order.metadata.namespace
+            spec.node_name, spec.storage_class_name = node, self._class_on(node, claim_restore)
+        namespace = claim_restore.metadata.namespace
         text = f"claim {namespace}/{spec.claim_name}: {size} on {node}, class {spec.storage_class_name}"
         if wanted != spec.storage_class_name:
             text += f", because {node} cannot give it class {wanted!r}"
@@ -308,13 +308,16 @@ class Placement:
             )
         )
 
-    def _class_on(self, node: str, order: ClaimRestore) -> str:
+    def _class_on(self, node: str, claim_restore: ClaimRestore) -> str:
         """Return the class of a claim's new volume on this node: the one that is asked for, or else the
         default, or else the local one."""
         default = storage.default_class(self._present.classes.values()) or StorageClass()
-        offer, saved = replication.offer_of(self._present.nodes.get(node, Node())), order.status.backup
+        offer, saved = (
+            replication.offer_of(self._present.nodes.get(node, Node())),
+            claim_restore.status.backup,
+        )
         lacks_drbd = offer.refusal or replication.refusal(saved.claim, size_bytes=saved.needed_bytes)
-        for name in (order.spec.storage_class_name, default.metadata.name):
+        for name in (claim_restore.spec.storage_class_name, default.metadata.name):
             provisioner = self._present.built_in_provisioner(name)
             is_possible = provisioner and not (provisioner == replication.PROVISIONER and lacks_drbd)
             # A class that the user has named is never exchanged.

@@ -28,7 +28,7 @@ class Present:
     volumes: Mapping[str, PersistentVolume]
     allocations: Container[str]
     #: Those that an earlier attempt has made.
-    orders: Mapping[str, ClaimRestore]
+    claim_restores: Mapping[str, ClaimRestore]
     pods: Sequence[Pod] = ()
     #: For a copy: the policies of its namespace, and where the API is.
     policies: Sequence[NetworkPolicy] = ()

@@ -61,7 +61,7 @@ class ClusterRestore:
         nodes = {group[0].node for group in plan.groups}
         await gather_bounded(map(self._restore_claims_on, nodes))
 
-        folders = [each for each in self._deliveries if not each.order]
+        folders = [each for each in self._deliveries if not each.claim_restore]
         await gather_bounded(map(self._fill_folders, queues_of(folders)))
 
         await self._release_pods()
@@ -85,14 +85,14 @@ class ClusterRestore:
     async def _restore_claims_on(self, node: str) -> None:
         """Restore the claims of one node, group by group."""
         for group in self._plan.groups:
-            into_volumes = [each for each in group if each.order]
+            into_volumes = [each for each in group if each.claim_restore]
             if group[0].node != node or not into_volumes:
                 continue
             if not await self._attempt(self._restore_claims(into_volumes)):
                 self._unfilled += [each.part for each in group]
 
     async def _restore_claims(self, deliveries: Sequence[Delivery]) -> None:
-        claim_restores = [each.order for each in deliveries if each.order]
+        claim_restores = [each.claim_restore for each in deliveries if each.claim_restore]
         await self._parts.deliver_all(deliveries)
         await self._parts.stop_pods(claim_restores)
         await self._parts.bind(claim_restores)

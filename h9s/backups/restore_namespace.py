@@ -64,9 +64,9 @@ class NamespaceRestore:
         self._spec = status.restore.spec
         deliveries = [each for group in plan.groups for each in group]
         #: The deliveries into new volumes, and those into folders that exist: host paths and NFS exports.
-        self._into_volumes = [each for each in deliveries if each.order]
-        self._into_folders = [each for each in deliveries if not each.order]
-        self._claim_restores = [each.order for each in deliveries if each.order]
+        self._into_volumes = [each for each in deliveries if each.claim_restore]
+        self._into_folders = [each for each in deliveries if not each.claim_restore]
+        self._claim_restores = [each.claim_restore for each in deliveries if each.claim_restore]
 
     async def run(self, chosen: Sequence[ApiObject]) -> None:
         """Take the steps that the module lists. `chosen` has the saved objects that the plan was made for."""

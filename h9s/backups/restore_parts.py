@@ -76,8 +76,8 @@ class PartWriter:
 
     async def deliver(self, delivery: Delivery) -> None:
         """Download one part to its node."""
-        if delivery.order is not None:
-            await self._fill_new_volume(delivery, delivery.order)
+        if delivery.claim_restore is not None:
+            await self._fill_new_volume(delivery, delivery.claim_restore)
         else:
             await self._fill_folder(delivery)
         part = delivery.part

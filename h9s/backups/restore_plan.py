@@ -310,7 +310,7 @@ class RestorePlan:
         nodes = {each.node for each in filled}
         for name in storage.claim_names(pod):
             delivery = self._deliveries.get((namespace, name))
-            if delivery is not None and delivery.order is not None:
+            if delivery is not None and delivery.claim_restore is not None:
                 nodes.add(delivery.node)
             else:
                 nodes.add(self._places.get((namespace, name)) or "")
@@ -436,7 +436,7 @@ class RestorePlan:
 
         # An earlier attempt has begun with it. All attempts derive the same name.
         name = "backup-" + hashlib.sha256(f"{self._restore.metadata.uid} {key}".encode()).hexdigest()[:16]
-        earlier = self._present.orders.get(name)
+        earlier = self._present.claim_restores.get(name)
         if earlier is not None:
             claim_uid = earlier.status.claim_uid or claim_uid
             self._deliveries[key] = Delivery(part, earlier.spec.node_name, earlier, claim_uid)
@@ -455,7 +455,7 @@ class RestorePlan:
         claim_restore.spec.create_only = volume is None
         class_name = self._spec.storage_class_name or storage.class_of(current or saved)
         claim_restore.spec.storage_class_name = class_name or ""
-        self._deliveries[key] = Delivery(part, order=claim_restore, claim_uid=claim_uid)
+        self._deliveries[key] = Delivery(part, claim_restore=claim_restore, claim_uid=claim_uid)
         if current is None:
             self.new_claims.append(new)
 

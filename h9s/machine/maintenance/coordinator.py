@@ -97,7 +97,7 @@ class Coordinator:
         decision = decide(request, observed)
         for pod in decision.evictions:
             if refusal := await self._try([operations.unchanged(request), operations.evict(pod)]):
-                decision.order.status.message = refusal
+                decision.maintenance.status.message = refusal
         if refusal := await self._store(request, decision, lock):
             waiting = copy.deepcopy(request)
             waiting.status.message = refusal
@@ -115,7 +115,7 @@ class Coordinator:
         return replace(observed, plan=plan, now=self._client.clock.wall())
 
     async def _store(self, old: Maintenance, decision: Decision, lock: MaintenanceLock) -> str:
-        new, name = decision.order, old.metadata.name
+        new, name = decision.maintenance, old.metadata.name
         writes = decision.writes + (lock.hold(name) if maintenance.is_active(new) else lock.release(name))
         if new == old and not writes:
             return ""

@@ -62,7 +62,7 @@ _HARMLESS_STEPS = ("", words.CHECKING, words.PLANNING, words.PROBING)
 class Decision:
     """The Maintenance with its next status, and what is written in the same transaction."""
 
-    order: Maintenance
+    maintenance: Maintenance
     writes: list[Operation] = field(default_factory=list)
     #: The pods to evict. Each is tried by itself, since a disruption budget may refuse it.
     evictions: list[Pod] = field(default_factory=list)

@@ -89,13 +89,13 @@ def test_a_host_path_that_is_asked_for_is_taken_wherever_it_lies(path, is_named)
     assert (path in Inventory(State(pod_with_claims("web", volumes=folder))).not_covered[0]) == is_named
 
 
-def planned(state, *nodes, orders=(), pods=(), **spec):
+def planned(state, *nodes, claim_restores=(), pods=(), **spec):
     """Into a cluster that has nothing but these nodes, which lack DRBD."""
     backup = ClusterBackup(status={"parts": Inventory(state).parts})
     for part in backup.status.parts:
         part.snapshot = "" if part.problem else "abc"
     classes = {each.metadata.name: each for each in (local_path_class(), replicated_class())}
-    made = {each.metadata.name: each for each in orders}
+    made = {each.metadata.name: each for each in claim_restores}
     present = Present({}, {each.metadata.name: each for each in nodes}, classes, {}, (), made, pods)
     restore = BackupRestore(spec={"namespace": "shop", **spec})
     return RestorePlan(restore, backup, state, state.of(PersistentVolumeClaim), present)
@@ -196,7 +196,7 @@ def test_after_a_failover_a_volume_stays_on_its_node_even_if_that_is_lost(nodes)
         pod_with_claims("db", "a", annotations=wish, volumes=folder, node_selector={"disk": "fast"}),
     )
     first = planned(state, backup_node("x"), backup_node("y", disk="fast"))
-    second = planned(state, backup_node("x"), *nodes, orders=[first.groups[0][0].order])
+    second = planned(state, backup_node("x"), *nodes, claim_restores=[first.groups[0][0].claim_restore])
     assert (places(second), second.missing, second.steps) == ({"a": "y", "db/data": "y"}, [], first.steps)
 
 
