@@ -312,10 +312,8 @@ class Placement:
         """Return the class of a claim's new volume on this node: the one that is asked for, or else the
         default, or else the local one."""
         default = storage.default_class(self._present.classes.values()) or StorageClass()
-        offer, saved = (
-            replication.offer_of(self._present.nodes.get(node, Node())),
-            claim_restore.status.backup,
-        )
+        offer = replication.offer_of(self._present.nodes.get(node, Node()))
+        saved = claim_restore.status.backup
         lacks_drbd = offer.refusal or replication.refusal(saved.claim, size_bytes=saved.needed_bytes)
         for name in (claim_restore.spec.storage_class_name, default.metadata.name):
             provisioner = self._present.built_in_provisioner(name)

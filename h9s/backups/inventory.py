@@ -1,4 +1,8 @@
-"""What a backup has to take, which node takes it, and what it leaves out. Pure."""
+"""Decides what a backup has to take, which node takes it, and what it leaves out. Pure.
+
+The invariant: no volume is left out in silence. Each is among the backup's parts, with a problem if it cannot
+be taken now, or is named with a reason among what the backup does not cover.
+"""
 
 from __future__ import annotations
 
@@ -58,18 +62,18 @@ def node_problem(node: Node | None, name: str) -> str:
 
 
 def is_provisioned(volume: PersistentVolume) -> bool:
-    """Return whether h9s has made it, and can make it again."""
+    """Return whether h9s has made the volume, and can make it again."""
     return storage.is_local_path(volume) or replication.is_replicated(volume)
 
 
 def is_awaited(part: BackupPart) -> bool:
-    """Return whether it is a folder that pods of a new cluster must wait for. An NFS server may have
-    survived."""
+    """Return whether the part is a folder that the pods of a new cluster must wait for. An NFS export that
+    the backup lacks is not: its server may have survived."""
     return bool(part.source.ByteSize() and (part.snapshot or not part.source.HasField("nfs")))
 
 
 def has_hooks(pod: Pod) -> bool:
-    """Return whether it runs, and wants a command to run."""
+    """Return whether the pod runs, and wants a command to run before or after a backup."""
     return pod.status.phase == "Running" and any(name in pod.metadata.annotations for name in _HOOKS)
 
 
@@ -90,14 +94,15 @@ def uses(pod: Pod, part: BackupPart) -> bool:
 
 
 def would_use(workload: CronJob | DaemonSet, part: BackupPart) -> bool:
-    """Return whether its pods mount the part if they run on its node."""
+    """Return whether the workload's pods would mount the part if they ran on its node."""
     pod = Pod(spec=_pod_spec(workload))
     pod.metadata.namespace, pod.spec.node_name = workload.metadata.namespace, part.node_name
     return uses(pod, part)
 
 
 def groups_of(parts: Iterable[BackupPart], all_pods: Sequence[Pod]) -> list[Group]:
-    """Each is on one node. A node's images are one group."""
+    """Return the parts in groups that pods use together. Each group is on one node, and a node's images are
+    one group."""
     near: dict[tuple[str, str], list[Pod]] = {}
     for pod in filter(pods.is_active, all_pods):
         near.setdefault((pod.spec.node_name, pod.metadata.namespace), []).append(pod)
@@ -116,28 +121,41 @@ def groups_of(parts: Iterable[BackupPart], all_pods: Sequence[Pod]) -> list[Grou
 
 
 class Inventory:
-    """Every volume of the state is among `parts` or named in `not_covered`."""
+    """What one backup takes of a saved state. Every volume is among `parts`, or is named in `not_covered`."""
 
     def __init__(self, state: SavedState) -> None:
         self._state = state
         self._nodes = {node.metadata.name: node for node in state.of(Node)}
         self._able = [name for name, node in self._nodes.items() if not node_problem(node, name)]
-        #: Those that cannot be taken have their problem already. `files`: as in the last backup.
+        #: The parts to take. Those that cannot be taken have their problem already.
         self.parts: list[BackupPart] = []
         self.warnings: list[str] = []
         self._folder_claims = list(filter(host_folders.folder_of, state.of(PersistentVolumeClaim)))
         active = [pod for pod in state.of(Pod) if pods.is_active(pod) and not is_helper(pod)]
+
+        # Each of these adds parts, and names what it leaves out. Claims come first, because a pod's folder
+        # needs no part of its own if a claim has it.
         left_out = [*self._claims(active), *self._pod_volumes(active), *self._leftovers(), *_NEVER_COVERED]
         self.not_covered = list(dict.fromkeys(left_out))
         self._images()
-        earlier = (
-            it for each in backups.newest_first(state.of(ClusterBackup))[::-1] for it in each.status.parts
-        )
-        files = {(it.namespace, it.name, it.volume_name): it.files for it in earlier if it.snapshot}
+
+        self._estimate_files()
         for part in self.parts:
-            part.files = files.get((part.namespace, part.name, part.volume_name), 0)
             part.problem = part.problem or node_problem(self._nodes.get(part.node_name), part.node_name)
         self.groups = groups_of((part for part in self.parts if not part.problem), active)
+        self._warn_of_unused_hooks(active)
+
+    def _estimate_files(self) -> None:
+        """Give each part the number of files that it had in the last backup that took it."""
+        files = {}
+        for backup in reversed(backups.newest_first(self._state.of(ClusterBackup))):
+            for part in backup.status.parts:
+                if part.snapshot:
+                    files[part.namespace, part.name, part.volume_name] = part.files
+        for part in self.parts:
+            part.files = files.get((part.namespace, part.name, part.volume_name), 0)
+
+    def _warn_of_unused_hooks(self, active: Sequence[Pod]) -> None:
         served = {pod.metadata.uid for group in self.groups for pod in group.pods}
         self.warnings += [
             f"the commands of {_title(pod)} were not run: its node takes none of its volumes"
@@ -146,6 +164,7 @@ class Inventory:
         ]
 
     def _claims(self, active: Sequence[Pod]) -> Iterator[str]:
+        """Add the parts of all claims, and yield those that are left out."""
         mounts: dict[tuple[str, str], list[tuple[Pod, str]]] = {}
         for pod in active:
             for each in pod.spec.volumes:
@@ -165,46 +184,61 @@ class Inventory:
     def _add_claim(
         self, part: BackupPart, claim: PersistentVolumeClaim, mounts: list[tuple[Pod, str]]
     ) -> str:
-        """Returns why it is left out, if it is."""
+        """Complete the claim's part and add it, or else return why the claim is left out.
+
+        `mounts` has the pods that use the claim, each with its name for that volume. A volume that h9s has
+        made is taken unless it is excluded, and any other only if it is asked for.
+        """
         wish = claim.metadata.annotations.get(backups.INCLUDE, "").lower()
-        volume = self._state.find(PersistentVolume, "", claim.spec.volume_name)
-        labelled = (claim, volume, self._state.find(Namespace, "", part.namespace))
         if wish not in ("", "true", "false", backups.LIVE):
             self.warnings.append(f"{backups.part_name(part)}: {backups.INCLUDE} must be true, false or live")
-        if wish == "false" or (
-            mounts and all(name in _listed(pod, backups.EXCLUDED_VOLUMES) for pod, name in mounts)
-        ):
-            return "an annotation excludes it"
-        if any(each and each.metadata.labels.get(backups.EXCLUDED) == "true" for each in labelled):
-            return f"the label {backups.EXCLUDED} excludes it"
-        if storage.BIND_COMPLETED not in claim.metadata.annotations and volume is None:
-            return "it has no volume yet"
-        if (owner := controller_of(claim)) is not None and owner.kind == "Pod":
-            return "it ends with its pod"
+        volume = self._state.find(PersistentVolume, "", claim.spec.volume_name)
+        if why := self._why_excluded(claim, volume, mounts, wish) or _why_without_data(claim, volume):
+            return why
+
         if volume is None or not storage.refers_to(volume, claim):
             part.problem = "it has lost its volume"
         elif is_provisioned(volume):
-            part.volume_name, part.live = volume.metadata.name, wish == backups.LIVE
-            part.node_name = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
+            _take_from_its_node(part, volume, wish)
         elif wish or any(name in _listed(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
-            part.type = backups.FOLDER
-            if host_folders.is_folder(volume):
-                # Without its node affinity: a restore may tie it to another machine.
-                part.source.host_path.path = volume.spec.host_path.path
-                # The volume's node, since the claim's annotations are anybody's to write.
-                part.node_name = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
-                part.volume_name, part.live = volume.metadata.name, wish == backups.LIVE
-            else:
-                part.source.CopyFrom(volume.spec)
-                users = {pod.spec.node_name for pod, _ in mounts} - {""}
-                part.node_name, part.problem = self._reader_of(volume, users)
+            self._take_as_folder(part, volume, mounts, wish)
         else:
             return f"{_place(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
         self.parts.append(part)
         return ""
 
+    def _why_excluded(
+        self,
+        claim: PersistentVolumeClaim,
+        volume: PersistentVolume | None,
+        mounts: Sequence[tuple[Pod, str]],
+        wish: str,
+    ) -> str:
+        """Return how a user has excluded the claim, or "". Pods can do so only if all of them agree."""
+        pods_agree = all(name in _listed(pod, backups.EXCLUDED_VOLUMES) for pod, name in mounts)
+        if wish == "false" or (mounts and pods_agree):
+            return "an annotation excludes it"
+        labelled = (claim, volume, self._state.find(Namespace, "", claim.metadata.namespace))
+        if any(each and each.metadata.labels.get(backups.EXCLUDED) == "true" for each in labelled):
+            return f"the label {backups.EXCLUDED} excludes it"
+        return ""
+
+    def _take_as_folder(
+        self, part: BackupPart, volume: PersistentVolume, mounts: Sequence[tuple[Pod, str]], wish: str
+    ) -> None:
+        """Complete the part of a volume that h9s has not made."""
+        part.type = backups.FOLDER
+        if host_folders.is_folder(volume):
+            # The node affinity is left out, since a restore may tie the folder to another machine.
+            part.source.host_path.path = volume.spec.host_path.path
+            _take_from_its_node(part, volume, wish)
+        else:
+            part.source.CopyFrom(volume.spec)
+            users = {pod.spec.node_name for pod, _ in mounts} - {""}
+            part.node_name, part.problem = self._reader_of(volume, users)
+
     def _reader_of(self, volume: PersistentVolume, users: set[str]) -> tuple[str, str]:
-        """Return a node, or a problem."""
+        """Return the node that can read a volume and "", or else "" and the problem."""
         terms = node_affinity_terms(volume)
         nodes = sorted(users) or [
             name
@@ -216,38 +250,47 @@ class Inventory:
         return "", "it is not clear which node has its files: give its volume a nodeAffinity"
 
     def _pod_volumes(self, active: Sequence[Pod]) -> Iterator[str]:
+        """Add the folders that pods mount without a claim and ask for, and yield the others."""
         for pod in active:
             wanted = _listed(pod, *backups.INCLUDED_VOLUMES) - _listed(pod, backups.EXCLUDED_VOLUMES)
             self.warnings += _doubts(pod)
-            for each in pod.spec.volumes:
-                if share := smb.share_of(each).source:
-                    yield f"volume {each.name} of {_title(pod)}: SMB {share}; back it up on its server"
-                    if each.name in wanted:
+            for volume in pod.spec.volumes:
+                title = f"volume {volume.name} of {_title(pod)}"
+                if share := smb.share_of(volume).source:
+                    yield f"{title}: SMB {share}; back it up on its server"
+                    if volume.name in wanted:
                         self.warnings.append(f"{_title(pod)} asks for {share}, but no backup has SMB shares")
-                path = each.host_path.path
-                is_folder = each.HasField("empty_dir") or each.HasField("nfs")
-                if not (is_folder or may_hold_data(path) or (path and each.name in wanted)):
-                    continue
-                claim = self._claim_of(pod.metadata.namespace, pod.metadata.labels, path, pod.spec.node_name)
-                if claim and (
-                    each.name not in wanted or any(p.name == claim and uses(pod, p) for p in self.parts)
-                ):
-                    continue
-                source = _source_of(each)
-                if each.name not in wanted:
-                    cure = (
-                        f"the pod's annotation {backups.INCLUDED_VOLUMES[0]}={_word(pod, each)} includes it"
-                    )
-                    yield f"volume {each.name} of {_title(pod)}: {_place(source)}; {cure}"
-                elif not (source.ByteSize() and any(p.source == source and uses(pod, p) for p in self.parts)):
-                    part = BackupPart(type=backups.FOLDER, node_name=pod.spec.node_name, source=source)
-                    part.namespace, part.name = pod.metadata.namespace, f"{pod.metadata.name}/{each.name}"
-                    part.problem = "" if part.node_name else "its pod has no node"
-                    self.parts.append(part)
+                if volume.name in wanted:
+                    self._add_folder(pod, volume)
+                elif _may_have_data(volume) and not self._claim_of_folder(pod, volume):
+                    annotation = f"{backups.INCLUDED_VOLUMES[0]}={_word(pod, volume)}"
+                    cure = f"the pod's annotation {annotation} includes it"
+                    yield f"{title}: {_place(_source_of(volume))}; {cure}"
+
+    def _add_folder(self, pod: Pod, volume: Volume) -> None:
+        """Add a part for a volume that its pod asks for, unless it is no folder, or another part has it."""
+        if not _may_have_data(volume) and not volume.host_path.path:
+            return
+        claim, source = self._claim_of_folder(pod, volume), _source_of(volume)
+        for part in self.parts:
+            is_its_claim = bool(claim) and part.name == claim
+            is_same_folder = source.ByteSize() > 0 and part.source == source
+            if (is_its_claim or is_same_folder) and uses(pod, part):
+                return
+        part = BackupPart(type=backups.FOLDER, node_name=pod.spec.node_name, source=source)
+        part.namespace, part.name = pod.metadata.namespace, f"{pod.metadata.name}/{volume.name}"
+        part.problem = "" if part.node_name else "its pod has no node"
+        self.parts.append(part)
+
+    def _claim_of_folder(self, pod: Pod, volume: Volume) -> str:
+        metadata = pod.metadata
+        return self._claim_of(metadata.namespace, metadata.labels, volume.host_path.path, pod.spec.node_name)
 
     def _claim_of(self, namespace: str, labels: Mapping[str, str], path: str, node: str = "") -> str:
         """Return the claim that speaks for a stack's host path on this node; "" if none does."""
-        for claim in self._folder_claims if path else ():
+        if not path:
+            return ""
+        for claim in self._folder_claims:
             is_own = claim.metadata.namespace == namespace and host_folders.is_for(claim, labels)
             if (
                 is_own
@@ -258,7 +301,8 @@ class Inventory:
         return ""
 
     def _leftovers(self) -> Iterator[str]:
-        """Also the folders of workloads that have no pod now."""
+        """Yield what no part covers: volumes without claims, snapshots, and the folders of workloads that
+        have no pod now."""
         claimed = {claim.spec.volume_name for claim in self._state.of(PersistentVolumeClaim)}
         for volume in self._state.of(PersistentVolume):
             if volume.metadata.name not in claimed:
@@ -286,6 +330,25 @@ class Inventory:
             self.parts.append(
                 BackupPart(type=backups.IMAGE, name=image.spec.archive, node_name=holder, problem=problem)
             )
+
+
+def _why_without_data(claim: PersistentVolumeClaim, volume: PersistentVolume | None) -> str:
+    """Return why the claim has no data that is worth keeping, or "" if it may have."""
+    if storage.BIND_COMPLETED not in claim.metadata.annotations and volume is None:
+        return "it has no volume yet"
+    owner = controller_of(claim)
+    return "it ends with its pod" if owner is not None and owner.kind == "Pod" else ""
+
+
+def _take_from_its_node(part: BackupPart, volume: PersistentVolume, wish: str) -> None:
+    """Give the part its volume's name and node. The claim's own annotations are anybody's to write."""
+    part.volume_name, part.live = volume.metadata.name, wish == backups.LIVE
+    part.node_name = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
+
+
+def _may_have_data(volume: Volume) -> bool:
+    """Return whether the volume is a folder in which a pod may keep data."""
+    return volume.HasField("empty_dir") or volume.HasField("nfs") or may_hold_data(volume.host_path.path)
 
 
 def _pod_spec(workload: CronJob | DaemonSet | Deployment | StatefulSet) -> PodSpec:
@@ -318,12 +381,14 @@ def _word(pod: Pod, volume: Volume) -> str:
 
 
 def _doubts(pod: Pod) -> Iterator[str]:
-    """About annotations that may not mean what their writer did."""
+    """Yield warnings about the pod's annotations that may not mean what their writer did."""
     words = _words(pod, *backups.INCLUDED_VOLUMES)
     for word in sorted(words.difference(*(_spellings(pod, each) for each in pod.spec.volumes))):
         yield f"{_title(pod)} has no volume {word[:200]!r}, which its annotation names"
     words |= _words(pod, backups.EXCLUDED_VOLUMES)
-    for each in pod.spec.volumes if STACK_LABEL in pod.metadata.labels else ():
+    if STACK_LABEL not in pod.metadata.labels:
+        return
+    for each in pod.spec.volumes:
         if each.name in words and _POSITION.fullmatch(each.name):
             yield (
                 f"the annotation of {_title(pod)} names {each.name}, a position that changes with the Compose"
@@ -348,7 +413,7 @@ def _place(source: PersistentVolumeSpec) -> str:
 
 
 def _title(pod: Pod) -> str:
-    """Return the same for all pods of a workload."""
+    """Return how messages name the pod, which is the same for all pods of a workload."""
     owner, namespace = controller_of(pod), pod.metadata.namespace
     return (
         f"pod {namespace}/{pod.metadata.name}" if owner is None else f"{owner.kind} {namespace}/{owner.name}"

@@ -93,57 +93,94 @@ def _creators(workload: ApiObject, snapshot: Snapshot) -> Sequence[ApiObject]:
 
 def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
     """Judge a workload: first by the trouble of its pods, then by what keeps pods from being made, and then
-    by its rollout."""
+    by its rollout. Each of these would explain the later ones."""
     own = pods_of(workload, snapshot)
     if is_stopped(workload):
         return _stopped(workload, own)
-    wanted, ready, updated, old = counts = _counts_with_pods(workload, own)
-    active = shown = list(filter(pods.is_active, own))
-    # A pod that cannot leave its lost node is the reason why its replacement is missing, or finds no node.
-    if len(active) < len(own) and (stranded := [pod for pod in own if _is_stranded(pod, workload)]):
-        placed = [pod for pod in active if pod.spec.node_name]
-        shown = stranded + placed if len(placed) < wanted else active
-    verdict = trouble_of(shown, snapshot)
-    if not verdict and len(active) < wanted and _waits_for_old_pods(workload):
-        verdict = trouble_of([*active, *filter(is_deleted, own)], snapshot)
-    if verdict and verdict.state is State.NODE_LOST and not active:
-        verdict = _with_wait_of_recreate(verdict, workload, own, snapshot)
-    if not verdict and (len(active) < wanted or condition(workload, "ReplicaFailure", "True")):
-        some = (
-            f"{wanted - len(active):,} of {count(wanted, 'pod')}" if 0 < len(active) < wanted else "its pods"
-        )
-        verdict = _refused(workload, active, some, snapshot)
-    if verdict and ready:
-        # Going back mends neither the old version nor a node.
-        is_stuck = (
-            old
-            and verdict.state is not State.NODE_LOST
-            and (
-                verdict.state is State.BLOCKED
-                or trouble_of(_updated_pods(workload, active, snapshot), snapshot)
-            )
-        )
-        if is_stuck and verdict.nodes and isinstance(workload, Deployment) and ready >= wanted:
-            # This is imported here, because most commands end sooner without it.
-            from h9s.diagnosis.scheduling import room_for_rollout
-
-            step = room_for_rollout(active, snapshot.scheduler())
-            verdict = verdict._replace(next_step=step or verdict.next_step)
-        verdict = verdict._replace(level="warning", label=State.ROLLOUT_STUCK if is_stuck else verdict.label)
-    verdict = verdict or of_scaled_writer(workload) or _of_rollout(workload, counts, snapshot)
+    counts = _counts_with_pods(workload, own)
+    active = list(filter(pods.is_active, own))
+    trouble = _trouble_of_pods(workload, own, active, counts, snapshot) or _refusal_of_pods(
+        workload, active, counts, snapshot
+    )
+    if trouble and counts.ready:
+        trouble = _as_warning(trouble, workload, active, counts, snapshot)
+    verdict = trouble or of_scaled_writer(workload) or _of_rollout(workload, counts, snapshot)
     if verdict.level in ("ok", "idle"):
         return verdict
+    return _with_counts(_with_next_step(verdict, workload, active, counts, snapshot), counts)
+
+
+def _trouble_of_pods(
+    workload: Replicated, own: Sequence[Pod], active: Sequence[Pod], counts: Counts, snapshot: Snapshot
+) -> Verdict | None:
+    """Return the trouble of the active pods, or that of an ending pod which holds their places."""
+    suspects = active
+    # A pod that cannot leave its lost node is the reason why its replacement is missing, or finds no node.
+    if len(active) < len(own):
+        stranded = [pod for pod in own if _is_stranded(pod, workload)]
+        placed = [pod for pod in active if pod.spec.node_name]
+        if stranded and len(placed) < counts.wanted:
+            suspects = stranded + placed
+    verdict = trouble_of(suspects, snapshot)
+    if not verdict and len(active) < counts.wanted and _waits_for_old_pods(workload):
+        verdict = trouble_of([*active, *filter(is_deleted, own)], snapshot)
+    if verdict and verdict.state is State.NODE_LOST and not active:
+        return _with_wait_of_recreate(verdict, workload, own, snapshot)
+    return verdict
+
+
+def _refusal_of_pods(
+    workload: Replicated, active: Sequence[Pod], counts: Counts, snapshot: Snapshot
+) -> Verdict | None:
+    """Return why the workload's missing pods cannot be created, if the apiserver refuses them."""
+    missing = counts.wanted - len(active)
+    if missing <= 0 and not condition(workload, "ReplicaFailure", "True"):
+        return None
+    what = f"{missing:,} of {count(counts.wanted, 'pod')}" if active and missing > 0 else "its pods"
+    return _refused(workload, active, what, snapshot)
+
+
+def _as_warning(
+    trouble: Verdict, workload: Replicated, active: Sequence[Pod], counts: Counts, snapshot: Snapshot
+) -> Verdict:
+    """Return the trouble of a workload that still has ready pods. It may be a rollout that is stuck."""
+    # Going back mends neither the old version nor a node.
+    if not counts.old or trouble.state is State.NODE_LOST:
+        return trouble._replace(level="warning")
+    is_stuck = trouble.state is State.BLOCKED or trouble_of(
+        _updated_pods(workload, active, snapshot), snapshot
+    )
+    if not is_stuck:
+        return trouble._replace(level="warning")
+    if trouble.nodes and isinstance(workload, Deployment) and counts.ready >= counts.wanted:
+        # This is imported here, because most commands end sooner without it.
+        from h9s.diagnosis.scheduling import room_for_rollout
+
+        step = room_for_rollout(active, snapshot.scheduler())
+        trouble = trouble._replace(next_step=step or trouble.next_step)
+    return trouble._replace(level="warning", label=State.ROLLOUT_STUCK)
+
+
+def _with_next_step(
+    verdict: Verdict, workload: Replicated, active: Sequence[Pod], counts: Counts, snapshot: Snapshot
+) -> Verdict:
+    """Return the verdict with what a person can do: see to a delay, or undo a rollout that is stuck."""
     if not verdict.next_step and (delay := delay_of(active, snapshot) or _last_warning(workload, snapshot)):
         cause = "; ".join(filter(None, (verdict.cause, delay.cause)))
         detail = None if verdict.detail is None else delay.cause
         verdict = delay._replace(level=verdict.level, label=verdict.label, cause=cause, detail=detail)
-    if verdict.state is State.ROLLOUT_STUCK and old:
+    if verdict.state is State.ROLLOUT_STUCK and counts.old:
         undo = f"roll back with {command('rollout undo', workload)}"
         verdict = verdict._replace(next_step="; or ".join(filter(None, (verdict.next_step, undo))))
-    versions = f", {updated:,} of the new version, {old:,} of an old one" if old else ""
-    return verdict._replace(
-        evidence=(f"pods: {wanted:,} desired, {ready:,} ready{versions}", *verdict.evidence)
-    )
+    return verdict
+
+
+def _with_counts(verdict: Verdict, counts: Counts) -> Verdict:
+    """Return the verdict with the numbers of pods as its first evidence."""
+    text = f"pods: {counts.wanted:,} desired, {counts.ready:,} ready"
+    if counts.old:
+        text += f", {counts.updated:,} of the new version, {counts.old:,} of an old one"
+    return verdict._replace(evidence=(text, *verdict.evidence))
 
 
 def _stopped(workload: ApiObject, own: Sequence[Pod]) -> Verdict:

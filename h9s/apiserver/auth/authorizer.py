@@ -299,6 +299,8 @@ class Authorizer:
         Raises InvalidError if the update of a subresource changes more than that.
         """
         name = operation.key.name if new is None else new.metadata.name or new.metadata.generate_name
+        read = read or self._read
+        # Two writes of nodes have rules of their own, which take the place of those of the role.
         if acme.is_secret_of_node(caller, operation, kind):
             acme.authorize_secret(caller, operation, old, self._store.view())
         elif (
@@ -310,41 +312,76 @@ class Authorizer:
             # status changes all the time.
             if new is not old:
                 restrict_pin(caller, new, old, read=self._read)
-        elif caller.role != ROLE_USER:
-            verb = operation.verb
-            # The garbage collector of the previous release, 0.4.0, changes owners with a plain update.
-            is_release = verb == _Op.UPDATE and caller.role == ROLE_COMPONENT and kind.group == RBAC_GROUP
-            if is_release and (new is None or old is None or has_same_effect(new, old)):
-                verb = _Op.UPDATE_OWNERS
-            authorization.authorize_write(caller, verb, kind, name, old)
-            if operation.with_metadata:
-                authorization.authorize_write(caller, _Op.UPDATE, kind, name, old)
-            if caller.role == ROLE_NODE and new is not None and _writes_metadata(operation, old):
-                restrict_node(caller, new, old)
+        elif caller.role == ROLE_USER:
+            self._restrict_user(caller, operation, kind, name, new, old, read)
+        else:
+            _authorize_fixed_role(caller, operation, kind, name, new, old)
             if caller.role == ROLE_NODE:
-                restrict_image_reports(caller, new, old)
-                restrict_snapshot_reports(caller, new, old)
-                restrict_volume_record(caller, new, old)
-                restrict_maintenance(caller, new, old)
-            # They are one object if a precondition has failed: that is the error to report.
-            if caller.role == ROLE_NODE and isinstance(new, coordination_pb2.Lease) and new is not old:
-                restrict_lease(caller, new, old, view=self._store.view(), read=read or self._read)
-        elif isinstance(new, GRANTING) and MASTERS not in caller.groups:
-            held = self.grants(caller, new.metadata.namespace if kind.namespaced else "")
-            refuse_escalation(caller, held, new, old, read=read or self._read)
+                self._restrict_node(caller, operation, new, old, read)
+        if new is not None and old is not None:
+            self._authorize_subresources(caller, operation, kind, name, new, old)
+
+    def _restrict_node(
+        self,
+        node: Identity,
+        operation: api_pb2.Operation,
+        new: ApiObject | None,
+        old: ApiObject | None,
+        read: ReadObject,
+    ) -> None:
+        """Raise ForbiddenError if a node writes more than its own part of an object that it may write."""
+        if new is not None and _writes_metadata(operation, old):
+            restrict_node(node, new, old)
+        restrict_image_reports(node, new, old)
+        restrict_snapshot_reports(node, new, old)
+        restrict_volume_record(node, new, old)
+        restrict_maintenance(node, new, old)
+        # They are one object if a precondition has failed: that is the error to report.
+        if isinstance(new, coordination_pb2.Lease) and new is not old:
+            restrict_lease(node, new, old, view=self._store.view(), read=read)
+
+    def _restrict_user(
+        self,
+        user: Identity,
+        operation: api_pb2.Operation,
+        kind: Kind,
+        name: str,
+        new: ApiObject | None,
+        old: ApiObject | None,
+        read: ReadObject,
+    ) -> None:
+        """Raise ForbiddenError if a user could gain rights through an object that its roles let it write.
+
+        Each case is about other kinds, so their order does not matter.
+        """
+        if isinstance(new, GRANTING) and MASTERS not in user.groups:
+            held = self.grants(user, new.metadata.namespace if kind.namespaced else "")
+            refuse_escalation(user, held, new, old, read=read)
         elif isinstance(new, ClusterSettings) and _changes_window(operation, new, old):
             wanted = operation_attributes(operation, kind, "", name)
-            self._require_administrator(caller, wanted, "change the reboot window")
+            self._require_administrator(user, wanted, "change the reboot window")
         elif kind.message is Sync and operation.verb != _Op.CHECK:
-            for sync in (each for each in (new, old) if isinstance(each, Sync)):
-                self._require_use(caller, sync)
-        elif type(new) in NAMING_PARAMS and new is not None:
+            for sync in (new, old):
+                if isinstance(sync, Sync):
+                    self._require_use(user, sync)
+        elif new is not None and type(new) in NAMING_PARAMS:
             # A policy can show its parameters in its messages.
             needed = needed_to_write(new, old, self._store.view(), self.definitions.custom_kinds())
             if needed is not None:
-                self._require(caller, needed)
+                self._require(user, needed)
+
+    def _authorize_subresources(
+        self,
+        caller: Identity,
+        operation: api_pb2.Operation,
+        kind: Kind,
+        name: str,
+        new: ApiObject,
+        old: ApiObject,
+    ) -> None:
+        """Check that an update of a subresource stays within it, and that no other update goes around one."""
         # A gateway makes the object from the subresource itself.
-        if caller.request is not None or new is None or old is None or operation.verb == _Op.UPDATE_STATUS:
+        if caller.request is not None or operation.verb == _Op.UPDATE_STATUS:
             return
         # They are one object if a precondition has failed: that is the error to report.
         if operation.subresource and new is not old:
@@ -400,6 +437,25 @@ def _changes_window(operation: api_pb2.Operation, new: ClusterSettings, old: Api
     if operation.verb == _Op.UPDATE_STATUS:
         return new.status.last_reboot_window != before.status.last_reboot_window
     return new.spec.reboot_window != before.spec.reboot_window
+
+
+def _authorize_fixed_role(
+    caller: Identity,
+    operation: api_pb2.Operation,
+    kind: Kind,
+    name: str,
+    new: ApiObject | None,
+    old: ApiObject | None,
+) -> None:
+    """Raise ForbiddenError unless the role of a caller that is no user allows the write."""
+    verb = operation.verb
+    # The garbage collector of the previous release, 0.4.0, changes owners with a plain update.
+    may_be_collector = verb == _Op.UPDATE and caller.role == ROLE_COMPONENT and kind.group == RBAC_GROUP
+    if may_be_collector and (new is None or old is None or has_same_effect(new, old)):
+        verb = _Op.UPDATE_OWNERS
+    authorization.authorize_write(caller, verb, kind, name, old)
+    if operation.with_metadata:
+        authorization.authorize_write(caller, _Op.UPDATE, kind, name, old)
 
 
 def _writes_metadata(operation: api_pb2.Operation, old: ApiObject | None) -> bool:

@@ -1,6 +1,12 @@
-"""The verbs UPDATE, UPDATE_STATUS and UPDATE_OWNERS. Pure."""
+"""Adds the verbs UPDATE, UPDATE_STATUS and UPDATE_OWNERS to a transaction. Pure.
+
+An update is built, mutated, validated, admitted and stored, in this order. So a caller is authorized before
+any webhook sees its object, and whatever a webhook has changed is validated like the rest.
+"""
 
 from __future__ import annotations
+
+from dataclasses import dataclass
 
 from h9s._pb import api_pb2, config_pb2, core_pb2
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
@@ -35,72 +41,127 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     kind = draft.kind_of(sent, index)
     key, stored = _read_updated(draft, index, operation, kind, sent)
     draft.require_few_parts(operation, sent, stored)
-    status_only = operation.verb == _UPDATE_STATUS
-    has_revision = bool(sent.metadata.resource_version)
-    old, steps = stored, draft.steps(kind)
-    if operation.verb == _UPDATE_OWNERS:
-        sent = object_metadata.with_owners(stored, sent)
-    else:
-        steps.accept(kind, sent, stored, index, status_only=status_only)
-        old = steps.in_version_of(kind, stored, sent)
-    new = _updated(draft, operation, kind, sent, old, has_revision=has_revision)
-    draft.authorize_change(index, operation, kind, new, old)
-    # A gateway makes the object from the subresource itself.
-    if operation.subresource and not status_only and draft.context.caller.request is None:
-        steps.require_only_scaled(kind, new, old)
-    if _is_resize(operation) and isinstance(new, core_pb2.Pod):
-        draft.admission.mutate_resize(new, index)
-    dynamic = draft.dynamic
-    if dynamic is not None and dynamic.may_mutate(Change(index, operation, kind, new, old)):
-        mutated = dynamic.mutate(Change(index, operation, kind, new, old, key.revision))
+    update = _Update(draft, index, operation, kind, key, stored, bool(sent.metadata.resource_version))
+
+    new, old = update.build(sent)
+    new, old = update.mutate(new, old)
+    update.validate(new, old)
+    # An object that was deleted before goes with its last finalizer.
+    is_gone = object_metadata.is_gone(new)
+    update.admit(new, old, is_gone=is_gone)
+    update.store(new, old, is_gone=is_gone)
+
+
+@dataclass(slots=True)
+class _Update:
+    """The stages of one update. In each, `old` is the stored object in the version of the API that `new`
+    has."""
+
+    draft: Draft
+    index: int
+    operation: api_pb2.Operation
+    kind: Kind
+    key: TrackedKey
+    stored: ApiObject
+    #: Whether the caller has said which revision it changes.
+    has_revision: bool
+
+    def build(self, sent: ApiObject) -> tuple[ApiObject, ApiObject]:
+        """Return the new and the old object, if the caller may make that change."""
+        draft, index, operation, kind = self.draft, self.index, self.operation, self.kind
+        old, steps, status_only = self.stored, draft.steps(kind), operation.verb == _UPDATE_STATUS
+        if operation.verb == _UPDATE_OWNERS:
+            sent = object_metadata.with_owners(self.stored, sent)
+        else:
+            steps.accept(kind, sent, self.stored, index, status_only=status_only)
+            old = steps.in_version_of(kind, self.stored, sent)
+        new = _updated(draft, operation, kind, sent, old, has_revision=self.has_revision)
+        draft.authorize_change(index, operation, kind, new, old)
+        # A gateway makes the object from the subresource itself.
+        if operation.subresource and not status_only and draft.context.caller.request is None:
+            steps.require_only_scaled(kind, new, old)
+        if _is_resize(operation) and isinstance(new, core_pb2.Pod):
+            draft.admission.mutate_resize(new, index)
+        return new, old
+
+    def mutate(self, new: ApiObject, old: ApiObject) -> tuple[ApiObject, ApiObject]:
+        """Return the new and the old object after the mutating webhooks and policies."""
+        draft, index, operation, kind = self.draft, self.index, self.operation, self.kind
+        dynamic = draft.dynamic
+        if dynamic is None or not dynamic.may_mutate(Change(index, operation, kind, new, old)):
+            return new, old
+        mutated = dynamic.mutate(Change(index, operation, kind, new, old, self.key.revision))
         assert mutated is not None
+        steps = draft.steps(kind)
         if steps.has_other_content(mutated, new):
             steps.normalize(kind, mutated)
             if operation.verb == _UPDATE_OWNERS:
-                old = steps.in_version_of(kind, stored, mutated)
-        new = _updated(draft, operation, kind, mutated, old, has_revision=has_revision)
+                old = steps.in_version_of(kind, self.stored, mutated)
+        new = _updated(draft, operation, kind, mutated, old, has_revision=self.has_revision)
         if kind.group == RBAC_GROUP:
             # A mutation may have added rules or subjects.
             draft.authorize_change(index, operation, kind, new, old)
-    if isinstance(new, config_pb2.ResourceQuota):
-        draft.admission.update_usage(new, index, recount=status_only)
-    if isinstance(new, CertificateSigningRequest) and isinstance(old, CertificateSigningRequest):
-        found = certificate_requests.admit_update(new, old, operation, draft.context)
-        draft.warnings += ignored_fields.warnings(found, index)
-    _require_valid_update(draft, operation, kind, new, old, index)
-    gone = object_metadata.is_gone(new)
-    if gone and isinstance(new, CustomResourceDefinition):
-        draft.custom.require_no_objects(new)
-    if not gone and (not status_only or object_metadata.lacks_pod_range(new)):
-        draft.admission.addresses.allocate(new, old, index)
-    if not status_only or operation.with_metadata:
-        object_metadata.note_schedule_change(new, old, draft.context.now)
-    if not status_only:
-        draft.admission.fit_to_node(new, old)
-        object_metadata.count_generation(kind, new, old)
-        object_metadata.count_secret_change(new, old)
-        draft.report_ignored_fields(kind, new, old, index)
-        draft.admission.validate(new, old, index)
-    if not status_only or operation.with_metadata:
-        is_whole = operation.verb == _UPDATE and not operation.subresource
-        Security(draft).admit(new, old, index, is_whole=is_whole)
-    object_metadata.drop_empty_parts(kind, new)
-    if dynamic is not None:
-        dynamic.validate(Change(index, operation, kind, new, old, key.revision))
-    if isinstance(new, core_pb2.Node) and isinstance(old, core_pb2.Node):
-        is_cordoned = new.spec.unschedulable and not old.spec.unschedulable
-        draft.warnings += drains.cordon(new, draft.keys, draft.context, index) if is_cordoned else []
-    if operation.verb == _UPDATE_OWNERS:
-        # Without a conversion: its webhook may be gone, and must not keep objects from being collected.
-        key.value = None if gone else encode(new)
-    else:
-        key.value = None if gone else draft.stored_form(kind, new)
-    metadata = new.metadata
-    key.always_write |= draft.context.is_outdated(object_key(kind, metadata.namespace, metadata.name))
-    if gone:
-        draft.admission.addresses.release(old, index)
-    draft.admission.charge_quota(old, None if gone else new, index, enforce=not status_only)
-    draft.results.append((kind, key))
+        return new, old
+
+    def validate(self, new: ApiObject, old: ApiObject) -> None:
+        """Fill in what the apiserver itself writes for two kinds, and check the object by its kind's
+        rules."""
+        draft, index, operation = self.draft, self.index, self.operation
+        if isinstance(new, config_pb2.ResourceQuota):
+            draft.admission.update_usage(new, index, recount=operation.verb == _UPDATE_STATUS)
+        if isinstance(new, CertificateSigningRequest) and isinstance(old, CertificateSigningRequest):
+            found = certificate_requests.admit_update(new, old, operation, draft.context)
+            draft.warnings += ignored_fields.warnings(found, index)
+        _require_valid_update(draft, operation, self.kind, new, old, index)
+
+    def admit(self, new: ApiObject, old: ApiObject, *, is_gone: bool) -> None:
+        """Check the valid object against the rest of the cluster, and complete it.
+
+        Validating webhooks and policies come last, so that they see the object as it will be stored.
+        """
+        draft, index, operation, kind = self.draft, self.index, self.operation, self.kind
+        writes_spec = operation.verb != _UPDATE_STATUS
+        writes_metadata = writes_spec or operation.with_metadata
+        if is_gone and isinstance(new, CustomResourceDefinition):
+            draft.custom.require_no_objects(new)
+        if not is_gone and (writes_spec or object_metadata.lacks_pod_range(new)):
+            draft.admission.addresses.allocate(new, old, index)
+        if writes_metadata:
+            object_metadata.note_schedule_change(new, old, draft.context.now)
+        if writes_spec:
+            draft.admission.fit_to_node(new, old)
+            object_metadata.count_generation(kind, new, old)
+            object_metadata.count_secret_change(new, old)
+            draft.report_ignored_fields(kind, new, old, index)
+            draft.admission.validate(new, old, index)
+        if writes_metadata:
+            is_whole = operation.verb == _UPDATE and not operation.subresource
+            Security(draft).admit(new, old, index, is_whole=is_whole)
+        object_metadata.drop_empty_parts(kind, new)
+        if draft.dynamic is not None:
+            draft.dynamic.validate(Change(index, operation, kind, new, old, self.key.revision))
+
+    def store(self, new: ApiObject, old: ApiObject, *, is_gone: bool) -> None:
+        """Write the object, or delete it, together with what follows for other objects."""
+        draft, index, kind, key = self.draft, self.index, self.kind, self.key
+        if isinstance(new, core_pb2.Node) and isinstance(old, core_pb2.Node):
+            is_cordoned = new.spec.unschedulable and not old.spec.unschedulable
+            if is_cordoned:
+                draft.warnings += drains.cordon(new, draft.keys, draft.context, index)
+        if is_gone:
+            key.value = None
+        elif self.operation.verb == _UPDATE_OWNERS:
+            # There is no conversion: its webhook may be gone, and must not keep objects from being collected.
+            key.value = encode(new)
+        else:
+            key.value = draft.stored_form(kind, new)
+        metadata = new.metadata
+        key.always_write |= draft.context.is_outdated(object_key(kind, metadata.namespace, metadata.name))
+        if is_gone:
+            draft.admission.addresses.release(old, index)
+        enforce = self.operation.verb != _UPDATE_STATUS
+        draft.admission.charge_quota(old, None if is_gone else new, index, enforce=enforce)
+        draft.results.append((kind, key))
 
 
 def _read_updated(

@@ -33,18 +33,29 @@ def decide(
     `volume` is the one that names the folder. `near` are the pods of the claim's namespace. `movable` has the
     uids of the ReplicaSets whose new pods go where the claim says.
     """
-    folder = host_folders.folder_of(claim)
+    # The files have moved into a volume. That comes first, because it holds without the folder's node.
     if host_folders.is_adopted(claim):
-        return Decision(tuple(map(operations.delete, first_batch(pods_on_folder(claim, near)))))
+        return _delete_pods(pods_on_folder(claim, near))
     if node is None or claim.metadata.HasField("deletion_timestamp"):
         return NOTHING_TO_DO
-    if volume is not None:
-        if not (host_folders.is_folder(volume) and storage.refers_to(volume, claim)):
-            return NOTHING_TO_DO
-        if (moved := _on_node(volume, node)) != volume:
-            return Decision((operations.update(moved),))
-        astray = [pod for pod in pods_on_folder(claim, near) if _is_astray(pod, claim, movable)]
-        return Decision(tuple(map(operations.delete, first_batch(astray))))
+    if volume is None:
+        return _create_volume(claim, node, near)
+    if not host_folders.is_folder(volume) or not storage.refers_to(volume, claim):
+        return NOTHING_TO_DO
+    # The volume follows the claim to another node before the pods do, so that their replacements can start.
+    moved = _on_node(volume, node)
+    if moved != volume:
+        return Decision((operations.update(moved),))
+    return _delete_pods([pod for pod in pods_on_folder(claim, near) if _is_astray(pod, claim, movable)])
+
+
+def _delete_pods(members: Sequence[Pod]) -> Decision:
+    return Decision(tuple(map(operations.delete, first_batch(members))))
+
+
+def _create_volume(claim: PersistentVolumeClaim, node: Node, near: Sequence[Pod]) -> Decision:
+    """Create the volume of a claim that has never had one, if a pod mounts its folder."""
+    folder = host_folders.folder_of(claim)
     # Anybody can write such a claim. Only a pod that admission has let in shows the right to the path.
     if claim.spec.volume_name or not any(folder in host_folders.data_paths(pod.spec) for pod in near):
         return NOTHING_TO_DO

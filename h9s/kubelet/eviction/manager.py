@@ -52,6 +52,8 @@ _END_SECONDS = 30.0
 _SETTLE_SECONDS = {MEMORY_PRESSURE: 1.0, DISK_PRESSURE: 15.0, PID_PRESSURE: 1.0}
 #: How long a new pod is held back before it is evicted: longer each time, since its successor may come too.
 _BACKOFF = BackoffPolicy(initial=10.0, maximum=300.0)
+#: A goal that no disk reaches, so that everything is freed.
+_ALL_BYTES = 1 << 62
 
 
 class EvictionManager:
@@ -259,23 +261,37 @@ class EvictionManager:
         if (is_own_disk or self.reading.is_one_disk) and await self._reclaim_logs(victims):
             await self.measure()
 
+    async def _free_images(self) -> None:
+        """Delete unused images, if they are on a disk that is short."""
+        if self._reclaim_images is None:
+            return
+        goals = []
+        for signal in self.reading.short(DISK_PRESSURE):
+            if signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk:
+                # It is not known how many inodes an image has. So if inodes are short, all unused images go.
+                is_in_bytes = signal in (Signal.NODE_BYTES, Signal.IMAGE_BYTES)
+                goals.append(self.reading.levels[signal].goal if is_in_bytes else _ALL_BYTES)
+        if goals:
+            await self._reclaim_images(max(goals))
+            await self.measure()
+
     async def _evict_one(self, condition: str) -> PodWorker | None:
+        """Free what costs no pod and, if that is not enough, evict one pod. Return the worker of that pod.
+
+        A disk is freed of saved logs first, then of staging copies, and then of unused images.
+        """
         if condition == DISK_PRESSURE:
             await self._free_saved_logs()
         if not self.reading.has_pods or not self.reading.short(condition):
             return None
-        if condition == DISK_PRESSURE and self.reclaim_copies is not None and await self.reclaim_copies():
-            await self._until_changed(condition, _SETTLE_SECONDS[condition])
-        if condition == DISK_PRESSURE and self._reclaim_images is not None:
-            # It is not known how many inodes an image has. So if inodes are short, all unused images go.
-            goals = []
-            for signal in self.reading.short(condition):
-                if signal in decisions.ON_IMAGE_DISK or self.reading.is_one_disk:
-                    is_in_bytes = signal in (Signal.NODE_BYTES, Signal.IMAGE_BYTES)
-                    goals.append(self.reading.levels[signal].goal if is_in_bytes else 1 << 62)
-            if goals:
-                await self._reclaim_images(max(goals))
-                await self.measure()
+        if condition == DISK_PRESSURE:
+            if self.reclaim_copies is not None and await self.reclaim_copies():
+                await self._until_changed(condition, _SETTLE_SECONDS[condition])
+            await self._free_images()
+        return await self._evict_victim(condition)
+
+    async def _evict_victim(self, condition: str) -> PodWorker | None:
+        """Evict the pod whose end helps most against the first signal that has one, and return its worker."""
         for signal in self.reading.short(condition):
             uses = await self._uses(signal)
             # Measure again now: the kernel may have killed the largest user meanwhile, and the next in line
