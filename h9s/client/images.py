@@ -44,11 +44,11 @@ async def name_images(client: Client, specs: Sequence[LoadedImageSpec]) -> list[
     for spec in specs:
         spec.load_time.FromMilliseconds(wall_ms(client.clock))
 
-    async def plan() -> list[api_pb2.Operation]:
+    async def writes() -> list[api_pb2.Operation]:
         return [await _write(client, spec) for spec in specs]
 
     # Somebody else may load or remove one of the names meanwhile.
-    await read_merge_write(client, plan, client.commit, is_race=lambda *_: True)
+    await read_merge_write(client, writes, client.commit, is_race=lambda *_: True)
     return [await client.get(LoadedImage, loaded_images.object_name(spec.image)) for spec in specs]
 
 

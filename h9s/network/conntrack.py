@@ -36,9 +36,9 @@ class Flow(NamedTuple):
     destination: str
     destination_port: int
     #: Where the packets go after NAT; without NAT, the destination itself.
-    target: str
-    target_port: int
-    #: Whether the target has answered.
+    endpoint: str
+    endpoint_port: int
+    #: Whether the endpoint has answered.
     is_answered: bool = True
 
 
@@ -116,8 +116,8 @@ def _flow(message: Message) -> Flow:
         source_port=_number(proto[_PROTO_SOURCE]),
         destination=socket.inet_ntoa(ip[_IP_DESTINATION]),
         destination_port=_number(proto[_PROTO_DESTINATION]),
-        target=socket.inet_ntoa(back_ip[_IP_SOURCE]),
-        target_port=_number(back_proto[_PROTO_SOURCE]),
+        endpoint=socket.inet_ntoa(back_ip[_IP_SOURCE]),
+        endpoint_port=_number(back_proto[_PROTO_SOURCE]),
         is_answered=bool(int.from_bytes(found[_STATUS][:4], "big") & _SEEN_REPLY),
     )
 

@@ -59,7 +59,7 @@ class Batch:
         """Delete a chain that no rule or element refers to."""
         self._add(_DELETE_CHAIN, 0, attribute(3, _text(name)))
 
-    def add_pick(self, chain: str, protocol: str, targets: Sequence[tuple[str, int]]) -> None:
+    def add_pick(self, chain: str, protocol: str, endpoints: Sequence[tuple[str, int]]) -> None:
         """Add a rule that sends each connection to a random endpoint.
 
         In nft's syntax, it is `meta l4proto PROTOCOL dnat ip to numgen random mod N map { 0 : ADDRESS . PORT,
@@ -72,10 +72,10 @@ class Batch:
                 _number(1, 1) + _number(2, 0) + _nested(3, attribute(1, bytes([_PROTOCOLS[protocol]]))),
             ),
         ]
-        if len(targets) == 1:
-            expressions += _to_one(*targets[0])
+        if len(endpoints) == 1:
+            expressions += _to_one(*endpoints[0])
         else:
-            expressions += self._to_many(targets)
+            expressions += self._to_many(endpoints)
         rule = attribute(2, _text(chain)) + _nested(4, b"".join(_nested(1, each) for each in expressions))
         self._add(_NEW_RULE, _CREATE | _APPEND, rule)
 
@@ -92,7 +92,7 @@ class Batch:
         encoded = [_element(key_bytes(key)) for key in keys]
         self._elements(_DELETE_ELEMENTS, 0, attribute(2, _text(name)), encoded)
 
-    def _to_many(self, targets: Sequence[tuple[str, int]]) -> list[bytes]:
+    def _to_many(self, endpoints: Sequence[tuple[str, int]]) -> list[bytes]:
         self._sets += 1
         name, identity = attribute(2, _ANONYMOUS_NAME), self._sets
         description = (
@@ -102,17 +102,17 @@ class Batch:
             + _number(6, _ADDRESS_AND_PORT_TYPE)
             + _number(7, 8)
             + _number(10, identity)
-            + _nested(9, _number(1, len(targets)))
+            + _nested(9, _number(1, len(endpoints)))
             + attribute(13, _ANONYMOUS_NOTES)
         )
         self._add(_NEW_SET, _CREATE, name + description)
         encoded = [
             _element(struct.pack("=I", number), attribute(1, socket.inet_aton(address) + _padded_port(port)))
-            for number, (address, port) in enumerate(targets)
+            for number, (address, port) in enumerate(endpoints)
         ]
         self._elements(_NEW_ELEMENTS, _CREATE, name + _number(4, identity), encoded)
         return [
-            _expression("numgen", _number(1, 1) + _number(2, len(targets)) + _number(3, 1) + _number(4, 0)),
+            _expression("numgen", _number(1, 1) + _number(2, len(endpoints)) + _number(3, 1) + _number(4, 0)),
             _expression(
                 "lookup", _number(2, 1) + _number(3, 1) + attribute(1, _ANONYMOUS_NAME) + _number(4, identity)
             ),

@@ -56,17 +56,19 @@ def keeping_addresses(rules: ServiceRules, paths: ClientPaths, local: Collection
     """Return the rules of a Service that keeps clients' addresses. `local` are its endpoints on this
     machine."""
 
-    def is_reached(target: EndpointAddress) -> bool:
-        address = IPv4Address(target.address)
-        return target.address in local or any(address in pods for pods, _ in paths.peers)
+    def is_reached(endpoint: EndpointAddress) -> bool:
+        address = IPv4Address(endpoint.address)
+        return endpoint.address in local or any(address in pods for pods, _ in paths.peers)
 
     frontends, left_out = [], set[str]()
     for each in rules.frontends:
         if each.kind is AddressKind.CLUSTER_IP:
             frontends.append(each)
             continue
-        reached = EndpointGroup(each.external.only_local, tuple(filter(is_reached, each.external.targets)))
-        left_out.update(target.address for target in set(each.external.targets) - set(reached.targets))
+        reached = EndpointGroup(each.external.only_local, tuple(filter(is_reached, each.external.endpoints)))
+        left_out.update(
+            endpoint.address for endpoint in set(each.external.endpoints) - set(reached.endpoints)
+        )
         frontends.append(replace(each, external=reached, keeps_client_address=True))
     warning = ""
     if left_out:

@@ -19,7 +19,7 @@ from h9s.proxy.service_rules import EndpointAddress
 class Candidate:
     """An endpoint for one port of a Service."""
 
-    target: EndpointAddress
+    endpoint: EndpointAddress
     ready: bool
     serving: bool
     terminating: bool
@@ -46,9 +46,9 @@ def candidates(
             for endpoint in endpoint_slice.endpoints:
                 if endpoint.addresses and is_ipv4(endpoint.addresses[0]):
                     candidate = _candidate(endpoint, port.port, nodes)
-                    known = found.get(candidate.target)
+                    known = found.get(candidate.endpoint)
                     if known is None or _rank(candidate) > _rank(known):
-                        found[candidate.target] = candidate
+                        found[candidate.endpoint] = candidate
     return list(found.values())
 
 
@@ -57,7 +57,7 @@ def choose(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
     chosen = [each for each in known if each.ready]
     if not chosen:
         chosen = [each for each in known if each.serving and each.terminating]
-    return tuple(sorted(each.target for each in chosen))
+    return tuple(sorted(each.endpoint for each in chosen))
 
 
 def choose_local(known: Sequence[Candidate]) -> tuple[EndpointAddress, ...]:
@@ -78,7 +78,7 @@ def _candidate(endpoint: services_pb2.Endpoint, port: int, nodes: frozenset[str]
     conditions = endpoint.conditions
     ready = not conditions.HasField("ready") or conditions.ready
     return Candidate(
-        target=EndpointAddress(endpoint.addresses[0], port),
+        endpoint=EndpointAddress(endpoint.addresses[0], port),
         ready=ready,
         serving=conditions.serving if conditions.HasField("serving") else ready,
         terminating=conditions.terminating,

@@ -162,7 +162,7 @@ class Proxy:
     def _count(self, changes: Changes) -> None:
         metrics.CHANGED_SERVICES.inc(len(changes.services))
         for service, rules in changes.services.items():
-            ports = {each.port_name: each.internal.targets for each in rules.frontends}
+            ports = {each.port_name: each.internal.endpoints for each in rules.frontends}
             self._counts[service] = len(rules.frontends), sum(len(addresses) for addresses in ports.values())
             if not rules.frontends:
                 del self._counts[service]

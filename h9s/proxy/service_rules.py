@@ -47,7 +47,7 @@ class EndpointGroup(NamedTuple):
     #: Whether the policy is Local: only endpoints on this machine.
     only_local: bool
     #: Sorted.
-    targets: tuple[EndpointAddress, ...]
+    endpoints: tuple[EndpointAddress, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,8 +69,9 @@ class Frontend:
     masquerades: bool = False
     #: The only source ranges that may connect; empty: all.
     source_ranges: tuple[str, ...] = ()
-    #: Without a target, drop packets instead of rejecting them, so that the client may try another machine.
-    drops_without_target: bool = False
+    #: Without an endpoint, drop packets instead of rejecting them, so that the client may try another
+    #: machine.
+    drops_without_endpoint: bool = False
     #: Whether endpoints must see the address of a client that is neither a pod nor a node.
     keeps_client_address: bool = False
 
@@ -88,7 +89,7 @@ class OtherPorts(NamedTuple):
 
     address: str
     #: Sorted, and not empty.
-    targets: tuple[str, ...]
+    endpoints: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +141,8 @@ class Machine:
     dns_address: str = ""
     #: The pools of load balancers' addresses, as in the ClusterNetwork.
     load_balancer_pools: tuple[str, ...] = ()
-    #: Those of `node_addresses` that are virtual or beyond a NAT, so that the machine may not have them.
+    #: The entries of `node_addresses` that are virtual or beyond a NAT, so that the machine may not have
+    #: them.
     external_addresses: frozenset[str] = frozenset()
     #: None unless a Service keeps clients' addresses.
     client_paths: ClientPaths | None = None

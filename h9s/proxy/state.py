@@ -68,10 +68,10 @@ def rules_of(
         if has_all_ports(service) and not choose(known):
             # As in Docker, a container is reached before it is healthy: that may be how it gets healthy.
             known = [replace(each, ready=not each.terminating) for each in known]
-        local_addresses.update(each.target.address for each in known if each.local or each.has_no_node)
-        here.update(each.target.address for each in known if each.local)
+        local_addresses.update(each.endpoint.address for each in known if each.local or each.has_no_node)
+        here.update(each.endpoint.address for each in known if each.local)
         # Terminating endpoints may still get traffic, but do not count for load balancers' health checks.
-        ready_here.update(each.target.address for each in known if each.local and each.ready)
+        ready_here.update(each.endpoint.address for each in known if each.local and each.ready)
         frontends.extend(_frontends(service, port, protocol, known))
     has_check = spec.external_traffic_policy == "Local" and spec.health_check_node_port
     rules = ServiceRules(
@@ -85,9 +85,9 @@ def rules_of(
 
 def _other_ports(frontends: Iterable[Frontend]) -> OtherPorts | None:
     first = next((each for each in frontends if each.kind is AddressKind.CLUSTER_IP), None)
-    if first is None or not first.internal.targets:
+    if first is None or not first.internal.endpoints:
         return None
-    return OtherPorts(first.key.address, tuple(target.address for target in first.internal.targets))
+    return OtherPorts(first.key.address, tuple(endpoint.address for endpoint in first.internal.endpoints))
 
 
 def _frontends(
@@ -123,7 +123,7 @@ def _frontends(
             affinity,
             masquerades=not only_local,
             source_ranges=_ranges(spec.load_balancer_source_ranges) if restricted else (),
-            drops_without_target=only_local,
+            drops_without_endpoint=only_local,
         )
 
 
@@ -280,16 +280,20 @@ class ProxyState:
                 if not self._claims[claim]:
                     del self._claims[claim]
         addresses, self._dirty_addresses = self._dirty_addresses, set()
-        for claim in self._claims if addresses else ():
-            if claim.address in addresses:
-                rivals |= self._claims[claim]
+        # There are many claims, and usually no changed addresses.
+        if addresses:
+            for claim in self._claims:
+                if claim.address in addresses:
+                    rivals |= self._claims[claim]
         return rivals
 
     def _without_dns(self, rules: ServiceRules) -> ServiceRules:
         """Return the rules without the cluster's DNS address, where this proxy's DNS server listens; unless
         the Service has endpoints."""
         address = self._network.spec.dns_address
-        kept = tuple(each for each in rules.frontends if each.internal.targets or each.key.address != address)
+        kept = tuple(
+            each for each in rules.frontends if each.internal.endpoints or each.key.address != address
+        )
         return rules if len(kept) == len(rules.frontends) else replace(rules, frontends=kept)
 
     def _without_lost_claims(self, key: ServiceKey) -> ServiceRules:

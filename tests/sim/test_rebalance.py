@@ -10,7 +10,7 @@ import pytest
 from cluster.sim.whole.cluster import CONTROLLERS, simulate
 from h9s._pb.apps_pb2 import ReplicaSet
 from h9s._pb.core_pb2 import Event, Node, Pod
-from h9s.api.scheduling.rebalancing import MOVE, last_failure, ordered_to_move
+from h9s.api.scheduling.rebalancing import MOVE, last_failure, marked_to_move
 from h9s.cli.commands.rebalance import rebalance
 from h9s.cli.errors import CommandError
 from h9s.client import operations
@@ -109,7 +109,7 @@ def test_a_move_preempts_nobody():
         await cluster.rest(4)
         before = {pod.metadata.uid for pod in cluster.objects(Pod)}
         name = next(each.metadata.name for each in cluster.objects(Pod) if each.spec.priority)
-        await cluster.admin.update(ordered_to_move(await cluster.admin.get(Pod, name, "default")))
+        await cluster.admin.update(marked_to_move(await cluster.admin.get(Pod, name, "default")))
         await cluster.rest(12)
         assert {pod.metadata.uid for pod in cluster.objects(Pod)} == before
         assert "does not fit on any node" in last_failure(await cluster.admin.get(Pod, name, "default"))[1]
@@ -118,9 +118,7 @@ def test_a_move_preempts_nobody():
 def test_a_move_outlasts_its_controller_and_ends_with_its_pod():
     async def begin(cluster):
         pod = next(each for each in cluster.objects(Pod) if each.spec.node_name == "n1")
-        await cluster.admin.update(
-            ordered_to_move(await cluster.admin.get(Pod, pod.metadata.name, "default"))
-        )
+        await cluster.admin.update(marked_to_move(await cluster.admin.get(Pod, pod.metadata.name, "default")))
         while len(cluster.objects(Pod)) == 6:
             await asyncio.sleep(0.005)
         return pod.metadata.name
@@ -190,7 +188,7 @@ def test_an_order_can_be_given_again_and_a_replacement_that_a_budget_has_counted
     @after_return(workload("web", 4, spec="minReadySeconds: 8"), budget("web", "minAvailable: 4"))
     async def _(cluster):
         def order(stored):
-            stored.CopyFrom(ordered_to_move(stored))
+            stored.CopyFrom(marked_to_move(stored))
 
         pod = cluster.objects(Pod)[0]
         for change, ready in ((order, 5), (lambda each: each.metadata.annotations.pop(MOVE), 4), (order, 5)):

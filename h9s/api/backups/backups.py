@@ -17,19 +17,19 @@ CLAIM, FOLDER, IMAGE = "Claim", "Folder", "Image"
 REPLACE, KEEP = "Replace", "Keep"
 #: Among what a copy may reach: it is not kept from anything.
 REACH_ALL = "all"
-#: Of a NetworkPolicy, as that of a restored copy: with `"true"`, the egress rules of its pods also hold for
-#: connections to their own machine, except to port 53.
+#: On a NetworkPolicy, such as that of a restored copy: with `"true"`, the egress rules of its pods also hold
+#: for connections to their own machine, except to port 53.
 GUARD_MACHINE = "h9s.io/guard-machine"
 #: The name of that policy, or its beginning.
 COPY_POLICY = "h9s-copy"
-#: Of a stack's Service in a restored copy: the original's namespace. Other stacks do not get its names.
+#: On a stack's Service in a restored copy: the original's namespace. Other stacks do not get its names.
 COPY_OF = "h9s.io/copy-of"
 #: How the step of a copy's plan begins that says what it reaches. Earlier versions have none, and no limits.
 REACHES = "the copy reaches"
 HIDDEN_CLAIMS = "the server that restores is too old to list all claims that such a long plan would replace"
 #: The schedule of a target that has none.
 NEVER = "never"
-#: Of the targets' Secrets, and of the coordinator's Lease.
+#: The namespace of the targets' Secrets, and the name of the coordinator's Lease.
 NAMESPACE, LEASE = "h9s-system", "backups"
 
 #: On a claim: "false" leaves it out of backups. "true" includes one on NFS or a host path. "live" reads its

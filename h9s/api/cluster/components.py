@@ -25,7 +25,7 @@ RUNTIME_READY = "ContainerRuntimeReady"
 RUNTIME_UNAVAILABLE = "ContainerRuntimeUnavailable"
 #: The node condition that tells whether its howbe-proxy reports. Missing if none has ever reported.
 SERVICE_PROXY_READY = "ServiceProxyReady"
-#: The same for its howbe-ingress. Missing if none has ever reported.
+#: The condition for a node's howbe-ingress. It is missing if none has ever reported.
 INGRESS_CONTROLLER_READY = "IngressControllerReady"
 
 #: The node condition that names the processes which hang there, or which were just restarted for that. Its

@@ -21,7 +21,7 @@ NAMESPACE, NAME = "kube-system", "h9s-rebalance"
 PROGRESS = "h9s.io/rebalanced"
 
 
-def ordered_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
+def marked_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
     """Return a copy of the pod that is marked to move."""
     changed = copy.deepcopy(pod)
     changed.metadata.annotations[MOVE] = pod.metadata.uid
@@ -30,7 +30,7 @@ def ordered_to_move(pod: core_pb2.Pod) -> core_pb2.Pod:
     return changed
 
 
-def has_order(pod: core_pb2.Pod) -> bool:
+def is_marked_to_move(pod: core_pb2.Pod) -> bool:
     """Return whether the pod was told to move."""
     return pod.metadata.annotations.get(MOVE) == pod.metadata.uid
 
@@ -38,7 +38,7 @@ def has_order(pod: core_pb2.Pod) -> bool:
 def is_moving(pod: core_pb2.Pod) -> bool:
     """Return whether the next move has to wait for this pod, which was told to move and has not stopped
     yet."""
-    return has_order(pod) and not (
+    return is_marked_to_move(pod) and not (
         pods.is_terminal(pod) or pods.is_deleted_for_good(pod) or pods.is_on_lost_node(pod)
     )
 

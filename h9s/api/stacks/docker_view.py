@@ -11,7 +11,7 @@ from google.protobuf import json_format
 from h9s._pb.docker_view_pb2 import ServiceDescription, StackRecord
 from h9s.syntax import names
 
-#: Of a pod: the path at which it gets a read-only socket with Docker's API that shows all stacks. Its
+#: On a pod: the path at which it gets a read-only socket with Docker's API that shows all stacks. Its
 #: ServiceAccount needs the ClusterRole `h9s:docker-socket`.
 DOCKER_SOCKET = "h9s.io/docker-socket"
 #: Whoever may list this resource in all namespaces may read the view, as the ClusterRole allows.

@@ -12,7 +12,7 @@ from h9s._pb import core_pb2, meta_pb2, services_pb2
 #: The label of a stack's objects that has its name.
 STACK_LABEL = "h9s.io/stack"
 SERVICE_LABEL = "h9s.io/service"
-#: Of a workload: replicated, global, replicated-job, or one-off for a Job that need not end.
+#: On a workload: replicated, global, replicated-job, or one-off for a Job that need not end.
 MODE = "h9s.io/mode"
 #: The label of a workload: `proxy` for a Traefik that reads the cluster's docker.sock, and `proxied` for a
 #: service that leaves its labels to one.
@@ -21,50 +21,50 @@ ROUTING_LABEL, PROXY, PROXIED = "h9s.io/routing", "proxy", "proxied"
 #: A pod's scheduling gate, and its annotation that says what it waits for: `db=service_healthy,...`.
 DEPENDS_ON = "h9s.io/depends-on"
 STARTED, HEALTHY, COMPLETED = "service_started", "service_healthy", "service_completed_successfully"
-#: Of a pod: `user` or `user:group`, with names from the image. It replaces the image's user.
+#: On a pod: `user` or `user:group`, with names from the image. It replaces the image's user.
 USER = "h9s.io/user"
-#: Of a pod: the mount paths, one per line, whose volumes get the image's files while they are empty.
+#: On a pod: the mount paths, one per line, whose volumes get the image's files while they are empty.
 FILL_FROM_IMAGE = "h9s.io/fill-from-image"
-#: Of a pod: `nofile=1024:2048,...`, the soft and hard limits of its processes; -1 is no limit.
+#: On a pod: `nofile=1024:2048,...`, the soft and hard limits of its processes; -1 is no limit.
 ULIMITS = "h9s.io/ulimits"
-#: Of a pod: devices of its machine, one per line: `/dev/sda:/dev/xvda:rwm`, or a name of CDI.
+#: On a pod: devices of its machine, one per line: `/dev/sda:/dev/xvda:rwm`, or a name of CDI.
 DEVICES = "h9s.io/devices"
-#: Of a pod: further groups of its processes, with names from the image, separated by commas.
+#: On a pod: further groups of its processes, with names from the image, separated by commas.
 GROUPS = "h9s.io/groups"
-#: Of a pod: `/run:size=64m,noexec`, one per line. The emptyDir that is mounted there gives way to a tmpfs
+#: On a pod: `/run:size=64m,noexec`, one per line. The emptyDir that is mounted there gives way to a tmpfs
 #: with these options, which ends with the container.
 TMPFS = "h9s.io/tmpfs"
-#: Of a pod: host names, separated by commas, that stand for its machine.
+#: On a pod: host names, separated by commas, that stand for its machine.
 HOST_GATEWAY = "h9s.io/host-gateway"
-#: Of a pod: addresses, separated by commas, of the servers that the cluster's DNS asks for its other names.
+#: On a pod: addresses, separated by commas, of the servers that the cluster's DNS asks for its other names.
 DNS = "h9s.io/dns"
-#: Of a pod: `on-failure` lets a container stay ended if it exits with 0 although nobody has told it to stop.
+#: On a pod: `on-failure` lets a container stay ended if it exits with 0 although nobody has told it to stop.
 RESTART, ON_FAILURE = "h9s.io/restart", "on-failure"
 #: The condition of a ReplicaSet and its Deployment whose message names such pods. They count as replicas.
 ENDED = "Ended"
-#: Of a pod: the container is ready only while its image's HEALTHCHECK succeeds. The value is `image`, and
+#: On a pod: the container is ready only while its image's HEALTHCHECK succeeds. The value is `image`, and
 #: then what differs from the image: `image,interval=5,timeout=2,start_period=60,retries=3`, in seconds.
 #: With `,restart=1`, an unhealthy container is restarted.
 HEALTH_CHECK = "h9s.io/health-check"
-#: Of a pod: `true` lets its Services reach it as soon as it runs, ready or not.
+#: On a pod: `true` lets its Services reach it as soon as it runs, ready or not.
 REACH_UNREADY = "h9s.io/reach-unready"
-#: Of a pod template: when a deploy last found that the name of its image means another image.
+#: On a pod template: when a deploy last found that the name of its image means another image.
 NEW_IMAGE = "h9s.io/new-image-at"
 #: With `NAMESPACE/POD/CONTAINER`, the path at which a howbelet tells what the name of the image means now.
 IMAGE_ID_PATH = "image-id/"
 #: At the end of that path, it asks the registry. While the pull goes on, the answer is `STILL_PULLING`.
 PULL_SUFFIX, STILL_PULLING = "/pull", "pulling"
-#: Of a Deployment: `on-failure` takes back an update that fails. The value then becomes `done: CAUSE`.
+#: On a Deployment: `on-failure` takes back an update that fails. The value then becomes `done: CAUSE`.
 ROLLBACK, ROLLED_BACK = "h9s.io/rollback", "done: "
-#: Of a Deployment that was rolled back: POD/CONTAINER, if the crash of that container was the cause.
+#: On a Deployment that was rolled back: POD/CONTAINER, if the crash of that container was the cause.
 ROLLBACK_LOG = "h9s.io/rollback-log"
-#: Of a Service: `true` forwards every port of its cluster IP to the same port of an endpoint.
+#: On a Service: `true` forwards every port of its cluster IP to the same port of an endpoint.
 ALL_PORTS = "h9s.io/all-ports"
 #: The name and number of the port that such a Service lists if it knows none, since it must list one.
 PLACEHOLDER_PORT = ("any", 65535)
-#: Of a published Service: with `keep`, its pods see the address of each client, whichever node it calls.
+#: On a published Service: with `keep`, its pods see the address of each client, whichever node it calls.
 CLIENT_ADDRESS, KEEP = "h9s.io/client-address", "keep"
-#: Of a Service: further DNS names in its namespace, separated by commas.
+#: On a Service: further DNS names in its namespace, separated by commas.
 ALIASES = "h9s.io/aliases"
 MAX_ALIASES = 100
 #: The label of a node on a server: what Swarm calls a manager.

@@ -5,7 +5,7 @@ the node. So the scheduler, plans, backups and moves treat the folder as they tr
 keep their hostPath: pod security still judges it, older howbelets still mount it, and no pod restarts when a
 tie is made. Admission adds the claim to each new pod.
 
-A move *adopts* the folder: the claim gets a volume of the cluster with a copy of the files, and admission
+When the folder is *moved*, the claim gets a volume of the cluster with a copy of the files, and admission
 mounts that in place of the hostPath. Nothing here ever deletes or replaces the folder itself.
 """
 
@@ -21,16 +21,16 @@ from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.api.volumes import storage
 
-#: Of a stack's claim, and of its volume until it is adopted: the folder of a machine that it stands for.
+#: On a stack's claim, and on its volume until the data has moved: the folder of a machine that it stands for.
 FOLDER = "h9s.io/host-folder"
-#: Of a volume: the folder whose place it has taken. Unlike a claim, a namespace's editor cannot write it.
+#: On a volume: the folder whose place it has taken. Unlike a claim, a namespace's editor cannot write it.
 ADOPTED_FOLDER = "h9s.io/adopted-folder"
-#: Of a folder's claim: `SERVICE=NODE,...`, the services that use that path on another node. Without a
+#: On a folder's claim: `SERVICE=NODE,...`, the services that use that path on another node. Without a
 #: node, a service runs anywhere.
 APART = "h9s.io/services-apart"
-#: Of a folder's claim: services, separated by commas, whose new volumes must be made on the folder's node.
+#: On a folder's claim: services, separated by commas, whose new volumes must be made on the folder's node.
 PLACED_WITH = "h9s.io/placed-with"
-#: Of the class local-path, for the whole cluster, or of a workload: paths, separated by commas, at and below
+#: On the class local-path, for the whole cluster, or on a workload: paths, separated by commas, at and below
 #: which all machines have the same files.
 SHARED = "h9s.io/shared-paths"
 #: The reason of a pod's event when its tied folder no longer exists on the machine.
@@ -85,14 +85,16 @@ def is_shared(path: str, annotations: Mapping[str, str]) -> bool:
 def data_paths(spec: PodSpec) -> dict[str, bool]:
     """Return the hostPaths that containers mount and that are not the system's, and whether any may write
     there."""
-    paths = {
-        each.name: path
-        for each in spec.volumes
-        if each.HasField("host_path") and not each.host_path.type.endswith(("Device", "Socket"))
-        if not is_system_path(path := plain(each.host_path.path))
-    }
+    paths: dict[str, str] = {}
+    for volume in spec.volumes:
+        if volume.HasField("host_path") and not volume.host_path.type.endswith(("Device", "Socket")):
+            path = plain(volume.host_path.path)
+            if not is_system_path(path):
+                paths[volume.name] = path
+    if not paths:
+        return {}
     found: dict[str, bool] = {}
-    for container in (*spec.init_containers, *spec.containers) if paths else ():
+    for container in (*spec.init_containers, *spec.containers):
         for mount in (each for each in container.volume_mounts if each.name in paths):
             found[paths[mount.name]] = found.get(paths[mount.name], False) or not mount.read_only
     return found
@@ -115,8 +117,10 @@ def claim_name(folder: str) -> str:
 def possible_claims(pod: Pod) -> set[str]:
     """Return the names of the claims that would stand for the pod's folders. A pod that is older than its tie
     does not have its claim among its volumes."""
+    if STACK_LABEL not in pod.metadata.labels:
+        return set()
     found = set()
-    for path in data_paths(pod.spec) if STACK_LABEL in pod.metadata.labels else ():
+    for path in data_paths(pod.spec):
         parts = path.split("/")
         found |= {claim_name("/".join(parts[:end])) for end in range(2, len(parts) + 1)}
     return found

@@ -17,7 +17,7 @@ from h9s.syntax.quantity import byte_count, format_bytes
 
 #: The provisioner, and the finalizer of its volumes and their records.
 PROVISIONER = "h9s.io/replicated"
-#: Its built-in class.
+#: The built-in class of replicated volumes.
 CLASS = "replicated"
 #: On a StorageClass: how long a copy may be away before another node gets a new one. Default: 10m.
 REPLACE_AFTER = "h9s.io/replace-after"
@@ -69,7 +69,7 @@ class Offer(NamedTuple):
     problem: str = ""
     #: What they may take of its disk without causing DiskPressure.
     free_bytes: int = 0
-    #: Those of `PORTS` that other programs use as the minor number of a DRBD device.
+    #: The numbers in `PORTS` that other programs use as the minor number of a DRBD device.
     foreign_ports: tuple[int, ...] = ()
     #: The folders of copies that no record names. They are kept.
     unknown: tuple[str, ...] = ()

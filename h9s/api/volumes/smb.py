@@ -23,7 +23,7 @@ LOGIN_KEYS = {
 #: With the login, the options must fit into the 4096 bytes that the kernel reads.
 _MAX_LENGTH, _MAX_LOGIN_BYTES = 1024, 512
 _SOURCE = re.compile(r"//(\w[\w.-]*|\[[0-9a-fA-F:.]+\])/[^/\x00-\x1f][^\x00-\x1f]*", re.ASCII)
-#: Those of Linux, without the ones that sign in with the node's own keys: Kerberos and `multiuser`.
+#: Linux's mount options, without the ones that sign in with the node's own keys: Kerberos and `multiuser`.
 _OPTION = re.compile(
     r"""ro|rw|a?sync|dirsync|strictatime|sec=(none|ntlm\w*)
     |(no)?(acl|atime|autotune|blocksend|brl|case|cifsacl|delete|dev|dfs|diratime|dynperm|exec|force[ug]id

@@ -1,7 +1,7 @@
 """ClaimSnapshots and ClaimRestores: their phases, and what controllers, howbelets and howbectl agree on.
 
 In each phase it is the turn of one program: a howbelet (`_NODE_TURNS`), or else the controller. Only that
-program moves the phase on, along `TRANSITIONS`, but the controller can fail an order at any time. Each of
+program moves the phase on, along `TRANSITIONS`, but the controller can fail the object at any time. Each of
 these writes fails if the object has changed. docs/architecture.md lists who writes which field.
 """
 
@@ -78,9 +78,9 @@ SWITCHED_BY = "h9s.io/switched-by"
 #: On the record of a replicated volume that a restore has made, until it is bound: the revision of that time.
 UNBOUND_SINCE = "h9s.io/unbound-since"
 
-Order: TypeAlias = ClaimSnapshot | ClaimRestore
+SnapshotOrRestore: TypeAlias = ClaimSnapshot | ClaimRestore
 S = TypeVar("S", ClaimSnapshot, ClaimRestore)
-_AnyOrder = TypeVar("_AnyOrder", bound=Order)
+_Either = TypeVar("_Either", bound=SnapshotOrRestore)
 
 
 def mode_of(restore: ClaimRestore) -> str:
@@ -96,22 +96,22 @@ def mode_of(restore: ClaimRestore) -> str:
     return FROM_CLAIM if spec.source_claim_name else FROM_SNAPSHOT
 
 
-def transitions_of(obj: Order) -> Transitions:
+def transitions_of(obj: SnapshotOrRestore) -> Transitions:
     """Return the table that this snapshot or restore follows."""
     return TRANSITIONS[mode_of(obj)] if isinstance(obj, ClaimRestore) else _SNAPSHOT
 
 
-def is_over(obj: Order) -> bool:
+def is_over(obj: SnapshotOrRestore) -> bool:
     """Return whether the snapshot or restore is in a final phase."""
     return obj.status.phase in (READY, SUCCEEDED, FAILED)
 
 
-def is_under_way(obj: Order) -> bool:
+def is_under_way(obj: SnapshotOrRestore) -> bool:
     """Return whether the snapshot or restore has started, and may still succeed."""
     return not (obj.status.phase == PENDING or is_over(obj) or obj.metadata.HasField("deletion_timestamp"))
 
 
-def predates_cluster_restore(obj: Order, revision: int) -> bool:
+def predates_cluster_restore(obj: SnapshotOrRestore, revision: int) -> bool:
     """Return whether the object is unfinished, and was last written before a backup of the cluster was
     restored.
 
@@ -121,7 +121,7 @@ def predates_cluster_restore(obj: Order, revision: int) -> bool:
     return not is_over(obj) and revision - int(obj.metadata.resource_version or revision) >= REVISION_GAP
 
 
-def with_phase(obj: _AnyOrder, phase: str, message: str = "") -> _AnyOrder:
+def with_phase(obj: _Either, phase: str, message: str = "") -> _Either:
     """Return a copy of the snapshot or restore in this phase."""
     changed = copy.deepcopy(obj)
     changed.status.phase, changed.status.message = phase, message
@@ -148,13 +148,13 @@ def outlasts_nodes(restore: ClaimRestore) -> bool:
     return restore.status.phase == BINDING and restore.status.backup.stopped
 
 
-def acting_node(obj: Order) -> str:
+def acting_node(obj: SnapshotOrRestore) -> str:
     """Return the node whose turn it is, or "" if it is no node's turn or the object is being deleted."""
     turn = _NODE_TURNS.get(obj.status.phase)
     return attrgetter(turn.node)(obj) if turn and is_under_way(obj) else ""
 
 
-def node_fields(obj: Order) -> tuple[str, ...]:
+def node_fields(obj: SnapshotOrRestore) -> tuple[str, ...]:
     """Return the fields of the status that the acting node may write in this phase."""
     turn = _NODE_TURNS.get(obj.status.phase)
     return ("phase", "message", *turn.results) if turn else ()

@@ -387,14 +387,14 @@ def _total(spec: core_pb2.PodSpec, part: Callable[[core_pb2.Container], Mapping[
     return total
 
 
-def _add(target: ResourceList, more: ResourceList) -> None:
+def _add(totals: ResourceList, more: ResourceList) -> None:
     for name, amount in more.items():
-        target[name] = target[name] + amount if name in target else amount
+        totals[name] = totals[name] + amount if name in totals else amount
 
 
-def _raise_to(target: ResourceList, least: ResourceList) -> None:
+def _raise_to(totals: ResourceList, least: ResourceList) -> None:
     for name, amount in least.items():
-        target[name] = max(target.get(name, amount), amount)
+        totals[name] = max(totals.get(name, amount), amount)
 
 
 class References(NamedTuple):

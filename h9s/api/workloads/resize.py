@@ -96,9 +96,9 @@ def on_its_node(pod: core_pb2.Pod) -> core_pb2.Pod:
     return at_its_largest(pod)
 
 
-def _raise_to(target: MutableMapping[str, str], least: Mapping[str, str]) -> None:
+def _raise_to(amounts: MutableMapping[str, str], least: Mapping[str, str]) -> None:
     for name in RESOURCES:
         if name in least and (
-            name not in target or quantity.parse(least[name]) > quantity.parse(target[name])
+            name not in amounts or quantity.parse(least[name]) > quantity.parse(amounts[name])
         ):
-            target[name] = least[name]
+            amounts[name] = least[name]

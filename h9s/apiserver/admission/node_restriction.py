@@ -60,7 +60,7 @@ def restrict_maintenance(caller: Identity, new: ApiObject | None, old: ApiObject
 def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
     """Raise ForbiddenError if a node changes more of a snapshot or restore than the result of its work. The
     rest tells other nodes which volume to write, and which archive to trust."""
-    if not isinstance(new, snapshots.Order) or not isinstance(old, snapshots.Order):
+    if not isinstance(new, snapshots.SnapshotOrRestore) or not isinstance(old, snapshots.SnapshotOrRestore):
         return
     results, phase = snapshots.node_fields(old), old.status.phase
     if new.status.phase not in (phase, snapshots.FAILED, *snapshots.transitions_of(old).get(phase, ())):

@@ -390,7 +390,10 @@ def _node_may_write(
         # If the pod does not exist, the caller gets NotFoundError instead.
         return not isinstance(current, core_pb2.Pod) or current.spec.node_name == caller.name
     if kind in _SNAPSHOT_KINDS and verb == api_pb2.Operation.UPDATE_STATUS:
-        return not isinstance(current, snapshots.Order) or snapshots.acting_node(current) == caller.name
+        return (
+            not isinstance(current, snapshots.SnapshotOrRestore)
+            or snapshots.acting_node(current) == caller.name
+        )
     return (
         kind in (_INGRESS_KIND, _IMAGE_KIND, _RECORD_KIND, _MAINTENANCE_KIND)
         and verb == api_pb2.Operation.UPDATE_STATUS

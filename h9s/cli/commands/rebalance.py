@@ -161,7 +161,7 @@ async def _read(client: Client, setting: Rebalancing, namespace: str, timeout: f
 async def _request_move(client: Client, pod: Pod) -> bool:
     """Ask for the pod to be moved. Return False if it has changed since it was chosen."""
     try:
-        await commit(client, [write_operation(rebalancing.ordered_to_move(pod), patch=True)], warn=False)
+        await commit(client, [write_operation(rebalancing.marked_to_move(pod), patch=True)], warn=False)
     except (ConflictError, NotFoundError):
         return False
     return True

@@ -32,7 +32,7 @@ class Turn(NamedTuple):
     refusal: str
 
 
-async def plan_turns(client: Client, order: Maintenance) -> AsyncIterator[Turn]:
+async def plan_turns(client: Client, maintenance: Maintenance) -> AsyncIterator[Turn]:
     """Yield the plan for each machine, in the order of their turns. This changes nothing.
 
     Raises RefusedError if the cluster cannot carry out Maintenances, and whatever creating this one would
@@ -40,8 +40,8 @@ async def plan_turns(client: Client, order: Maintenance) -> AsyncIterator[Turn]:
     """
     from h9s.client.cluster.cluster_settings import read_cluster_settings
 
-    cluster, spec = await client.cluster_status(), order.spec
-    await client.commit([operations.create(order)], dry_run=True)
+    cluster, spec = await client.cluster_status(), maintenance.spec
+    await client.commit([operations.create(maintenance)], dry_run=True)
     if not (await read_cluster_settings(client)).status.servers:
         raise RefusedError(
             "this needs machines that were installed with `h9s server --install`. The nodes of `h9s up` "

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class Copies(NamedTuple):
     """The replicated volumes that have a copy on a node."""
 
-    #: Those that can do without the node, and those that cannot.
+    #: The volumes that can do without the node, and those that cannot.
     spared: Sequence[ReplicatedVolume] = ()
     last: Sequence[ReplicatedVolume] = ()
     #: Set if the user may not read them.
@@ -86,7 +86,7 @@ async def release_node(client: Client, name: str, draining: DrainOptions) -> lis
     """End the drain of a node that has copies, and return warnings about the time in which it is off."""
     copies = await check_copies(client, name, draining)
     if not draining.dry_run:
-        # The guard does no harm if it stays until the node is uncordoned.
+        # The drain guard does no harm if it stays until the node is uncordoned.
         with suppress(NotFoundError, ForbiddenError):
             await client.delete(Pod, drain_guards.name_for(name), drain_guards.NAMESPACE)
     return [

@@ -36,7 +36,8 @@ def _small_parts(indexes: Sequence[int], objects: Sequence[ApiObject]) -> list[l
     parts: list[list[int]] = []
     size = _CONVERSION_BYTES
     for index in indexes:
-        size += (own := objects[index].ByteSize())
+        own = objects[index].ByteSize()
+        size += own
         if size > _CONVERSION_BYTES:
             parts.append([])
             size = own

@@ -14,7 +14,7 @@ from typing import ClassVar
 
 from h9s._pb import api_pb2, config_pb2, core_pb2
 from h9s.api.objects import Key, key_of
-from h9s.api.scheduling.rebalancing import NAME, NAMESPACE, PROGRESS, is_moving, ordered_to_move
+from h9s.api.scheduling.rebalancing import NAME, NAMESPACE, PROGRESS, is_moving, marked_to_move
 from h9s.client import operations
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
@@ -74,7 +74,7 @@ class RebalanceController(Controller[Key]):
         if move is None:
             return Decision((_record(stored, f"{known} {_DONE}"),), requeue_after=later)
         return Decision(
-            (_record(stored, f"{known} {moves + 1}"), operations.update(ordered_to_move(move.pod))),
+            (_record(stored, f"{known} {moves + 1}"), operations.update(marked_to_move(move.pod))),
             (EventNote(move.pod, "Normal", "Rebalancing", f"it moves to {move.node}: {move.why}"),),
         )
 

@@ -15,7 +15,7 @@ from typing import ClassVar
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref, new_owner_ref
 from h9s.api.scheduling.priorities import NEVER
-from h9s.api.scheduling.rebalancing import MOVE, MOVE_FAILED, MOVE_STARTED, MOVED_FROM, has_order
+from h9s.api.scheduling.rebalancing import MOVE, MOVE_FAILED, MOVE_STARTED, MOVED_FROM, is_marked_to_move
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.controllers.adoption import pod_for, with_controller, without_owners
@@ -47,7 +47,7 @@ def decide(observed: ObservedMove) -> Decision:
         # The ReplicaSet adopts them.
         freed = (without_owners(each, {pod.metadata.uid}) for each in observed.replacements)
         return Decision(tuple(map(operations.update, freed)))
-    if not has_order(pod):
+    if not is_marked_to_move(pod):
         return Decision(tuple(map(operations.delete_unchanged, observed.replacements)))
     if workload is None:
         return _give_up(observed, "it belongs to no ReplicaSet")

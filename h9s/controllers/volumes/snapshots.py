@@ -45,7 +45,7 @@ class Surroundings:
         record = None if volume is None else cluster.replicated_volumes.get("", volume.metadata.name)
         return cls(claim, volume, nodes, cluster.cache.revision, record)
 
-    def require_current(self, obj: snapshots.Order) -> None:
+    def require_current(self, obj: snapshots.SnapshotOrRestore) -> None:
         """Raises RefusedError if it has come back with a backup."""
         if snapshots.predates_cluster_restore(obj, self.revision):
             raise RefusedError("it was unfinished when the cluster was restored, and will not be retried")

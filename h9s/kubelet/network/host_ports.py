@@ -88,5 +88,5 @@ def is_stale(flow: Flow, ports: Iterable[HostPort], *, local: Collection[str]) -
         for port in ports
         if port.protocol == "udp" and port.host_port == flow.destination_port
     }
-    target = led.get(flow.destination) or led.get(str(EVERY_ADDRESS))
-    return (flow.target, flow.target_port) != (target or (flow.destination, flow.destination_port))
+    endpoint = led.get(flow.destination) or led.get(str(EVERY_ADDRESS))
+    return (flow.endpoint, flow.endpoint_port) != (endpoint or (flow.destination, flow.destination_port))

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.volumes import host_folders, replication, snapshots, storage
-from h9s.api.volumes.snapshots import Order
+from h9s.api.volumes.snapshots import SnapshotOrRestore
 from h9s.client.caches.object_watches import ObjectReader
 from h9s.client.retry import is_retriable
 from h9s.concurrency.threads import in_thread
@@ -57,7 +57,7 @@ class ReplicatedMounts(Protocol):
         ...
 
 
-def job_of(order: Order) -> tuple[str, str]:
+def job_of(order: SnapshotOrRestore) -> tuple[str, str]:
     """Return the key that tells jobs apart. It stays the same when a restore goes from Unpacking to
     Replacing."""
     phase = order.status.phase
@@ -86,7 +86,7 @@ class Jobs:
         self.deliveries = Deliveries()
         self.pushes = Pushes(context.client, store, users, self.opened)
         self._node_name = context.settings.node_name
-        self._steps: dict[str, Callable[[Any, Path], Awaitable[Order]]] = {
+        self._steps: dict[str, Callable[[Any, Path], Awaitable[SnapshotOrRestore]]] = {
             snapshots.TAKING: self._take,
             snapshots.COPYING: self._copy,
             snapshots.MEASURING: self._measure,
@@ -95,9 +95,9 @@ class Jobs:
             snapshots.REPLACING: self._restore,
         }
 
-    async def run(self, order: Order) -> None:
+    async def run(self, order: SnapshotOrRestore) -> None:
         """Do this node's part, and report how it went, however long the apiservers are unavailable."""
-        result: Order
+        result: SnapshotOrRestore
         try:
             result = await self._in_work_directory(order)
         except (H9sError, OSError) as error:
@@ -111,7 +111,7 @@ class Jobs:
         except H9sError as error:
             logger.warning("%s: its result is dropped: %s", what, error.message)
 
-    async def _in_work_directory(self, order: Order) -> Order:
+    async def _in_work_directory(self, order: SnapshotOrRestore) -> SnapshotOrRestore:
         work = await in_thread(self._store.new_work_directory, order.metadata.uid)
         try:
             return await self._steps[order.status.phase](order, work)
@@ -121,13 +121,15 @@ class Jobs:
             except OSError as error:
                 logger.warning("%s will be removed later: %s", work, error)
 
-    async def _report(self, result: Order, order: Order) -> None:
+    async def _report(self, result: SnapshotOrRestore, order: SnapshotOrRestore) -> None:
         """Store this node's fields of `result`; others may have written theirs meanwhile. Raises RefusedError
         if the job of `order` is not wanted any more."""
         metadata = order.metadata
         while True:
             try:
-                current: Order = await self._client.get(type(order), metadata.name, metadata.namespace)
+                current: SnapshotOrRestore = await self._client.get(
+                    type(order), metadata.name, metadata.namespace
+                )
                 if job_of(current) != job_of(order) or snapshots.acting_node(current) != self._node_name:
                     raise RefusedError("it was cancelled")
                 for field in snapshots.node_fields(order):
@@ -318,7 +320,7 @@ class Jobs:
             raise RefusedError("no apiserver has answered while the pods were stopped") from None
         return replacing
 
-    async def _volume(self, order: Order, name: str) -> volumes_pb2.PersistentVolume:
+    async def _volume(self, order: SnapshotOrRestore, name: str) -> volumes_pb2.PersistentVolume:
         """Return the volume of this name. Raises RefusedError unless it still belongs to the claim of the
         snapshot or restore."""
         volume = await self._client.get(volumes_pb2.PersistentVolume, name)

@@ -65,7 +65,7 @@ class VolumeSnapshotManager:
                 await self._changed.wait()
 
     def _start_and_cancel(self, group: asyncio.TaskGroup) -> None:
-        orders: list[snapshots.Order] = [*_current(self._snapshots), *_current(self._restores)]
+        orders: list[snapshots.SnapshotOrRestore] = [*_current(self._snapshots), *_current(self._restores)]
         wanted = {
             job_of(order): order
             for order in orders

@@ -151,7 +151,7 @@ class NftablesBackend:
     async def _apply(self, changes: Changes) -> None:
         self._stale += find_stale_flows(self._desired.rules, changes)
         existing = {service for service, _ in changes.services.items() if service in self._desired.rules}
-        old_affinities = self._desired.affinity_targets(existing)
+        old_affinities = self._desired.affinity_endpoints(existing)
         if changes.machine is not None:
             machine = changes.machine
             await self._kept.ask(lambda _: _prepare(machine))
@@ -250,7 +250,7 @@ class NftablesBackend:
     def _read_affinities(self, nftables: Nftables) -> None:
         """Read the session affinity maps from the kernel."""
         self._affinities = {}
-        for name in self._desired.affinity_targets():
+        for name in self._desired.affinity_endpoints():
             try:
                 self._affinities[name] = self._elements(name, nftables)
             except NftablesError:
@@ -261,8 +261,8 @@ class NftablesBackend:
         listed = nftables.list_json(f"list map {FAMILY} {self._kept.table} {name}")
         elements: list[Any] = next((each["map"].get("elem", []) for each in listed if "map" in each), [])
         return {
-            key["elem"]["val"]: (" . ".join(str(part) for part in target["concat"]), key["elem"]["expires"])
-            for key, target in elements
+            key["elem"]["val"]: (" . ".join(str(part) for part in endpoint["concat"]), key["elem"]["expires"])
+            for key, endpoint in elements
         }
 
     async def _clean_up(
@@ -272,21 +272,23 @@ class NftablesBackend:
 
         A failure is only logged: it delays the affected clients, but must not prevent further changes.
         """
-        now = self._desired.affinity_targets(services)
+        now = self._desired.affinity_endpoints(services)
         shrunk = {
-            name: now[name] for name, targets in old_affinities.items() if name in now and targets - now[name]
+            name: now[name]
+            for name, endpoints in old_affinities.items()
+            if name in now and endpoints - now[name]
         }
         try:
             if stale:
                 machine = self._desired.machine
                 await self._kept.ask(lambda _: delete_stale_flows(self._conntrack, stale, machine))
-            for name, targets in shrunk.items():
-                await self._kept.ask(partial(self._delete_affinity, name, targets))
+            for name, endpoints in shrunk.items():
+                await self._kept.ask(partial(self._delete_affinity, name, endpoints))
         except (OSError, NftablesError) as error:
             logger.warning("some clients may use removed endpoints for a while: %s", error)
 
-    def _delete_affinity(self, name: str, targets: set[str], nftables: Nftables) -> None:
-        gone = [client for client, (to, _) in self._elements(name, nftables).items() if to not in targets]
+    def _delete_affinity(self, name: str, endpoints: set[str], nftables: Nftables) -> None:
+        gone = [client for client, (to, _) in self._elements(name, nftables).items() if to not in endpoints]
         if gone:
             nftables.run(f"delete element {FAMILY} {self._kept.table} {name} {{ {', '.join(gone)} }}\n")
 

@@ -41,7 +41,7 @@ class StaleFlows:
 
     address: str
     port: int
-    #: Flows to other targets are stale.
+    #: Flows to other endpoints are stale.
     allowed: frozenset[EndpointAddress]
     protocol: int = UDP
 
@@ -53,7 +53,9 @@ def find_stale_flows(before: Mapping[ServiceKey, ServiceRules], changes: Changes
     for service, rules in changes.services.items():
         new = {each.key: each for each in rules.frontends}
         old = {each.key: each for each in before.get(service, NO_RULES).frontends}
-        changed = {key: (_targets(old.get(key)), _targets(new.get(key))) for key in old.keys() | new.keys()}
+        changed = {
+            key: (_endpoints(old.get(key)), _endpoints(new.get(key))) for key in old.keys() | new.keys()
+        }
         changed |= _other_ports(before.get(service, NO_RULES), rules)
         for key, (was, now) in changed.items():
             protocol = _PROTOCOLS.get(key.protocol)
@@ -92,14 +94,14 @@ def _stale(
     flows = [flow for address, port in allowed for flow in listed(port, address)] if is_few else listed()
     found = []
     for flow in flows:
-        targets = allowed.get((flow.destination, flow.destination_port))
-        if targets is None and flow.destination in machine.node_addresses:
-            targets = allowed.get(("", flow.destination_port))
-        if targets is not None and EndpointAddress(flow.target, flow.target_port) not in targets:
+        endpoints = allowed.get((flow.destination, flow.destination_port))
+        if endpoints is None and flow.destination in machine.node_addresses:
+            endpoints = allowed.get(("", flow.destination_port))
+        if endpoints is not None and EndpointAddress(flow.endpoint, flow.endpoint_port) not in endpoints:
             found.append(flow)
-        elif targets is None:
+        elif endpoints is None:
             anywhere = allowed.get((flow.destination, 0))
-            if anywhere is not None and EndpointAddress(flow.target, 0) not in anywhere:
+            if anywhere is not None and EndpointAddress(flow.endpoint, 0) not in anywhere:
                 found.append(flow)
     return found
 
@@ -114,12 +116,12 @@ def _other_ports(
     was, now = (
         frozenset(
             EndpointAddress(address, 0)
-            for address in (rules.other_ports.targets if rules.other_ports else ())
+            for address in (rules.other_ports.endpoints if rules.other_ports else ())
         )
         for rules in (old, new)
     )
     return {FrontendKey(either.address, protocol, 0): (was, now) for protocol in _PROTOCOLS}
 
 
-def _targets(frontend: Frontend | None) -> frozenset[EndpointAddress]:
-    return frozenset(() if frontend is None else (*frontend.internal.targets, *frontend.external.targets))
+def _endpoints(frontend: Frontend | None) -> frozenset[EndpointAddress]:
+    return frozenset(() if frontend is None else (*frontend.internal.endpoints, *frontend.external.endpoints))

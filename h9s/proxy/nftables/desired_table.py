@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Mapping
 
 from h9s.proxy.nftables.client_chains import client_chains
-from h9s.proxy.nftables.service_chains import NO_CHAINS, ServiceChains, affinity_targets, chains_of, hairpin
+from h9s.proxy.nftables.service_chains import NO_CHAINS, ServiceChains, affinity_endpoints, chains_of, hairpin
 from h9s.proxy.nftables.table import Transaction, base
 from h9s.proxy.service_rules import NO_RULES, Changes, Machine, ServiceKey, ServiceRules
 
-#: The elements of a session affinity map: target and remaining seconds, by client.
+#: The elements of a session affinity map: endpoint and remaining seconds, by client.
 AffinityMap = Mapping[str, tuple[str, int]]
 
 
@@ -70,17 +70,17 @@ class DesiredTable:
         for chains in self._chains.values():
             transaction.service(NO_CHAINS, chains)
         transaction.members("hairpin", (), hairpin(self._local_addresses.keys() | self._removed_addresses))
-        targets = self.affinity_targets()
+        endpoints = self.affinity_endpoints()
         for name, elements in affinities.items():
-            kept = {client: each for client, each in elements.items() if each[0] in targets.get(name, ())}
+            kept = {client: each for client, each in elements.items() if each[0] in endpoints.get(name, ())}
             transaction.affinity(name, kept)
         paths = self.machine.client_paths
         clients = client_chains(self.table, paths, self.machine.pod_range) if paths else ""
         return base(self.table) + clients + transaction.text
 
-    def affinity_targets(self, services: set[ServiceKey] | None = None) -> dict[str, set[str]]:
+    def affinity_endpoints(self, services: set[ServiceKey] | None = None) -> dict[str, set[str]]:
         """Return the valid endpoints in each session affinity map, of all Services or only of `services`."""
         found: dict[str, set[str]] = {}
         for service in self.rules if services is None else self.rules.keys() & services:
-            found.update(affinity_targets(service, self.rules[service]))
+            found.update(affinity_endpoints(service, self.rules[service]))
         return found

@@ -35,15 +35,15 @@ class Pick:
     """A rule that picks a random endpoint."""
 
     protocol: str
-    targets: tuple[EndpointAddress, ...]
+    endpoints: tuple[EndpointAddress, ...]
 
     def __str__(self) -> str:
         """Return the rule in the syntax of `nft`."""
         prefix = f"meta l4proto {self.protocol} dnat ip to"
-        if len(self.targets) == 1:
-            return f"{prefix} {self.targets[0].address}:{self.targets[0].port}"
-        entries = ", ".join(f"{n} : {each.address} . {each.port}" for n, each in enumerate(self.targets))
-        return f"{prefix} numgen random mod {len(self.targets)} map {{ {entries} }}"
+        if len(self.endpoints) == 1:
+            return f"{prefix} {self.endpoints[0].address}:{self.endpoints[0].port}"
+        entries = ", ".join(f"{n} : {each.address} . {each.port}" for n, each in enumerate(self.endpoints))
+        return f"{prefix} numgen random mod {len(self.endpoints)} map {{ {entries} }}"
 
 
 #: A string is a rule in the syntax of `nft`.
@@ -71,15 +71,15 @@ def chains_of(service: ServiceKey, rules: ServiceRules) -> ServiceChains:
     for frontend in rules.frontends:
         _ChainBuilder(service, frontend, chains).build()
     if rules.other_ports is not None:
-        address, targets = rules.other_ports
+        address, endpoints = rules.other_ports
         name = "/".join(("other-ports", *service))
-        entries = ", ".join(f"{n} : {target}" for n, target in enumerate(targets))
-        chains.chains[name] = (f"dnat ip to numgen random mod {len(targets)} map {{ {entries} }}",)
+        entries = ", ".join(f"{n} : {endpoint}" for n, endpoint in enumerate(endpoints))
+        chains.chains[name] = (f"dnat ip to numgen random mod {len(endpoints)} map {{ {entries} }}",)
         chains.elements["other-ports", address] = f"goto {name}"
     return chains
 
 
-def affinity_targets(service: ServiceKey, rules: ServiceRules) -> dict[str, set[str]]:
+def affinity_endpoints(service: ServiceKey, rules: ServiceRules) -> dict[str, set[str]]:
     """Return the valid endpoints in each session affinity map, in the syntax of nft.
 
     Without endpoints, there is no map.
@@ -89,8 +89,10 @@ def affinity_targets(service: ServiceKey, rules: ServiceRules) -> dict[str, set[
         if frontend.affinity_seconds:
             builder = _ChainBuilder(service, frontend, ServiceChains())
             for group in (frontend.internal, frontend.external):
-                for target in group.targets:
-                    found.setdefault(builder.affinity(group), set()).add(f"{target.address} . {target.port}")
+                for endpoint in group.endpoints:
+                    found.setdefault(builder.affinity(group), set()).add(
+                        f"{endpoint.address} . {endpoint.port}"
+                    )
     return found
 
 
@@ -107,9 +109,9 @@ class _ChainBuilder:
 
     def build(self) -> None:
         frontend = self._frontend
-        if not frontend.internal.targets and not frontend.external.targets:
+        if not frontend.internal.endpoints and not frontend.external.endpoints:
             self._element(
-                "refused", f"goto {REFUSE_INSIDE}" if frontend.drops_without_target else f"goto {REFUSE}"
+                "refused", f"goto {REFUSE_INSIDE}" if frontend.drops_without_endpoint else f"goto {REFUSE}"
             )
             return
         entry = self._pick_from(frontend.internal)
@@ -132,9 +134,9 @@ class _ChainBuilder:
 
     def _pick_from(self, group: EndpointGroup) -> str:
         """Return a verdict that picks one of the endpoints, or "" if there are none."""
-        if not group.targets:
+        if not group.endpoints:
             return ""
-        rules: list[Rule] = [Pick(self._protocol, group.targets)]
+        rules: list[Rule] = [Pick(self._protocol, group.endpoints)]
         if self._frontend.affinity_seconds:
             affinity = self.affinity(group)
             self._result.affinities[affinity] = self._frontend.affinity_seconds
@@ -171,11 +173,11 @@ class _ChainBuilder:
 
     def _learn(self, group: EndpointGroup) -> str:
         """Return a verdict that records the client's endpoint in the session affinity map."""
-        if not group.targets:
+        if not group.endpoints:
             return ""
         name = f"learn/{self._scope(group)}/{self._name}"
-        target = f"ip daddr . {self._protocol} dport"
-        self._result.chains[name] = (f"update @{self.affinity(group)} {{ ip saddr : {target} }}",)
+        endpoint = f"ip daddr . {self._protocol} dport"
+        self._result.chains[name] = (f"update @{self.affinity(group)} {{ ip saddr : {endpoint} }}",)
         return f"goto {name}"
 
     def _element(self, name: str, verdict: str) -> None:

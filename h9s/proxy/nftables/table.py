@@ -213,7 +213,8 @@ class Transaction:
         """Add elements to a session affinity map: the endpoint and the remaining seconds of each client."""
         if elements:
             listed = ", ".join(
-                f"{client} expires {seconds}s : {target}" for client, (target, seconds) in elements.items()
+                f"{client} expires {seconds}s : {endpoint}"
+                for client, (endpoint, seconds) in elements.items()
             )
             self._affinities.append(f"add element {FAMILY} {self._table} {name} {{ {listed} }}")
 
@@ -259,7 +260,7 @@ class Transaction:
         for name in self._changed_chains:
             batch.flush_chain(name)
         for name, pick in picks:
-            batch.add_pick(name, pick.protocol, pick.targets)
+            batch.add_pick(name, pick.protocol, pick.endpoints)
         for name, keys in self._removed.items():
             batch.delete_elements(name, keys)
         for name, elements in self._added.items():

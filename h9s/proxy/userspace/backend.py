@@ -107,7 +107,7 @@ class UserspaceBackend:
         wanted = {
             key: frontend
             for frontend in rules.frontends
-            if frontend.internal.targets or frontend.external.targets
+            if frontend.internal.endpoints or frontend.external.endpoints
             for key in self._keys(frontend)
         }
         before = self._of_service.pop(service, set())
@@ -135,7 +135,7 @@ class UserspaceBackend:
             await self._open(key)
         else:
             listener.load_balancer.update(claims[owner], self._machine)
-            listener.targets_changed()
+            listener.endpoints_changed()
 
     def _keys(self, frontend: Frontend) -> list[FrontendKey]:
         if frontend.key.protocol == "SCTP":

@@ -12,7 +12,7 @@ from h9s.proxy.service_rules import EndpointAddress, EndpointGroup, Frontend, Ma
 
 #: The most clients with session affinity, for each address and port.
 _MAX_CLIENTS = 65_536
-#: How many targets to try for one connection.
+#: How many endpoints to try for one connection.
 _ATTEMPTS = 5
 
 
@@ -24,48 +24,49 @@ class LoadBalancer:
         self._machine = machine
         self._clock = clock
         self._rng = rng
-        #: Session affinity: the target of each client and when that expires; the most recent client is last.
+        #: Session affinity: the endpoint of each client and when that expires; the most recent client is
+        #: last.
         self._affinity: OrderedDict[str, tuple[EndpointAddress, float]] = OrderedDict()
 
     def update(self, frontend: Frontend, machine: Machine) -> None:
         """Use these endpoints and addresses from now on."""
         self._frontend, self._machine = frontend, machine
 
-    def has_target(self, target: EndpointAddress) -> bool:
+    def has_endpoint(self, endpoint: EndpointAddress) -> bool:
         """Return whether the frontend still has this endpoint."""
-        return target in self._frontend.internal.targets or target in self._frontend.external.targets
+        return endpoint in self._frontend.internal.endpoints or endpoint in self._frontend.external.endpoints
 
-    def targets_for(self, client: str) -> list[EndpointAddress]:
+    def endpoints_for(self, client: str) -> list[EndpointAddress]:
         """Return a few endpoints for a connection from this address, in the order in which to try them.
 
         There are none if the address is outside the allowed source ranges.
         """
         if self._frontend.source_ranges and not _is_in(client, self._frontend.source_ranges):
             return []
-        all_targets = self._target_group(client).targets
-        targets = self._rng.sample(all_targets, min(_ATTEMPTS, len(all_targets)))
-        known = self._affinity_target(client)
-        if known is not None and known in all_targets:
-            return [known, *(target for target in targets if target != known)][:_ATTEMPTS]
-        return targets
+        all_endpoints = self._endpoint_group(client).endpoints
+        endpoints = self._rng.sample(all_endpoints, min(_ATTEMPTS, len(all_endpoints)))
+        known = self._affinity_endpoint(client)
+        if known is not None and known in all_endpoints:
+            return [known, *(endpoint for endpoint in endpoints if endpoint != known)][:_ATTEMPTS]
+        return endpoints
 
-    def record(self, client: str, target: EndpointAddress) -> None:
+    def record(self, client: str, endpoint: EndpointAddress) -> None:
         """Record that the client's connection goes to this endpoint, for session affinity."""
         seconds = self._frontend.affinity_seconds
         if not seconds:
             return
-        self._affinity[client] = (target, self._clock.monotonic() + seconds)
+        self._affinity[client] = (endpoint, self._clock.monotonic() + seconds)
         self._affinity.move_to_end(client)
         if len(self._affinity) > _MAX_CLIENTS:
             self._affinity.popitem(last=False)
 
-    def _affinity_target(self, client: str) -> EndpointAddress | None:
+    def _affinity_endpoint(self, client: str) -> EndpointAddress | None:
         if not self._frontend.affinity_seconds:
             return None
-        target, expiry = self._affinity.get(client, (None, 0.0))
-        return target if expiry > self._clock.monotonic() else None
+        endpoint, expiry = self._affinity.get(client, (None, 0.0))
+        return endpoint if expiry > self._clock.monotonic() else None
 
-    def _target_group(self, client: str) -> EndpointGroup:
+    def _endpoint_group(self, client: str) -> EndpointGroup:
         keeps = self._frontend.keeps_client_address
         if self._frontend.internal == self._frontend.external and not keeps:
             return self._frontend.internal

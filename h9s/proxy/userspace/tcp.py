@@ -50,7 +50,7 @@ class TcpListener:
             sock.close()
             raise
 
-    def targets_changed(self) -> None:
+    def endpoints_changed(self) -> None:
         """Do nothing, because open connections keep their endpoints."""
 
     def close(self) -> None:
@@ -187,12 +187,12 @@ class _Client(_Side):
         assert transport is not None
         peer = transport.get_extra_info("peername")
         client = str(peer[0]) if peer else ""
-        targets = self._load_balancer.targets_for(client) if client else []
-        for target in targets:
-            server = await _connect(target)
+        endpoints = self._load_balancer.endpoints_for(client) if client else []
+        for endpoint in endpoints:
+            server = await _connect(endpoint)
             if server is None:
                 continue
-            self._load_balancer.record(client, target)
+            self._load_balancer.record(client, endpoint)
             self.connect(server)
             return
         metrics.REFUSALS.inc()
@@ -209,13 +209,13 @@ def _enable_keepalive(transport: asyncio.Transport) -> None:
             own.setsockopt(socket.IPPROTO_TCP, option, value)
 
 
-async def _connect(target: EndpointAddress) -> _Side | None:
+async def _connect(endpoint: EndpointAddress) -> _Side | None:
     loop = asyncio.get_running_loop()
     try:
         async with time_limit(_CONNECT_SECONDS):
-            _, side = await loop.create_connection(_Side, *target)
+            _, side = await loop.create_connection(_Side, *endpoint)
     except (OSError, TimeoutError) as error:
         metrics.FAILED_CONNECTS.inc()
-        logger.debug("%s:%d does not accept a connection: %s", *target, error)
+        logger.debug("%s:%d does not accept a connection: %s", *endpoint, error)
         return None
     return side

@@ -68,9 +68,11 @@ class UdpListener(_Datagrams):
             sock.close()
             raise
 
-    def targets_changed(self) -> None:
+    def endpoints_changed(self) -> None:
         """End the flows to removed endpoints, so that their clients get another one."""
-        for flow in [flow for flow in self._flows.values() if not self.load_balancer.has_target(flow.target)]:
+        for flow in [
+            flow for flow in self._flows.values() if not self.load_balancer.has_endpoint(flow.endpoint)
+        ]:
             flow.end()
 
     def close(self) -> None:
@@ -95,12 +97,12 @@ class UdpListener(_Datagrams):
         self._end_idle_flows(now)
         flow = self._flows.get(client)
         if flow is None:
-            targets = self.load_balancer.targets_for(client[0])
-            if not targets:
+            endpoints = self.load_balancer.endpoints_for(client[0])
+            if not endpoints:
                 metrics.REFUSALS.inc()
                 return
-            self.load_balancer.record(client[0], targets[0])
-            flow = _Flow(self, client, targets[0])
+            self.load_balancer.record(client[0], endpoints[0])
+            flow = _Flow(self, client, endpoints[0])
             if len(self._flows) >= _MAX_FLOWS:
                 next(iter(self._flows.values())).end()
         self.mark_active(client, flow)
@@ -135,9 +137,9 @@ class UdpListener(_Datagrams):
 class _Flow(_Datagrams):
     """One client's datagrams to one endpoint, with their own socket."""
 
-    def __init__(self, listener: UdpListener, client: _Address, target: EndpointAddress) -> None:
+    def __init__(self, listener: UdpListener, client: _Address, endpoint: EndpointAddress) -> None:
         super().__init__()
-        self.target = target
+        self.endpoint = endpoint
         self.last_active = 0.0
         self._listener = listener
         self._client = client
@@ -162,7 +164,7 @@ class _Flow(_Datagrams):
     async def _open(self) -> None:
         loop = asyncio.get_running_loop()
         try:
-            await loop.create_datagram_endpoint(lambda: self, remote_addr=self.target)
+            await loop.create_datagram_endpoint(lambda: self, remote_addr=self.endpoint)
         except OSError:
             metrics.FAILED_CONNECTS.inc()
             self.end()

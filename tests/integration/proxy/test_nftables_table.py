@@ -46,12 +46,12 @@ def namespace() -> Iterator[NetworkNamespace]:
     made.close()
 
 
-targets = st.lists(
+endpoints = st.lists(
     st.builds(EndpointAddress, st.sampled_from(["1.1.1.1", "1.1.1.2", "1.1.1.3"]), st.just(8080)),
     max_size=3,
     unique=True,
 )
-routes = st.builds(lambda local, found: EndpointGroup(local, tuple(sorted(found))), st.booleans(), targets)
+routes = st.builds(lambda local, found: EndpointGroup(local, tuple(sorted(found))), st.booleans(), endpoints)
 
 
 @st.composite
@@ -60,9 +60,9 @@ def service_rules(draw: Any, number: int) -> ServiceRules:
         return NO_RULES
     protocol = draw(st.sampled_from(["TCP", "UDP", "SCTP"]))
     affinity = draw(st.sampled_from([0, 0, 60, 90]))
-    inside = EndpointGroup(False, draw(routes).targets)
+    inside = EndpointGroup(False, draw(routes).endpoints)
     outside = (
-        EndpointGroup(True, tuple(t for t in inside.targets if draw(st.booleans())))
+        EndpointGroup(True, tuple(t for t in inside.endpoints if draw(st.booleans())))
         if draw(st.booleans())
         else inside
     )
@@ -93,11 +93,11 @@ def service_rules(draw: Any, number: int) -> ServiceRules:
                     source_ranges=draw(
                         st.sampled_from([(), ("10.0.0.0/8",), ("10.0.0.0/8", "192.168.0.0/16")])
                     ),
-                    drops_without_target=outside.only_local,
+                    drops_without_endpoint=outside.only_local,
                 )
             )
     return ServiceRules(
-        tuple(frontends), None, frozenset(t.address for t in inside.targets if draw(st.booleans()))
+        tuple(frontends), None, frozenset(t.address for t in inside.endpoints if draw(st.booleans()))
     )
 
 

@@ -62,6 +62,6 @@ class FakeBackend:
     async def close(self) -> None:
         """Nothing to let go of."""
 
-    def targets(self, name: str = "web") -> list[str]:
+    def endpoints(self, name: str = "web") -> list[str]:
         rules = self.rules.get(("default", name), NO_RULES)
-        return [target.address for each in rules.frontends for target in each.internal.targets]
+        return [target.address for each in rules.frontends for target in each.internal.endpoints]

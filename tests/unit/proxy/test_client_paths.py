@@ -33,8 +33,8 @@ def test_clients_get_only_endpoints_that_see_their_addresses():
     state.node_changed(None, networked_node(2))
     (rules,) = state.take_changes().services.values()
     (published,) = (each for each in rules.frontends if each.keeps_client_address)
-    assert [each.address for each in published.external.targets] == ["10.244.2.5", "192.0.2.1"]
-    assert len(published.internal.targets) == len(places)
+    assert [each.address for each in published.external.endpoints] == ["10.244.2.5", "192.0.2.1"]
+    assert len(published.internal.endpoints) == len(places)
     assert "not forwarded to 192.0.2.2, 203.0.113.1" in rules.client_warning
     state.node_changed(None, networked_node(2))
     assert not state.take_changes()

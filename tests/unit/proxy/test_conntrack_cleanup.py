@@ -27,8 +27,8 @@ DNS = ("default", "dns")
 A, B = EndpointAddress("10.244.1.1", 53), EndpointAddress("10.244.1.2", 53)
 
 
-def rules(*targets: EndpointAddress, protocol: str = "UDP") -> ServiceRules:
-    route = EndpointGroup(False, targets)
+def rules(*endpoints: EndpointAddress, protocol: str = "UDP") -> ServiceRules:
+    route = EndpointGroup(False, endpoints)
     key = FrontendKey("10.96.0.1", protocol, 53)
     return ServiceRules((Frontend(AddressKind.CLUSTER_IP, key, "", route, route),))
 

@@ -25,9 +25,12 @@ KEY = FrontendKey("10.96.0.1", "TCP", 80)
 
 
 def frontend(
-    *targets: EndpointAddress, affinity: int = 0, local: tuple[EndpointAddress, ...] | None = None, ranges=()
+    *endpoints: EndpointAddress,
+    affinity: int = 0,
+    local: tuple[EndpointAddress, ...] | None = None,
+    ranges=(),
 ) -> Frontend:
-    inside = EndpointGroup(False, targets)
+    inside = EndpointGroup(False, endpoints)
     outside = inside if local is None else EndpointGroup(True, local)
     return Frontend(AddressKind.NODE_PORT, KEY, "", outside, inside, affinity, source_ranges=ranges)
 
@@ -39,14 +42,14 @@ def load_balancer(found: Frontend) -> LoadBalancer:
 @virtual
 async def test_a_client_whose_address_must_be_kept_gets_no_target():
     made = load_balancer(replace(frontend(A), keeps_client_address=True))
-    assert made.targets_for("203.0.113.7") == []
-    assert made.targets_for("192.168.0.1") == made.targets_for("10.244.3.3") == [A]
+    assert made.endpoints_for("203.0.113.7") == []
+    assert made.endpoints_for("192.168.0.1") == made.endpoints_for("10.244.3.3") == [A]
 
 
 @virtual
 async def test_all_targets_are_chosen_equally_often():
     made = load_balancer(frontend(A, B, C))
-    orders = [made.targets_for("10.0.0.1") for _ in range(300)]
+    orders = [made.endpoints_for("10.0.0.1") for _ in range(300)]
     assert all(sorted(order) == [A, B, C] for order in orders)
     assert min(Counter(order[0] for order in orders).values()) > 70
 
@@ -57,10 +60,10 @@ async def test_session_affinity_lasts_after_the_last_connection():
     made.record("10.0.0.1", B)
     for _ in range(5):
         await asyncio.sleep(50)
-        assert made.targets_for("10.0.0.1")[0] == B
+        assert made.endpoints_for("10.0.0.1")[0] == B
         made.record("10.0.0.1", B)
     await asyncio.sleep(61)
-    assert {made.targets_for("10.0.0.1")[0] for _ in range(50)} == {A, B, C}
+    assert {made.endpoints_for("10.0.0.1")[0] for _ in range(50)} == {A, B, C}
 
 
 @virtual
@@ -69,7 +72,7 @@ async def test_only_a_few_targets_are_tried_and_the_clients_own_first():
     made = load_balancer(frontend(*many, affinity=60))
     made.record("10.0.0.1", many[7])
     for client, first in (("10.0.0.1", {many[7]}), ("10.0.0.2", set(many))):
-        order = made.targets_for(client)
+        order = made.endpoints_for(client)
         assert len(order) == len(set(order)) == 5
         assert order[0] in first
 
@@ -79,21 +82,21 @@ async def test_a_removed_target_is_not_used():
     made = load_balancer(frontend(A, B, affinity=60))
     made.record("10.0.0.1", B)
     made.update(frontend(A, C, affinity=60), MACHINE)
-    assert sorted(made.targets_for("10.0.0.1")) == [A, C]
-    assert made.has_target(C)
-    assert not made.has_target(B)
+    assert sorted(made.endpoints_for("10.0.0.1")) == [A, C]
+    assert made.has_endpoint(C)
+    assert not made.has_endpoint(B)
 
 
 @virtual
 async def test_the_external_policy_applies_only_to_external_clients():
     made = load_balancer(frontend(A, B, local=(A,)))
-    assert made.targets_for("203.0.113.1") == [A]
+    assert made.endpoints_for("203.0.113.1") == [A]
     for inside in ("10.244.7.7", "192.168.0.1", "127.0.0.1"):
-        assert sorted(made.targets_for(inside)) == [A, B]
+        assert sorted(made.endpoints_for(inside)) == [A, B]
 
 
 @virtual
 async def test_clients_outside_the_source_ranges_are_refused():
     made = load_balancer(frontend(A, ranges=("198.51.100.0/24",)))
-    assert made.targets_for("203.0.113.1") == []
-    assert made.targets_for("198.51.100.9") == [A]
+    assert made.endpoints_for("203.0.113.1") == []
+    assert made.endpoints_for("198.51.100.9") == [A]

@@ -100,9 +100,9 @@ async def populated() -> FakeApi:
 @virtual
 async def test_existing_services_are_forwarded_and_changes_are_applied():
     async with proxy(await populated()) as world:
-        await until(lambda: world.backend.targets() == ["10.244.1.1"])
+        await until(lambda: world.backend.endpoints() == ["10.244.1.1"])
         await world.set(endpoint_slice("10.244.1.2"))
-        await until(lambda: world.backend.targets() == ["10.244.1.2"], seconds=0.1)
+        await until(lambda: world.backend.endpoints() == ["10.244.1.2"], seconds=0.1)
         assert world.backend.applied == [{("default", "web")}, {("default", "web")}]
 
 
@@ -134,7 +134,7 @@ async def test_changes_during_an_update_are_not_reported_as_applied():
         world.backend.gate.set()
         world.backend.gate.clear()
         await asyncio.sleep(5)
-        assert world.backend.targets() == ["10.244.1.2"]
+        assert world.backend.endpoints() == ["10.244.1.2"]
         assert first <= world.reported < second
         world.backend.gate.set()
         await until(lambda: world.reported >= second, seconds=0.1)
@@ -149,7 +149,7 @@ async def test_a_failed_update_is_retried_with_newer_changes():
         assert world.reported == 0
         await world.set(endpoint_slice("10.244.1.3"))
         await until(lambda: world.reported >= world.api.objects.revision)
-        assert backend.targets() == ["10.244.1.3"]
+        assert backend.endpoints() == ["10.244.1.3"]
 
 
 @virtual
@@ -160,7 +160,7 @@ async def test_a_proxy_starts_from_its_checkpoint_while_the_control_plane_is_una
     for server in api.servers:
         api.kill(server)
     async with proxy(api, checkpoint=CheckpointFile(tmp_path / "objects")) as world:
-        await until(lambda: world.backend.targets() == ["10.244.1.1"])
+        await until(lambda: world.backend.endpoints() == ["10.244.1.1"])
         before = len(api.reports)
         await asyncio.sleep(60)
         assert len(api.reports) == before
@@ -169,7 +169,7 @@ async def test_a_proxy_starts_from_its_checkpoint_while_the_control_plane_is_una
             api.restart(server)
         other = new_client(api, seed=3)
         await other.delete(services_pb2.Service, "web", "default")
-        await until(lambda: world.backend.targets() == [])
+        await until(lambda: world.backend.endpoints() == [])
 
 
 @virtual
@@ -179,7 +179,7 @@ async def test_the_last_changes_are_saved_when_the_proxy_stops(tmp_path: Path):
     async with proxy(api, checkpoint=checkpoint) as world:
         await until(lambda: (tmp_path / "objects").exists())
         await world.set(endpoint_slice("10.244.1.9"))
-        await until(lambda: world.backend.targets() == ["10.244.1.9"])
+        await until(lambda: world.backend.endpoints() == ["10.244.1.9"])
     assert endpoint_slice("10.244.1.9").endpoints in [
         each.endpoints for each in checkpoint.load() or () if isinstance(each, services_pb2.EndpointSlice)
     ]

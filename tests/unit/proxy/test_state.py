@@ -44,9 +44,9 @@ def tell(state: ProxyState, old: Any, new: Any) -> None:
     handlers[type(new if old is None else old)](old, new)
 
 
-def targets(found: ServiceRules, kind: AddressKind = AddressKind.CLUSTER_IP) -> list[str]:
+def reached_addresses(found: ServiceRules, kind: AddressKind = AddressKind.CLUSTER_IP) -> list[str]:
     (frontend,) = [each for each in found.frontends if each.kind is kind]
-    return [target.address for target in frontend.external.targets]
+    return [target.address for target in frontend.external.endpoints]
 
 
 def test_ready_endpoints_and_those_without_conditions_get_traffic():
@@ -56,18 +56,20 @@ def test_ready_endpoints_and_those_without_conditions_get_traffic():
             endpoint("1.1.1.1", ready=True), endpoint("1.1.1.2"), endpoint("1.1.1.3", ready=False)
         ),
     )
-    assert targets(found) == ["1.1.1.1", "1.1.1.2"]
+    assert reached_addresses(found) == ["1.1.1.1", "1.1.1.2"]
 
 
 def test_terminating_endpoints_get_traffic_only_while_no_other_is_ready():
     ending = endpoint("1.1.1.1", ready=False, serving=True, terminating=True)
-    assert targets(rules(service(), endpoint_slice(ending))) == ["1.1.1.1"]
-    assert targets(rules(service(), endpoint_slice(ending, endpoint("1.1.1.2", ready=True)))) == ["1.1.1.2"]
+    assert reached_addresses(rules(service(), endpoint_slice(ending))) == ["1.1.1.1"]
+    assert reached_addresses(rules(service(), endpoint_slice(ending, endpoint("1.1.1.2", ready=True)))) == [
+        "1.1.1.2"
+    ]
 
 
 def test_a_terminating_endpoint_that_does_not_serve_gets_no_traffic():
     ended = endpoint("1.1.1.1", ready=False, serving=False, terminating=True)
-    assert targets(rules(service(), endpoint_slice(ended))) == []
+    assert reached_addresses(rules(service(), endpoint_slice(ended))) == []
 
 
 def test_a_local_policy_uses_only_endpoints_on_this_machine():
@@ -78,10 +80,10 @@ def test_a_local_policy_uses_only_endpoints_on_this_machine():
         "health_check_node_port": 31000,
     }
     found = rules(service(**spec), endpoint_slice(here, there))
-    assert targets(found) == ["1.1.1.1", "1.1.1.2"]
-    assert targets(found, AddressKind.NODE_PORT) == ["1.1.1.1"]
+    assert reached_addresses(found) == ["1.1.1.1", "1.1.1.2"]
+    assert reached_addresses(found, AddressKind.NODE_PORT) == ["1.1.1.1"]
     (node_port,) = [each for each in found.frontends if each.kind is AddressKind.NODE_PORT]
-    assert [target.address for target in node_port.internal.targets] == ["1.1.1.1", "1.1.1.2"]
+    assert [target.address for target in node_port.internal.endpoints] == ["1.1.1.1", "1.1.1.2"]
     assert not node_port.masquerades
     assert found.health_check == HealthCheck(31000, 1)
 
@@ -90,8 +92,8 @@ def test_with_a_local_policy_the_last_local_endpoint_serves_until_it_ends():
     ending = endpoint("1.1.1.1", ready=False, serving=True, terminating=True)
     spec: dict[str, Any] = {"type": "NodePort", "external_traffic_policy": "Local"}
     found = rules(service(**spec), endpoint_slice(ending, endpoint("1.1.1.2", "n3")))
-    assert targets(found, AddressKind.NODE_PORT) == ["1.1.1.1"]
-    assert targets(found) == ["1.1.1.2"]
+    assert reached_addresses(found, AddressKind.NODE_PORT) == ["1.1.1.1"]
+    assert reached_addresses(found) == ["1.1.1.2"]
 
 
 def test_the_health_check_fails_while_the_last_local_endpoint_terminates():
@@ -102,7 +104,7 @@ def test_the_health_check_fails_while_the_last_local_endpoint_terminates():
         "health_check_node_port": 31000,
     }
     found = rules(service(**spec), endpoint_slice(ending, endpoint("1.1.1.2", "n3")))
-    assert targets(found, AddressKind.NODE_PORT) == ["1.1.1.1"]
+    assert reached_addresses(found, AddressKind.NODE_PORT) == ["1.1.1.1"]
     assert found.health_check == HealthCheck(31000, 0)
 
 
@@ -115,7 +117,7 @@ def test_each_port_uses_its_own_ports_in_the_slices():
     del ends.ports[:]
     ends.ports.add(name="b", port=5353, protocol="UDP")
     ends.ports.add(name="a", port=8080, protocol="TCP")
-    found = {each.key.port: each.external.targets for each in rules(both, ends).frontends}
+    found = {each.key.port: each.external.endpoints for each in rules(both, ends).frontends}
     assert found == {80: (EndpointAddress("1.1.1.1", 8080),), 53: (EndpointAddress("1.1.1.1", 5353),)}
 
 
@@ -178,7 +180,7 @@ def test_the_dns_address_is_not_forwarded_without_endpoints():
     network = network_pb2.ClusterNetwork(spec=network_pb2.ClusterNetworkSpec(dns_address=DNS))
     dns = service(cluster_ip=DNS, cluster_ips=[DNS])
     assert rules(dns, network) == NO_RULES
-    assert targets(rules(dns, network, endpoint_slice(endpoint("1.1.1.1")))) == ["1.1.1.1"]
+    assert reached_addresses(rules(dns, network, endpoint_slice(endpoint("1.1.1.1")))) == ["1.1.1.1"]
 
 
 def test_the_machines_addresses_come_from_its_nodes_and_the_cluster():
@@ -291,8 +293,8 @@ def meaning(known: dict[ServiceKey, ServiceRules]) -> dict[Any, Any]:
     return {
         each.key: (
             name,
-            [t.address for t in each.external.targets],
-            [t.address for t in each.internal.targets],
+            [t.address for t in each.external.endpoints],
+            [t.address for t in each.internal.endpoints],
         )
         for (_, name), found in known.items()
         for each in found.frontends
