@@ -40,7 +40,10 @@ _ADVICE_SECONDS = 15.0
 
 
 class Coordinator:
-    """`client`: an administrator's. `apiserver_config` names the cluster's keys."""
+    """Runs the backups and restores of all targets while this server holds the Lease.
+
+    `client` must be an administrator's. `apiserver_config` names the cluster's keys.
+    """
 
     def __init__(
         self, client: Client, recorder: EventRecorder, *, server: str, apiserver_config: Path
@@ -125,15 +128,19 @@ class Coordinator:
         return any(each.status.phase not in (backups.SUCCEEDED, backups.FAILED) for each in whole)
 
     async def _owner(self) -> str:
-        """Clusters may share an id, and a restored one has the objects of the first. None shares all
-        three."""
+        """Return the name under which this cluster owns its backups.
+
+        Clusters may share an id, and a restored one has the objects of the first. But no two share the id,
+        the uid of the namespace and the range of revisions.
+        """
         status = await self._client.cluster_status()
         namespace, revision = await self._client.look_up(Namespace, backups.NAMESPACE)
         mark = f"{status.cluster_id} {namespace and namespace.metadata.uid} {revision // REVISION_GAP}"
         return f"h9s-{hashlib.sha256(mark.encode()).hexdigest()[:12]}"
 
     async def _settle_orphan(self, backup: ClusterBackup) -> None:
-        """The objects of a deleted target go with it. Its data stays."""
+        """Delete or fail a backup whose target has been deleted. The objects of a target go with it, but its
+        data stays."""
         name = backup.spec.target_name
         if (await self._client.look_up(BackupTarget, name))[0] is not None:
             return

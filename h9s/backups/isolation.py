@@ -49,18 +49,21 @@ def is_isolated(spec: BackupRestoreSpec) -> bool:
 
 
 def policy_name(spec: BackupRestoreSpec) -> str:
-    """Stacks that are copied into one namespace have one each."""
+    """Return the name of a copy's network policy. Stacks that are copied into one namespace have one each."""
     return f"{backups.COPY_POLICY}-{plain_name(spec.stack)}" if spec.stack else backups.COPY_POLICY
 
 
 def is_policy(obj: ApiObject) -> bool:
-    """Return whether it is the policy of a copy."""
+    """Return whether the object is the network policy of a copy."""
     return isinstance(obj, NetworkPolicy) and f"{obj.metadata.name}-".startswith(f"{backups.COPY_POLICY}-")
 
 
 def policy_of(spec: BackupRestoreSpec, api: Endpoints) -> NetworkPolicy:
-    """`api`: those of the API's Service. Databases elect their primaries there, and the roles of a copy hold
-    only in its own namespace."""
+    """Return the network policy that keeps a copy away from its original.
+
+    `api` are the endpoints of the API's Service, which the copy may reach. Databases elect their primaries
+    there, and the roles of a copy hold only in its own namespace.
+    """
     policy = NetworkPolicy()
     policy.metadata.name, policy.metadata.namespace = policy_name(spec), spec.copy_to
     policy.metadata.annotations[backups.GUARD_MACHINE] = "true"
@@ -84,7 +87,8 @@ def policy_of(spec: BackupRestoreSpec, api: Endpoints) -> NetworkPolicy:
 
 
 def narrow(policy: NetworkPolicy) -> bool:
-    """Let a copied policy allow connections only within its namespace, in place. False if it did so."""
+    """Let a copied policy allow connections only within its namespace, in place. Return whether it had to be
+    changed for that."""
     if not _leads_out(policy):
         return False
     for rule in list(policy.spec.egress):
@@ -144,8 +148,8 @@ def summary(spec: BackupRestoreSpec) -> RestoreStep:
 
 
 def gaps(nodes: Collection[Node], others: Iterable[NetworkPolicy]) -> list[str]:
-    """Warnings about the ways around the copy's policy. `others`: the policies in its namespace that the
-    restore does not write."""
+    """Return warnings about the ways around the copy's policy. `others` are the policies in its namespace
+    that the restore does not write."""
     unprotected = [
         node.metadata.name
         for node in nodes
@@ -164,8 +168,8 @@ def gaps(nodes: Collection[Node], others: Iterable[NetworkPolicy]) -> list[str]:
 
 
 def ties(new: ApiObject, specs: Iterable[PodSpec], namespace: str) -> Iterator[str]:
-    """Warnings about what still connects a copied object with the original in `namespace`. `specs`: those of
-    its pods. No value is repeated, since it may be a password."""
+    """Yield warnings about what still connects a copied object with the original in `namespace`. `specs` are
+    those of its pods. No value is repeated, since it may be a password."""
     name = object_name(new)
     if places := list(_mentions(_content(new), re.escape(namespace), "")):
         yield f"{name} names the namespace {namespace} in {_some(places)}"
@@ -183,11 +187,11 @@ def _shared_files(volume: Volume) -> str:
 
 def _content(new: ApiObject) -> dict[str, Any]:
     content = to_dict(new)
-    for key in (
-        ("data",) if isinstance(new, Secret) else ("binaryData",) if not kind_of(new).is_custom else ()
-    ):
-        encoded = content.get(key, {}).items()
-        content[key] = {name: base64.b64decode(value).decode(errors="replace") for name, value in encoded}
+    if kind_of(new).is_custom:
+        return content
+    key = "data" if isinstance(new, Secret) else "binaryData"
+    encoded = content.get(key, {}).items()
+    content[key] = {name: base64.b64decode(value).decode(errors="replace") for name, value in encoded}
     return content
 
 

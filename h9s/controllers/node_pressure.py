@@ -42,7 +42,7 @@ def decide(node: core_pb2.Node | None) -> Decision:
 
 
 class NodePressureController(Controller[str]):
-    """Keys are names of nodes."""
+    """Keeps the pressure taints of nodes in step with their conditions. Its keys are the names of nodes."""
 
     name: ClassVar[str] = "nodepressure"
     workers: ClassVar[int] = 1

@@ -108,17 +108,20 @@ def claim_in_the_way(pod: Pod, snapshot: Snapshot) -> Verdict | None:
 
 def volumes_on_its_node(pod: Pod, snapshot: Snapshot) -> dict[str, PersistentVolume]:
     """Return the pod's volumes that no other node can use, by the names of their claims."""
-    # Not at the top: most commands end sooner without.
+    # This is imported here, because most commands end sooner without it.
     from h9s.placement.volume_matching import is_only_on
 
-    return {
-        name: volume
-        for name in filter(None, (each.persistent_volume_claim.claim_name for each in pod.spec.volumes))
-        if (claim := snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name))
-        and (volume := snapshot.get(PersistentVolume, "", claim.spec.volume_name))
-        and not replication.is_replicated(volume)
-        and is_only_on(volume, pod.spec.node_name, snapshot.find(Node))
-    }
+    found = {}
+    for name in filter(None, (each.persistent_volume_claim.claim_name for each in pod.spec.volumes)):
+        claim = snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name)
+        if claim is None:
+            continue
+        volume = snapshot.get(PersistentVolume, "", claim.spec.volume_name)
+        if volume is None or replication.is_replicated(volume):
+            continue
+        if is_only_on(volume, pod.spec.node_name, snapshot.find(Node)):
+            found[name] = volume
+    return found
 
 
 def last_resort(pod: Pod, snapshot: Snapshot) -> str:

@@ -29,7 +29,8 @@ _RETRY_SECONDS = 1.0
 
 
 def require_possible(settings: MachineSettings) -> None:
-    """Raise RefusedError if this server runs pods, and could not keep their default volumes. Blocks."""
+    """Raise RefusedError if this server runs pods, and could not keep their default volumes. The call
+    blocks."""
     if settings.default_storage == replication.CLASS and settings.worker and (problem := support.problem()):
         raise RefusedError(f"--default-storage: this machine cannot store replicated volumes: {problem}")
 
@@ -41,7 +42,7 @@ def is_pending(name: str, layout: Layout) -> bool:
 
 
 async def apply_now(name: str, layout: Layout) -> None:
-    """For a command. Raises TimeoutExpiredError with what is missing."""
+    """Make this class the default while a command waits. Raises TimeoutExpiredError with what is missing."""
     async with open_client(ClientConfig.load(layout.admin_config), clock=SystemClock(), name="h9s") as admin:
         await await_on_this_machine(
             partial(_apply, admin, name, layout), what=f"making {name} the default class"
@@ -49,7 +50,8 @@ async def apply_now(name: str, layout: Layout) -> None:
 
 
 async def apply_once(admin: Client, name: str, layout: Layout) -> None:
-    """For the service. Tries until it is done."""
+    """Make this class the default if that is pending, and keep trying until it is done. The service uses
+    this."""
     told = ""
     while is_pending(name, layout) and (missing := await _apply(admin, name, layout)):
         if missing != told:

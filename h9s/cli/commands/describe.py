@@ -68,7 +68,8 @@ def describe_command(
         texts = [describe(message, each, session.now) for message, each in zip(objects, related, strict=True)]
         then = point.time or (await _time_of(client, revision) if revision else session.now)
         for index, verdict in enumerate(await Reader(client, revision=revision, now=then).diagnose(objects)):
-            texts[index] += verdict_text("Diagnosis", verdict, brief=True) if verdict.cause else ""
+            if verdict.cause:
+                texts[index] += verdict_text("Diagnosis", verdict, brief=True)
         click.echo("\n\n".join(texts), nl=False)
 
     session.run(work)

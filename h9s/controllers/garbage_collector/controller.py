@@ -33,7 +33,7 @@ _CACHE_SECONDS, _SECRETS_SECONDS = 0.25, 5.0
 
 
 class GarbageCollector(Controller[OwnerKey]):
-    """Keys are owners, existing or deleted."""
+    """Deletes or orphans the dependents of deleted owners. Its keys are owners, existing or deleted."""
 
     name: ClassVar[str] = "garbagecollector"
 
@@ -74,8 +74,8 @@ class GarbageCollector(Controller[OwnerKey]):
         return replace(decision, is_in_cache=not all(map(_is_unseen_by_cache, decision.operations)))
 
     async def _wait_for_secrets(self, owner: ApiObject, observed: ObservedOwner) -> Decision | None:
-        """None unless the owner has to wait for Secrets that the informer has not brought. That enqueues the
-        owner when it has them."""
+        """Return the decision to wait if the owner has Secrets that the informer has not brought yet, or else
+        None. The informer enqueues the owner when it has them."""
         secrets = await self._cluster.secrets.read_dependents(owner)
         if all(secret.metadata.uid in observed.waiting for secret in secrets):
             return None

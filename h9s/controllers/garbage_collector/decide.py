@@ -38,7 +38,7 @@ class OwnerKey(NamedTuple):
 class ObservedOwner:
     """An owner and all objects that refer to its uid.
 
-    `found`: for each owner of the dependents, the object that has its name now; None if there is none.
+    `found` has, for each owner of the dependents, the object that has its name now, or None if there is none.
     Owners of kinds that are not watched are missing, and count as existing.
     """
 
@@ -59,7 +59,8 @@ def owner_key(
     the owner is namespaced and the object is not."""
     version = reference.api_version
     custom = custom_kinds.by_name(version.rpartition("/")[0], reference.kind)
-    for kind in kinds_named(reference.kind) if custom is None else (custom,):
+    kinds = kinds_named(reference.kind) if custom is None else (custom,)
+    for kind in kinds:
         is_served = version == kind.api_version or (version, kind.kind, kind.api_version) in CONVERTED
         if (is_served or kind is custom) and (namespace or not kind.namespaced):
             return OwnerKey(kind, namespace if kind.namespaced else "", reference.name, reference.uid)
@@ -103,7 +104,7 @@ def waiting_owners(
 
 
 def decide(observed: ObservedOwner) -> Decision:
-    """One commit that changes at most `BATCH_SIZE` dependents. Its changes enqueue the owner again."""
+    """Return one commit that changes at most `BATCH_SIZE` dependents. Its changes enqueue the owner again."""
     owner = observed.found.get(observed.owner)
     if observed.owner not in observed.found:
         return NOTHING_TO_DO
@@ -119,7 +120,7 @@ def decide(observed: ObservedOwner) -> Decision:
 
 
 def _delete_dependents(observed: ObservedOwner) -> Decision:
-    """The owner is deleted: delete dependents without other owners, and remove the reference from the
+    """Delete those dependents of a deleted owner that have no other owners, and remove the reference from the
     others."""
     guards: dict[OwnerKey, api_pb2.Operation] = {}
     changes: list[api_pb2.Operation] = []
@@ -174,8 +175,9 @@ def _leaving_with(observed: ObservedOwner, dependent: ApiObject) -> list[OwnerKe
 def _release_or_delete(
     dependent: ApiObject, leaving: list[OwnerKey], observed: ObservedOwner, policy: str = ""
 ) -> api_pb2.Operation | None:
-    """Remove the references to `leaving` if the dependent has other owners, or else delete it. None if it
-    is already being deleted. The operation fails if the dependent has changed."""
+    """Return the operation that removes the references to `leaving` if the dependent has other owners, or
+    else deletes it. Return None if it is already being deleted. The operation fails if the dependent has
+    changed."""
     if len(leaving) < len(dependent.metadata.owner_references):
         return operations.update_owners(without_owners(dependent, {key.uid for key in leaving}))
     if dependent.metadata.HasField("deletion_timestamp"):

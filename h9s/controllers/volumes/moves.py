@@ -86,7 +86,8 @@ def _require_built_in(state: RestoreState, name: str) -> None:
 
 
 def _require_pods_can_follow(state: RestoreState, node: str, claims: set[str] | None = None) -> None:
-    """The pods of the claims that move, by default the restore's, are on the node or get successors there."""
+    """Raise RefusedError unless the pods of the claims that move, by default the restore's, are on the node
+    or get successors there."""
     claims = claims or {state.restore.spec.claim_name}
     for pod in state.pods:
         has_to_move = (pod.spec.node_name or state.restore.status.old_node_name) != node
@@ -102,8 +103,8 @@ def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claim
     if owner is None and pod.spec.node_name and not pods.is_on_lost_node(pod):
         return "it has no owner that would create a new one"
     for check in filters.STATIC_FILTERS:
-        for reason in check(requirements_of(pod), observed_node(node)):
-            return reason.detail
+        if reasons := check(requirements_of(pod), observed_node(node)):
+            return reasons[0].detail
     for name in sorted(state.volumes.keys() & set(storage.claim_names(pod)) - claims):
         terms = volume_matching.node_affinity_terms(state.volumes[name])
         if terms is not None and not matches_any(terms, node.metadata.name, node.metadata.labels):
@@ -128,7 +129,8 @@ def _start_switch(state: RestoreState, record: ReplicatedVolume) -> Decision:
 
 
 def follow_switch(state: RestoreState) -> Decision:
-    """The controller of replicated volumes does the work. End the move when it has."""
+    """End the move once the controller of replicated volumes, which does the work, has switched the volume
+    over."""
     record, node = state.around.record, state.restore.status.node_name
     if record is None or node not in (record.spec.node_name, record.status.primary):
         raise RefusedError(f"the move to node {node!r} was abandoned")

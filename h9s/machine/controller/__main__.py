@@ -69,7 +69,7 @@ def main(address: str, metrics_address: str) -> None:
     layout = Layout()
     settings = load_settings(layout.configuration)
     try:
-        # Before there is an event loop: it asks the kernel with one of its own.
+        # This must run before there is an event loop, because it asks the kernel with one of its own.
         interface = settings.interface or interface_of(address)
     except H9sError as error:
         raise click.ClickException(error.message) from error
@@ -104,7 +104,7 @@ async def _serve(
         if supervision is not None and supervision.has_node:
             hangs = HangReport(client, supervision.records, node_name=identity.node_name, recorder=recorder)
             group.create_task(hangs.run(), name="hangs")
-        # Not in howbe-proxy, as in local clusters: a server without pods has none.
+        # Local clusters do this in howbe-proxy, but a server without pods has none.
         gateway = (address, settings.ports.gateway)
         local_api = LocalApi(settings.ports.local_api, own=[gateway] if is_server else [], rng=rng)
         reached = partial(gateways_from_here, servers=client.config.servers, join=settings.join)
@@ -190,7 +190,7 @@ def _why_prefer_others(
 
 
 def _is_haproxy_serving(layout: Layout) -> bool:
-    # Not at the top: every machine loads this module, also one without an Ingress.
+    # These are imported here, because machines without an Ingress load this module too.
     from h9s.ingress.haproxy import running_haproxies
     from h9s.ingress.haproxy_watch import HAPROXY
 

@@ -128,7 +128,7 @@ def _renew_certificate(session: Session) -> None:
     """
     from h9s.client.access.certificate_expiry import renew_admin_certificate
 
-    # With contexts: the file of the cluster, not the one that lists the contexts.
+    # With contexts, this is the file of the cluster, not the one that lists the contexts.
     path = session.config.path or session.find_config()
     renewed = session.run(lambda client: renew_admin_certificate(client, path))
     click.echo(f"{path}: {renewed.holder} has a new certificate, which expires {renewed.expiry(session.now)}")
