@@ -45,10 +45,11 @@ _MAX_AGENT_LENGTH = 200
 
 
 def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
-    """Return the request's user, with its RequestInfo. `holder`: the owner of the client's certificate, which
-    counts before a token, as in Kubernetes. Raises StatusError.
+    """Return the request's user, with its RequestInfo. `holder` is the owner of the client's certificate,
+    which counts before a token, as in Kubernetes. Raises StatusError.
 
-    For `OWN_RESOURCES` it has no RequestInfo, so the apiservers check each call as they check howbectl's.
+    For `OWN_RESOURCES`, the result has no RequestInfo, so the apiservers check each call as they check
+    howbectl's.
     """
     if holder is None:
         delegation = Delegation(token=bearer_token(http))
@@ -80,7 +81,7 @@ def needs_check(delegation: Delegation) -> bool:
     """Return whether an apiserver must accept the request before the gateway reads its body or answers by
     itself.
 
-    Not for the fixed roles; nor for a plain read, whose calls are checked anyway.
+    That is not needed for the fixed roles, nor for a plain read, whose calls are checked anyway.
     """
     if has_fixed_role(delegation):
         # The handlers of `OWN_RESOURCES` may answer before they make a call, which would refuse a node.
@@ -130,7 +131,8 @@ def bearer_token(http: web.BaseRequest) -> str:
 
 
 def _websocket_token(http: web.BaseRequest) -> str:
-    """Browsers cannot set headers for a WebSocket, so they send the token as the name of a protocol."""
+    """Return the token of a WebSocket request, or "". Browsers cannot set headers for a WebSocket, so they
+    send the token as the name of a protocol."""
     for line in http.headers.getall("Sec-WebSocket-Protocol", ()):
         if TOKEN_PROTOCOL in line:
             encoded = line.partition(TOKEN_PROTOCOL)[2].partition(",")[0].strip()
@@ -195,7 +197,7 @@ def describe(info: RequestInfo, http: web.BaseRequest) -> None:
     elif info.verb == "list" and http.query.get("watch", "false").lower() not in ("false", "0"):
         info.verb = "watch" if method == "GET" else "list"
     if not name and info.verb in ("list", "watch"):
-        # So that a rule with resourceNames lets a client follow one object.
+        # Take the name from the selector, so that a rule with resourceNames lets a client follow one object.
         selector = http.query.get("fieldSelector", "")
         if "\\" not in selector and (selected := _SELECTED_NAME.search(selector)):
             info.name = _text(selected[1][:_MAX_FIELD_LENGTH])
@@ -207,5 +209,6 @@ def _field(raw: str) -> str:
 
 
 def _text(text: str) -> str:
-    """Headers and URLs need not be UTF-8, but the fields of messages must."""
+    """Return the text with what is not valid UTF-8 replaced. Headers and URLs need not be UTF-8, but the
+    fields of messages must."""
     return text if text.isascii() else text.encode(errors="replace").decode()

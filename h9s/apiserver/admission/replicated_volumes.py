@@ -35,7 +35,7 @@ def check_spec(new: ReplicatedVolume, old: ApiObject | None, keys: ReadWriteSet,
 def check_status(new: ReplicatedVolume, old: ReplicatedVolume) -> None:
     """Raise RefusedError if the status is an earlier one."""
     if old.spec.released and not (new.status.copies or new.status.retired):
-        # It names no copy any more, and is about to be deleted.
+        # The record names no copy any more, and is about to be deleted.
         return
     least = old.status.epoch + (old.status.restored and not new.status.restored)
     if new.status.epoch < least:

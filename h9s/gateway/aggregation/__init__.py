@@ -33,7 +33,7 @@ class Aggregator:
     """Follows the APIServices while `run` runs; without it there are none."""
 
     def __init__(self, client: Client) -> None:
-        """`client` has the gateway's own identity."""
+        """Begin without APIServices. `client` has the gateway's own identity."""
         self._client = client
         self._connections = Connections(client)
         #: By name, which is VERSION.GROUP.
@@ -59,7 +59,8 @@ class Aggregator:
         raise AssertionError("the loop has no end")
 
     async def remote_versions(self) -> Sequence[RemoteVersion]:
-        """For discovery: what the Services have answered last. It does not wait for them."""
+        """Return the versions that the Services have answered last, for discovery. This does not wait for
+        them."""
         await self._until_loaded()
         return [each.version for _, each in sorted(self._services.items()) if each.is_remote]
 

@@ -35,13 +35,15 @@ _LIST_SECONDS = 3.0
 
 
 class _Known(NamedTuple):
+    """A definition at one revision, with its resources by API version."""
+
     revision: int
     definition: CustomResourceDefinition
     resources: dict[str, CustomResource]
 
 
 class _SharedRead(Generic[T]):
-    """Callers that wait at the same time share one read, which begins after they have asked."""
+    """A read that callers who wait at the same time share. It begins after they have asked."""
 
     def __init__(self, read: Callable[[], Awaitable[T]]) -> None:
         self._read = read
@@ -65,11 +67,12 @@ class _SharedRead(Generic[T]):
 
 
 class Definitions:
-    """Methods raise H9sError if the apiservers do not answer. Those that are too old have no definitions."""
+    """Reads and remembers the CustomResourceDefinitions. Methods raise H9sError if the apiservers do not
+    answer. Those that are too old have no definitions."""
 
     def __init__(self, client: Client, *, on_outdated: Callable[[Collection[Resource]], None]) -> None:
-        """`client` has the gateway's own identity. `on_outdated` gets the resources of a definition that
-        was changed or deleted."""
+        """Begin without definitions. `client` has the gateway's own identity. `on_outdated` gets the
+        resources of a definition that was changed or deleted."""
         self._client, self._on_outdated = client, on_outdated
         self._known: dict[str, _Known] = {}
         self._reads: WeakValueDictionary[str, _SharedRead[tuple[_Known | None, int]]] = WeakValueDictionary()
@@ -99,8 +102,8 @@ class Definitions:
         return known is not None and not _has_same_spec(known.definition, resource.definition)
 
     async def wait_for_change(self, resource: CustomResource) -> bool:
-        """Wait until the definition is no longer known to have the resource's spec. False if it is gone;
-        True if it has another spec, or cannot be followed any longer."""
+        """Wait until the definition is no longer known to have the resource's spec. Return False if it is
+        gone, and True if it has another spec, or cannot be followed any longer."""
         name = resource.definition.metadata.name
         try:
             while True:

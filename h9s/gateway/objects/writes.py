@@ -49,7 +49,7 @@ class Writes:
         self._locks: WeakValueDictionary[tuple[Kind, str, str], asyncio.Lock] = WeakValueDictionary()
 
     async def create(self, request: ApiRequest) -> web.StreamResponse:
-        """POST to a collection."""
+        """Handle a POST to a collection."""
         await _next_stage()
         renderer, options = Renderer(request, self._clock), WriteOptions.of(request)
         change = Change(request, await _sent_object(request), options, now=self._clock.wall())
@@ -62,14 +62,14 @@ class Writes:
         return await renderer.send(await self._commit(request, new, None, options), 201)
 
     async def update(self, request: ApiRequest) -> web.StreamResponse:
-        """PUT of an object or a subresource."""
+        """Handle the PUT of an object or a subresource."""
         options = WriteOptions.of(request)
         change = Change(request, await _sent_object(request), options, now=self._clock.wall())
         may_create = request.kind.created_on_update
         return await self._answer(request, change.replace, options, may_create=may_create)
 
     async def patch(self, request: ApiRequest) -> web.StreamResponse:
-        """PATCH of an object or a subresource."""
+        """Handle the PATCH of an object or a subresource."""
         supported = _PATCH_TYPES if _has_built_in_body(request) else _CUSTOM_PATCH_TYPES
         if request.content_type not in supported:
             raise request.unsupported_media_type(*supported)
@@ -90,7 +90,7 @@ class Writes:
         )
 
     async def bind(self, request: ApiRequest) -> web.StreamResponse:
-        """POST of a Binding, which assigns a pod to a node."""
+        """Handle the POST of a Binding, which assigns a pod to a node."""
         options, binding = WriteOptions.of(request), await request.document()
         changes.require_type(binding, "Binding", "v1")
         changes.require_name(request, binding)
@@ -137,7 +137,8 @@ class Writes:
     async def _read_modify_write(
         self, request: ApiRequest, compute: _Compute, options: WriteOptions, *, may_create: bool
     ) -> tuple[SerializedObject, bool]:
-        """Return the stored object, and whether it is new. The request's time limit ends the attempts."""
+        """Store what `compute` makes of the live object. Return the stored object, and whether it is new. The
+        request's time limit ends the attempts."""
 
         async def write(live: SerializedObject | None) -> tuple[SerializedObject, bool]:
             new = await request.compute(partial(compute, live), size=len(live.value) if live else 0)

@@ -44,14 +44,15 @@ _FAILOVER_COLUMNS = ("Name", "From", "To", "Cause", "Leaderless", "Age")
 
 
 def checks_user_itself(http: web.BaseRequest) -> bool:
-    """Return whether it is a read of these resources. The usual check of its user would wait for a leader."""
+    """Return whether the request reads Replicas or Failovers. The usual check of its user would wait for a
+    leader."""
     return http.method == "GET" and _PATH.fullmatch(http.rel_url.raw_path) is not None
 
 
 class Raft:
-    """The handlers. `client` has the gateway's own identity, which replicas accept without a leader.
-    `kill_command`: kills the replica that is named after it, and starts it again; empty: there is none.
-    """
+    """The handlers of Replicas and Failovers. `client` has the gateway's own identity, which replicas accept
+    without a leader. `kill_command` kills the replica that is named after it, and starts it again. It is
+    empty if there is no such command."""
 
     def __init__(self, client: Client, *, clock: Clock, kill_command: Sequence[str] = ()) -> None:
         self._client = client
@@ -59,7 +60,7 @@ class Raft:
         self._kill_command = tuple(kill_command)
 
     async def replicas(self, request: ApiRequest) -> web.StreamResponse:
-        """Get or list."""
+        """Get or list Replicas."""
         seconds = request.integer("sampleSeconds") or 0
         if not 0 <= seconds <= _MAX_SAMPLE_SECONDS:
             raise bad_request(f"the parameter sampleSeconds must be between 0 and {_MAX_SAMPLE_SECONDS}")
@@ -70,7 +71,7 @@ class Raft:
         return await send_items(request, items, columns=_REPLICA_COLUMNS, rows=_replica_rows)
 
     async def failovers(self, request: ApiRequest) -> web.StreamResponse:
-        """Get, list or create."""
+        """Get, list or create Failovers."""
         if request.http.method == "POST":
             return respond(request, await self._create(request), 201)
         items = _named(request, (await self._read(request)).failovers())

@@ -22,8 +22,8 @@ _COLUMNS = ("Name", "CPU", "Peak CPU", "Memory", "Peak Memory", "Span")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """Get or list. A pod or node without points has empty series; a warning names each node that did not
-    answer."""
+    """Get or list PodUsage or NodeUsage. A pod or node without points has empty series; a warning names each
+    node that did not answer."""
     items = await (_pods(request) if request.resource.namespaced else _nodes(request))
     return await send_items(request, items, columns=_COLUMNS, rows=lambda item: [Row(item, _cells(item))])
 

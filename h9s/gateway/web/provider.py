@@ -26,7 +26,8 @@ _FIELDS = {
 
 
 async def serve(http: web.BaseRequest, client: Client) -> web.Response:
-    """`client` has the gateway's own identity. Raises StatusError, H9sError."""
+    """Answer a request for /ui/provider. `client` has the gateway's own identity. Raises StatusError,
+    H9sError."""
     if http.method not in ("GET", "POST"):
         raise StatusError(405, "MethodNotAllowed", f"{PROVIDER_PATH} takes GET and POST", {})
     request = AskProviderRequest(step="describe") if http.method == "GET" else await _read(http)

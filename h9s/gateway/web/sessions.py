@@ -20,7 +20,8 @@ _MAX_BODY_BYTES = 1024
 
 
 async def serve(http: web.BaseRequest, client: Client) -> web.Response:
-    """`client` has the gateway's own identity. Raises StatusError, H9sError."""
+    """Answer a request for /ui/session. `client` has the gateway's own identity. Raises StatusError,
+    H9sError."""
     info = RequestInfo()
     describe(info, http)
     if http.method == "POST":

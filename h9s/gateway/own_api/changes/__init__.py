@@ -101,7 +101,8 @@ class _Stream:
         self._listed_at = 0
 
     async def run(self) -> None:
-        """Returns only with `at`. Raises H9sError, StatusError, ConnectionError."""
+        """Send the lists, and then the changes. The call returns only if the request has the parameter `at`.
+        Raises H9sError, StatusError and ConnectionError."""
         await self._find_problem()
         await self._send_lists()
         if not self._options.at:
@@ -117,7 +118,8 @@ class _Stream:
         await self._response.send([lines.synced(self._revision, time, self._forbidden)])
 
     async def _send_lists(self) -> None:
-        """With `after`, it sends no objects, but finds out which resources are forbidden."""
+        """Send the objects of all resources at one revision. With `after`, send no objects, but find out
+        which resources are forbidden."""
         options = self._options
         first, *others = options.resources.values()
         pages = [asyncio.create_task(self._page(first, options.at))]
@@ -195,7 +197,8 @@ class _Stream:
             await _until_one_fails(forward, self._send_bookmarks, self._watch_for_problems, *judging)
 
     async def _watch(self) -> AsyncGenerator[api_pb2.WatchResponse, None]:
-        """Once it has begun, it waits for apiservers and a leader as long as it takes."""
+        """Yield the responses of a watch of all resources. Once it has begun, it waits for apiservers and a
+        leader as long as it takes."""
         kinds = {resource.stored: _key(resource) for resource in self._watched}
         has_begun = False
         while True:
@@ -260,7 +263,8 @@ def _key(resource: Resource) -> api_pb2.ObjectKey:
 
 
 async def _until_one_fails(*endless: Callable[[], Awaitable[None]]) -> NoReturn:
-    """Unlike a TaskGroup, it raises the error itself."""
+    """Run the functions until one fails, and raise its error. Unlike a TaskGroup, this does not wrap the
+    error in a group."""
     tasks = [asyncio.ensure_future(each()) for each in endless]
     try:
         await next(iter(asyncio.as_completed(tasks)))

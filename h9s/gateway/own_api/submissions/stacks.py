@@ -55,20 +55,21 @@ async def deploy(
         problems += (_problem(WARNING, each, f"{LOST}: ") for each in conversion.losses)
         problems += (_problem(WARNING, each) for each in conversion.notes)
         writer = StackWriter(request.client, stack, commit, warn, project.inactive, compute=budget.run)
-        plan = await writer.write(conversion.objects, dry_run=True)
+        deploy_plan = await writer.write(conversion.objects, dry_run=True)
         await writer.warn_of_risks(conversion.objects)
         if not dry_run:
-            plan = await writer.write(conversion.objects, dry_run=False)
+            deploy_plan = await writer.write(conversion.objects, dry_run=False)
     except (*REFUSALS, UsageError) as error:
         return [], [*(_problem(ERROR, line) for line in error.message.splitlines()), *problems]
-    if plan.orphans:
+    if deploy_plan.orphans:
         command = "howbectl stack deploy --prune"
-        warn(f"services that the file does not have stay until `{command}`: {', '.join(plan.orphans)}")
-    return [_result(step) for step in plan.steps], list(dict.fromkeys(problems))
+        warn(f"services that the file does not have stay until `{command}`: {', '.join(deploy_plan.orphans)}")
+    return [_result(step) for step in deploy_plan.steps], list(dict.fromkeys(problems))
 
 
 def _read(text: str, namespace: str) -> tuple[Stack, Project]:
-    """With the default namespace, a stack gets that of its name, as from the command."""
+    """Return the stack and the project of a Compose file. With the default namespace, the stack gets the
+    namespace of its name, as it does from the command."""
     chosen = "" if namespace == "default" else namespace
     project = read_pasted(text, default_name=chosen)
     if not project.name:
@@ -77,7 +78,8 @@ def _read(text: str, namespace: str) -> tuple[Stack, Project]:
 
 
 def _convert(project: Project, stack: Stack, deployed: Deployed) -> Conversion:
-    """Raises InvalidError, also for objects that are too large for the gateway to work with."""
+    """Convert the project into the stack's objects. Raises InvalidError, also for objects that are too large
+    for the gateway to work with."""
     conversion = convert(project, stack=stack.name, namespace=stack.namespace, deployed=deployed)
     if sum(each.ByteSize() for each in conversion.objects) > _MAX_OBJECT_BYTES:
         raise InvalidError(

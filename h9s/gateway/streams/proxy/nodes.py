@@ -33,7 +33,7 @@ _BLOCK_BYTES = 256 * 1024
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """No other port of a node can be reached."""
+    """Answer a request for one of the howbelet's paths. No other port of a node can be reached."""
     _, name, port = split_name(request)
     node = await request.client.get(core_pb2.Node, name)
     own = node.status.daemon_endpoints.kubelet_endpoint.port
@@ -64,7 +64,7 @@ async def _report(request: ApiRequest, name: str, path: str) -> web.StreamRespon
         return web.Response(body=body, headers={**headers, "Content-Encoding": "gzip"})
     if request.http.method == "HEAD":
         return web.Response(headers=headers)
-    # It may have tens of megabytes.
+    # The report may have tens of megabytes.
     response = ChunkedResponse(request, media_type=_REPORTS[path])
     with gzip.GzipFile(fileobj=io.BytesIO(body)) as file:
         await response.write(iter(lambda: file.read(_BLOCK_BYTES), b""))
