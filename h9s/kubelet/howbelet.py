@@ -256,7 +256,7 @@ class Howbelet:
                 record=partial(self._recorder.record, context.node),
                 standby_ids=lambda: self._standby_images.ids(),
             )
-            self.loaded_images.on_replaced = self._image_gc.adopt
+            self.loaded_images.on_replaced = self._image_gc.count_as_pulled
             images = PinnedImages(store.puller, self.loaded_images)
             self._standby_images: StandbyImages = StandbyImages(
                 context, images, make_room=self._image_gc.make_room

@@ -155,7 +155,7 @@ OWN_PROGRAM_STARTS = {
     "programs/processes.py": "its processes outlive their parent",
     "machine/upgrade/request_watch.py": "the upgrade outlives its parent",
     "kubelet/volume_snapshots/claim_users.py": "the guard outlives its parent",
-    "kubelet/volume_snapshots/thaw_guard.py": "runs alone in a bare interpreter",
+    "kubelet/volume_snapshots/thaw_timer.py": "runs alone in a bare interpreter",
     "restic/dead_mans_switch.py": "runs alone in a bare interpreter",
     "kubelet/volume_snapshots/staging.py": "a small program that starts for each volume",
     "git_commit.py": "setup.py loads it, and it is in the lowest layer",

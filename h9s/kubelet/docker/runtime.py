@@ -170,7 +170,7 @@ class DockerRuntime:
         # If this process is protected, a local engine that runs as root has the same privilege.
         self._may_protect = is_local and is_root and oom_scores.is_protected()
         if is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
-            self._adopt(PodsCgroup(info["CgroupDriver"]))
+            self._use_pods_cgroup(PodsCgroup(info["CgroupDriver"]))
             self._pod_cgroups = await asyncio.to_thread(
                 PodCgroups,
                 info["CgroupDriver"],
@@ -187,7 +187,7 @@ class DockerRuntime:
         folder = image_folder(info) if is_local and "DockerRootDir" in info else ""
         return replace(engine_answers.runtime_info(info), container_folder=folder)
 
-    def _adopt(self, group: PodsCgroup) -> None:
+    def _use_pods_cgroup(self, group: PodsCgroup) -> None:
         if self._bounds_pods:
             self.pods_cgroup = group
             return

@@ -170,7 +170,7 @@ class ImageGarbageCollector:
         """Return whether this node has pulled the image."""
         return image_id in self._records and bool(self._records[image_id].pulled_as)
 
-    def adopt(self, image_id: str) -> None:
+    def count_as_pulled(self, image_id: str) -> None:
         """Let an image without a name, which this node has brought, be removed as if the node had pulled
         it."""
         self._on_use(image_id, image_id, "")

@@ -74,7 +74,7 @@ class _Applied:
     #: Why the forwarding rules could not be checked.
     refusal: str = ""
     #: The pod ranges that the bridge's table protects, and its chain as the kernel lists it.
-    guarded: tuple[set[IPv4Network], str] | None = None
+    filtered: tuple[set[IPv4Network], str] | None = None
     heard: dict[str, tunnel_peers.Heard] = field(default_factory=dict)
 
 
@@ -120,7 +120,7 @@ class HostNetwork:
         gateways = wanted.gateways()
         bridge = machine.ensure_bridge(gateways, mtu=self._applied.mtu)
         self._remove_others(gateways, wanted.peers, machine, devices)
-        self._guard_bridge({gateway.network for gateway in gateways})
+        self._filter_bridge({gateway.network for gateway in gateways})
         connected = machine.connected_sandboxes(bridge)
         indexes = {link.index for link in connected.values()}
         for sandbox in wanted.connected_sandboxes:
@@ -218,11 +218,11 @@ class HostNetwork:
                 device.set_peer(key, peer)
         self._applied.heard = heard
 
-    def _guard_bridge(self, ranges: set[IPv4Network]) -> None:
+    def _filter_bridge(self, ranges: set[IPv4Network]) -> None:
         """Apply the rules that filter what pods send to the bridge. A failure is only logged: some kernels
         have nftables, but not for bridges."""
         chain = f"chain bridge {self._table} from_pods"
-        if self._applied.guarded == (ranges, self._listing(chain)):
+        if self._applied.filtered == (ranges, self._listing(chain)):
             return
         try:
             self._rules().run(
@@ -230,7 +230,7 @@ class HostNetwork:
             )
         except NftablesError as error:
             logger.warning("pods with NET_RAW can get past NetworkPolicies here: %s", error.message[:300])
-        self._applied.guarded = (ranges, self._listing(chain))
+        self._applied.filtered = (ranges, self._listing(chain))
 
     def _allow_forwarding(self, pods: IPv4Network) -> None:
         """Make sure that iptables lets the host forward the traffic of pods. A failure is only logged: a host

@@ -79,7 +79,7 @@ table ip {addresses.table_name(cluster, node)} {{
 \tset themselves {{
 \t\ttype ipv4_addr . ipv4_addr
 {_elements(themselves)}\t}}
-{_guard(own, peers, bridge=bridge, inside=(overlay, tunnel))}\
+{_drop_outsiders(own, peers, bridge=bridge, inside=(overlay, tunnel))}\
 \tchain redirects {{
 \t\ttype filter hook output priority filter; policy accept;
 \t\ticmp type redirect oifname {{ "{bridge}", "{tunnel}" }} drop
@@ -98,7 +98,9 @@ table ip {addresses.table_name(cluster, node)} {{
 """
 
 
-def _guard(own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, inside: Iterable[str]) -> str:
+def _drop_outsiders(
+    own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, inside: Iterable[str]
+) -> str:
     """Return the rules that drop what others send to pods and cluster IPs. They come before any address is
     translated, so they see neither what is published nor the answers to pods: both are sent to other
     addresses."""

@@ -94,7 +94,7 @@ class PodOutage:
     def _report(self, pod: core_pb2.Pod, living: ObservedPod, is_overdue: bool) -> bool:
         """Probe the pod and report its status. Return whether it is still at work."""
         probes, now = self._probes, self._context.clock.wall()
-        probes.adopt(pod, living)
+        probes.take_reported_results(pod, living)
         sync_state = self._last_known().sync_state.with_probe_results(probes.health, probes.hooks)
         is_held = hold_on(pod, claims_of(pod), self._context.holds) is not None
         probes.follow(pod, {} if is_held else desired_probes(pod, living, sync_state))

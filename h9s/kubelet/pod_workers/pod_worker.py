@@ -247,7 +247,7 @@ class PodWorker:
 
     def _remember(self, pod: core_pb2.Pod, observed: ObservedPod, now: float) -> PodSyncState:
         """Return the sync state, updated with what was observed."""
-        self._probe_manager.adopt(pod, observed)
+        self._probe_manager.take_reported_results(pod, observed)
         sync_state = remember(
             self._sync_state, pod, observed, now, reported=self._context.statuses.latest(pod)
         )

@@ -76,7 +76,7 @@ class ProbeManager:
             task.cancel()
         await self._group.__aexit__(kind, error, trace)
 
-    def adopt(self, pod: core_pb2.Pod, observed: ObservedPod) -> None:
+    def take_reported_results(self, pod: core_pb2.Pod, observed: ObservedPod) -> None:
         """Take the reported results of containers that are not known yet, and drop those of ended ones."""
         running = {run.id for run in observed.running}
         for gone in self.health.keys() - running:

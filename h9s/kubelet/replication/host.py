@@ -59,8 +59,8 @@ class ReplicationHost:
         self.is_usable = asyncio.Event()
         self._has_copies = asyncio.Event()
         self._unreadable: list[Path] = []
-        self._guarded: tuple[Mapping[int, str], Collection[str]] = {}, []
-        self._must_guard, self._is_guarded = asyncio.Event(), asyncio.Event()
+        self._firewall_inputs: tuple[Mapping[int, str], Collection[str]] = {}, []
+        self._firewall_changed, self._firewall_applied = asyncio.Event(), asyncio.Event()
         self.rollbacks = RollbackCounter(context)
         arbiter = fencing.Arbiter(context.client, context.settings.node_name, check_disk=self.rollbacks.check)
         self.fences = fencing.FenceServer(arbiter)
@@ -100,7 +100,7 @@ class ReplicationHost:
         )
         copies = {name: self.new_copy(name) for name in notes.keys() | attached.keys()}
         for name, copy in copies.items():
-            await asyncio.to_thread(copy.adopt, notes.get(name), attached.get(name))
+            await asyncio.to_thread(copy.take_up, notes.get(name), attached.get(name))
             try:
                 await copy.stack.remove_snapshot()
             except (OSError, drbd.StepError) as error:
@@ -144,8 +144,8 @@ class ReplicationHost:
                 raise drbd.StepError(self._fence_problem)
         elif step is Step.ATTACH:
             await self._install_helper()
-        elif step is Step.CONNECT and not await is_set_within(self._is_guarded, 5 * _RETRY_SECONDS):
-            raise drbd.StepError("its port is not guarded by nftables: see the howbelet's log")
+        elif step is Step.CONNECT and not await is_set_within(self._firewall_applied, 5 * _RETRY_SECONDS):
+            raise drbd.StepError("its port is not protected by nftables: see the howbelet's log")
 
     def needs_room_of_snapshots(self, size_bytes: int) -> bool:
         """Return whether a copy can get this many more bytes only if snapshots are removed. The call blocks,
@@ -156,13 +156,13 @@ class ReplicationHost:
         """Return whether the disk has only its reserve, or less. The call blocks, and raises OSError."""
         return not self._store.free_bytes()
 
-    def guard(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
-        """Have the table made as `guard.ruleset` says."""
+    def set_firewall(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
+        """Have the nftables table made as `firewall.ruleset` says."""
         wanted = peers, sorted(set(frozen_pods) - {self._settings.worker.host_ip})
-        if wanted != self._guarded:
-            self._guarded = wanted
-            self._is_guarded.clear()
-            self._must_guard.set()
+        if wanted != self._firewall_inputs:
+            self._firewall_inputs = wanted
+            self._firewall_applied.clear()
+            self._firewall_changed.set()
 
     async def renew_offer(self, own_ports: Collection[int], unknown: Collection[Path]) -> None:
         """Look at the machine again, and update `offer`. `unknown` has the folders of copies that no record
@@ -244,16 +244,16 @@ class ReplicationHost:
             await asyncio.to_thread(fencing.install_helper, self._store.root, client_config=config, node=node)
 
     async def _keep_table(self) -> NoReturn:
-        table = ManagedTable(firewall.TABLE, lambda: firewall.ruleset(*self._guarded))
+        table = ManagedTable(firewall.TABLE, lambda: firewall.ruleset(*self._firewall_inputs))
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(table.run())
                 while True:
-                    self._must_guard.clear()
-                    await table.change(lambda: firewall.renewal(*self._guarded))
-                    if not self._must_guard.is_set():
-                        self._is_guarded.set()
-                    await self._must_guard.wait()
+                    self._firewall_changed.clear()
+                    await table.change(lambda: firewall.renewal(*self._firewall_inputs))
+                    if not self._firewall_changed.is_set():
+                        self._firewall_applied.set()
+                    await self._firewall_changed.wait()
         finally:
             await table.close()
 
@@ -269,7 +269,7 @@ async def detach_all(data_dir: Path) -> None:
 
     for attachment in block_devices.attachments():
         copy = LocalCopy(attachment.volume, store, rng=system_random(), kill=spare)
-        copy.adopt(None, attachment)
+        copy.take_up(None, attachment)
         if copy.stack.state().is_frozen:
             await copy.depose()
         await copy.detach()

@@ -307,7 +307,7 @@ class ReplicationManager:
 
     def _run_round(self, tasks: asyncio.TaskGroup) -> None:
         self._observe()
-        self._guard()
+        self._update_firewall()
         groups = defaultdict(list)
         for worker in self._workers.values():
             groups[worker.group].append(worker)
@@ -329,7 +329,7 @@ class ReplicationManager:
         self._round.set()
         self._round = asyncio.Event()
 
-    def _guard(self) -> None:
+    def _update_firewall(self) -> None:
         """Admit the peers, and cut off the pods of volumes that stay frozen."""
         peers, claims, pods = {}, set(), set[str]()
         for worker in self._workers.values():
@@ -340,7 +340,7 @@ class ReplicationManager:
                     claims.add((record.spec.claim_namespace, record.spec.claim_name))
                     pods.update(worker.copy.users)
         self._users.hold(claims)
-        self._host.guard(peers, self._users.endpoints(pods))
+        self._host.set_firewall(peers, self._users.endpoints(pods))
 
     async def _take_step(self, worker: VolumeWorker, step: Step, seen: Observed) -> None:
         copy = worker.copy

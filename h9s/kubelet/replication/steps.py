@@ -60,7 +60,7 @@ class LocalCopy:
         """The pods and jobs that were given the mount of the present attachment."""
         return self.attachment.users if self.attachment is not None else ()
 
-    def adopt(self, note: CopyNote | None, attachment: Attachment | None = None) -> None:
+    def take_up(self, note: CopyNote | None, attachment: Attachment | None = None) -> None:
         """Take up a copy that exists. The call blocks."""
         if attachment is not None:
             self.stack = DeviceStack(self._store, self._volume, attachment.copy_id, attachment.port)
@@ -187,7 +187,7 @@ class LocalCopy:
         scratch, note = await asyncio.to_thread(self._store.begin, record, own.id)
         await asyncio.to_thread(self._write_metadata, scratch / "meta", record, node)
         await asyncio.to_thread(self._store.finish, scratch, self._store.folder(self._volume, own.id))
-        await asyncio.to_thread(self.adopt, note)
+        await asyncio.to_thread(self.take_up, note)
 
     def _write_metadata(self, path: Path, record: ReplicatedVolume, node: str) -> None:
         meta_bytes = path.stat().st_size

@@ -87,12 +87,12 @@ class Copier:
     def __init__(self, name: str, process: asyncio.subprocess.Process, reserve: staging.Reserve) -> None:
         self._name, self._process, self._reserve = name, process, reserve
 
-    def begin(self, order: str) -> None:
+    def begin(self, command: str) -> None:
         """Begin a pass."""
         assert self._process.stdin is not None
         # If the process is gone, `end` reports that.
         if not self._process.stdin.is_closing():
-            self._process.stdin.write(order.encode())
+            self._process.stdin.write(command.encode())
 
     async def end(self) -> None:
         """Wait for the end of the pass. Raises DiskFullError, RefusedError."""

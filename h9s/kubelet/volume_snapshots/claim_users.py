@@ -1,8 +1,8 @@
 """Freezes or stops the pods that use a claim, for as long as its volume is read or replaced.
 
 A container is noted on disk before it is paused, so that the next howbelet thaws what a crashed one froze.
-A guard process does so too, in case no howbelet comes. It has its own session, and neither the supervisor nor
-systemd ends it with the howbelet.
+A process of its own, the thaw timer, does so too, in case no howbelet comes. It has its own session, and
+neither the supervisor nor systemd ends it with the howbelet.
 """
 
 from __future__ import annotations
@@ -34,16 +34,16 @@ from h9s.kubelet.pod_workers.pod_worker import PodWorker
 from h9s.kubelet.pods.claim_holds import ClaimKey, Hold
 from h9s.kubelet.pods.restart_policy import restart_policy
 from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
-from h9s.kubelet.volume_snapshots import thaw_guard
+from h9s.kubelet.volume_snapshots import thaw_timer
 
 logger = logging.getLogger(__name__)
 
 _THAW_RETRY_SECONDS = 1.0
 _STOP_CHECK_SECONDS = 0.05
-#: How long after the limit the guard leaves the thaw to the howbelet.
-_GUARD_DELAY_SECONDS = 1.0
-_EARLIER_GUARD_SECONDS = _GUARD_START_SECONDS = 30.0
-_NO_GUARD = "no pod was frozen, because the guard that thaws them has not started: see the howbelet's log"
+#: How long after the limit the thaw timer leaves the thaw to the howbelet.
+_TIMER_DELAY_SECONDS = 1.0
+_EARLIER_TIMER_SECONDS = _TIMER_START_SECONDS = 30.0
+_NO_TIMER = "no pod was frozen, because the timer that thaws them has not started: see the howbelet's log"
 _NOT_THAWED = "a pod could not be thawed yet after the last snapshot"
 
 
@@ -101,7 +101,7 @@ class ClaimUsers:
             ids = await self._running(claims)
             if self._leftovers.intersection(ids):
                 raise RuntimeFailureError(_NOT_THAWED)
-            async with self._guarded(namespace, ids, seconds) as began:
+            async with self._with_thaw_timer(namespace, ids, seconds) as began:
                 for container_id in ids:
                     self._note(container_id).touch()
                 pausing = asyncio.gather(*map(self._pause, ids), return_exceptions=True)
@@ -126,42 +126,45 @@ class ClaimUsers:
         except TimeoutError:
             if not limit.expired():
                 raise
-        # A howbelet that has hung may find the work done before its timer, but the guard has thawed the pods.
+        # A howbelet that has hung may see its work end before the limit, but the timer has thawed the pods.
         if seconds is not None and (limit.expired() or self._context.clock.monotonic() - began > seconds):
             raise FreezeLimitError(
                 f"the volumes were not taken within the {seconds:g}s that pods may be frozen"
             )
 
     @asynccontextmanager
-    async def _guarded(self, namespace: str, ids: list[str], seconds: float | None) -> AsyncIterator[float]:
-        """Start a thaw guard for the containers. Yield a moment that is before the start of its timer."""
+    async def _with_thaw_timer(
+        self, namespace: str, ids: list[str], seconds: float | None
+    ) -> AsyncIterator[float]:
+        """Start a thaw timer for the containers. Yield a moment that is before it begins to count."""
+        # The folder keeps its name, because a timer of the previous release may still hold a lock in it.
         locks = self._context.data_dir / "thaw-guards"
         for folder in (self._notes, locks):
             folder.mkdir(exist_ok=True)
         _remove_unused(locks, keep=self._locks)
-        order = (
-            None if seconds is None else seconds + _GUARD_DELAY_SECONDS,
+        argument = (
+            None if seconds is None else seconds + _TIMER_DELAY_SECONDS,
             [str(self._note(each)) for each in ids],
             self._context.runtime.unpause_command(ids),
         )
         ours, theirs = socket.socketpair()
         with ours:
-            # A guard holds the lock for life, so that none of an earlier freeze can thaw this one.
+            # A timer holds the lock for life, so that none of an earlier freeze can thaw this one.
             with theirs, (locks / namespace).open("wb") as lock:
                 await _acquire(lock)
-                # The guard is not started through asyncio, which kills its children when it ends.
-                guard = subprocess.Popen(  # noqa: ASYNC220
-                    [sys.executable, "-IS", thaw_guard.__file__, json.dumps(order)],
+                # The timer is not started through asyncio, which kills its children when it ends.
+                timer = subprocess.Popen(  # noqa: ASYNC220
+                    [sys.executable, "-IS", thaw_timer.__file__, json.dumps(argument)],
                     stdin=theirs.fileno(),
                     stdout=lock,
                     start_new_session=True,
                 )
-            threading.Thread(target=guard.wait, daemon=True).start()
-            # Wait until the guard is ready. While it starts, a signal would end it, and it would take the
+            threading.Thread(target=timer.wait, daemon=True).start()
+            # Wait until the timer is ready. While it starts, a signal would end it, and it would take the
             # processor from the frozen step.
             if not await _says_ready(ours):
-                guard.kill()
-                raise RuntimeFailureError(_NO_GUARD)
+                timer.kill()
+                raise RuntimeFailureError(_NO_TIMER)
             began = self._context.clock.monotonic()
             ours.send(b"\n")
             yield began
@@ -261,17 +264,17 @@ class ClaimUsers:
         return self._notes / quote(container_id, safe="")
 
 
-async def _says_ready(guard: socket.socket) -> bool:
-    guard.setblocking(False)
+async def _says_ready(timer: socket.socket) -> bool:
+    timer.setblocking(False)
     try:
-        async with time_limit(_GUARD_START_SECONDS):
-            return bool(await asyncio.get_running_loop().sock_recv(guard, 1))
+        async with time_limit(_TIMER_START_SECONDS):
+            return bool(await asyncio.get_running_loop().sock_recv(timer, 1))
     except TimeoutError:
         return False
 
 
 def _remove_unused(locks: Path, *, keep: Collection[str]) -> None:
-    """Remove the lock files that no guard holds. `keep` has the namespaces whose file a freeze may have
+    """Remove the lock files that no timer holds. `keep` has the namespaces whose file a freeze may have
     open."""
     for path in locks.iterdir():
         if path.name not in keep:
@@ -281,7 +284,7 @@ def _remove_unused(locks: Path, *, keep: Collection[str]) -> None:
 
 
 async def _acquire(lock: BinaryIO) -> None:
-    for _ in range(round(_EARLIER_GUARD_SECONDS / _STOP_CHECK_SECONDS)):
+    for _ in range(round(_EARLIER_TIMER_SECONDS / _STOP_CHECK_SECONDS)):
         with suppress(BlockingIOError):
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             return

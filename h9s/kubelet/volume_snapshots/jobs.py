@@ -57,11 +57,11 @@ class ReplicatedMounts(Protocol):
         ...
 
 
-def job_of(order: SnapshotOrRestore) -> tuple[str, str]:
+def job_of(request: SnapshotOrRestore) -> tuple[str, str]:
     """Return the key that tells jobs apart. It stays the same when a restore goes from Unpacking to
     Replacing."""
-    phase = order.status.phase
-    return order.metadata.uid, snapshots.UNPACKING if phase == snapshots.REPLACING else phase
+    phase = request.status.phase
+    return request.metadata.uid, snapshots.UNPACKING if phase == snapshots.REPLACING else phase
 
 
 class Jobs:
@@ -95,44 +95,44 @@ class Jobs:
             snapshots.REPLACING: self._restore,
         }
 
-    async def run(self, order: SnapshotOrRestore) -> None:
+    async def run(self, request: SnapshotOrRestore) -> None:
         """Do this node's part, and report how it went, however long the apiservers are unavailable."""
         result: SnapshotOrRestore
         try:
-            result = await self._in_work_directory(order)
+            result = await self._in_work_directory(request)
         except (H9sError, OSError) as error:
             result = snapshots.with_phase(
-                order, snapshots.FAILED, f"node {self._node_name!r}: {_cause(error)}"
+                request, snapshots.FAILED, f"node {self._node_name!r}: {_cause(error)}"
             )
-        what = f"{type(order).__name__} {order.metadata.namespace}/{order.metadata.name}"
+        what = f"{type(request).__name__} {request.metadata.namespace}/{request.metadata.name}"
         logger.info("%s: %s %s", what, result.status.phase, result.status.message)
         try:
-            await self._report(result, order)
+            await self._report(result, request)
         except H9sError as error:
             logger.warning("%s: its result is dropped: %s", what, error.message)
 
-    async def _in_work_directory(self, order: SnapshotOrRestore) -> SnapshotOrRestore:
-        work = await in_thread(self._store.new_work_directory, order.metadata.uid)
+    async def _in_work_directory(self, request: SnapshotOrRestore) -> SnapshotOrRestore:
+        work = await in_thread(self._store.new_work_directory, request.metadata.uid)
         try:
-            return await self._steps[order.status.phase](order, work)
+            return await self._steps[request.status.phase](request, work)
         finally:
             try:
                 await in_thread(remove_tree, work)
             except OSError as error:
                 logger.warning("%s will be removed later: %s", work, error)
 
-    async def _report(self, result: SnapshotOrRestore, order: SnapshotOrRestore) -> None:
+    async def _report(self, result: SnapshotOrRestore, request: SnapshotOrRestore) -> None:
         """Store this node's fields of `result`; others may have written theirs meanwhile. Raises RefusedError
-        if the job of `order` is not wanted any more."""
-        metadata = order.metadata
+        if the job of `request` is not wanted any more."""
+        metadata = request.metadata
         while True:
             try:
                 current: SnapshotOrRestore = await self._client.get(
-                    type(order), metadata.name, metadata.namespace
+                    type(request), metadata.name, metadata.namespace
                 )
-                if job_of(current) != job_of(order) or snapshots.acting_node(current) != self._node_name:
+                if job_of(current) != job_of(request) or snapshots.acting_node(current) != self._node_name:
                     raise RefusedError("it was cancelled")
-                for field in snapshots.node_fields(order):
+                for field in snapshots.node_fields(request):
                     setattr(current.status, field, getattr(result.status, field))
                 await self._client.update_status(current)
                 return
@@ -320,13 +320,13 @@ class Jobs:
             raise RefusedError("no apiserver has answered while the pods were stopped") from None
         return replacing
 
-    async def _volume(self, order: SnapshotOrRestore, name: str) -> volumes_pb2.PersistentVolume:
+    async def _volume(self, request: SnapshotOrRestore, name: str) -> volumes_pb2.PersistentVolume:
         """Return the volume of this name. Raises RefusedError unless it still belongs to the claim of the
         snapshot or restore."""
         volume = await self._client.get(volumes_pb2.PersistentVolume, name)
         owner = volume.spec.claim_ref
         if (
-            (owner.namespace, owner.name) != (order.metadata.namespace, order.spec.claim_name)
+            (owner.namespace, owner.name) != (request.metadata.namespace, request.spec.claim_name)
             or volume.metadata.HasField("deletion_timestamp")
             or not (
                 storage.is_local_path(volume)
@@ -334,7 +334,7 @@ class Jobs:
                 or host_folders.is_folder(volume)
             )
         ):
-            raise RefusedError(f"claim {order.spec.claim_name!r} does not have its volume any more")
+            raise RefusedError(f"claim {request.spec.claim_name!r} does not have its volume any more")
         return volume
 
     @asynccontextmanager

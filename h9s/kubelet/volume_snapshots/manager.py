@@ -65,11 +65,11 @@ class VolumeSnapshotManager:
                 await self._changed.wait()
 
     def _start_and_cancel(self, group: asyncio.TaskGroup) -> None:
-        orders: list[snapshots.SnapshotOrRestore] = [*_current(self._snapshots), *_current(self._restores)]
+        requests: list[snapshots.SnapshotOrRestore] = [*_current(self._snapshots), *_current(self._restores)]
         wanted = {
-            job_of(order): order
-            for order in orders
-            if snapshots.acting_node(order) == self._node_name and not self._is_shutting_down
+            job_of(request): request
+            for request in requests
+            if snapshots.acting_node(request) == self._node_name and not self._is_shutting_down
         }
         for key in self._tasks.keys() - wanted.keys():
             task = self._tasks[key]

@@ -2,7 +2,7 @@
 
 The apiserver, the controllers, the howbelets and the coordinator's `Restoration` are real, and volumes
 are real folders with one file. What needs another process or a socket has a stand-in: tar, restic, DRBD, the
-guard of frozen pods, and calls of a howbelet. There are no staging copies, so pods are frozen while packing.
+thaw timer, and calls of a howbelet. There are no staging copies, so pods are frozen while packing.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class Machines(SimCluster):
         patch.setattr(archives, "check_paths", lambda _: asyncio.sleep(0, 1))
         patch.setattr(transfer, "fetch", self._fetch)
         patch.setattr(Captures, "taken", lambda *_, **__: _NoCapture())
-        patch.setattr(ClaimUsers, "_guarded", self._no_guard)
+        patch.setattr(ClaimUsers, "_with_thaw_timer", self._no_thaw_timer)
 
     def crash(self, machine: str, program: str) -> None:
         """Kill a program between two of its instructions."""
@@ -101,7 +101,7 @@ class Machines(SimCluster):
         jobs = self._jobs[_HOWBELET.get()] = self.new_jobs[context.settings.node_name](context, *parts)
         return jobs
 
-    def _no_guard(self, *_: object) -> nullcontext[float]:
+    def _no_thaw_timer(self, *_: object) -> nullcontext[float]:
         return nullcontext(self.clock.monotonic())
 
     async def _fetch(self, _: object, snapshot: ClaimSnapshot, node: str, file: Path) -> None:

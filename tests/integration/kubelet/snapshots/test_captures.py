@@ -1,4 +1,4 @@
-"""Captures in a real howbelet with fake containers, and the guard with real ones."""
+"""Captures in a real howbelet with fake containers, and the thaw timer with real ones."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from h9s.errors import DiskFullError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.runtime.configs import Mount
 from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError
-from h9s.kubelet.volume_snapshots import claim_users, thaw_guard
+from h9s.kubelet.volume_snapshots import claim_users, thaw_timer
 from h9s.kubelet.volume_snapshots.captures import FreezeLimitError
 from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from tests.integration.kubelet.drivers import Bench, Driver
@@ -83,13 +83,13 @@ async def test_all_volumes_are_taken_in_one_freeze_between_the_hooks(
 
 
 @pytest.mark.parametrize("program", ["", "import signal; signal.pause()"], ids=["ends", "hangs"])
-async def test_nothing_is_frozen_without_a_guard(world, monkeypatch, tmp_path, program):
-    (tmp_path / "guard.py").write_text(program)
+async def test_nothing_is_frozen_without_a_thaw_timer(world, monkeypatch, tmp_path, program):
+    (tmp_path / "timer.py").write_text(program)
     operations: list[str] = []
     world.n1.runtime.before = operations.append
     with monkeypatch.context() as patch:
-        patch.setattr(thaw_guard, "__file__", str(tmp_path / "guard.py"))
-        patch.setattr(claim_users, "_GUARD_START_SECONDS", 0.5)
+        patch.setattr(thaw_timer, "__file__", str(tmp_path / "timer.py"))
+        patch.setattr(claim_users, "_TIMER_START_SECONDS", 0.5)
         with pytest.raises(RuntimeFailureError, match="no pod was frozen"):
             await kept_note(world)
     assert "pause_container" not in operations
@@ -191,7 +191,7 @@ async def test_pods_thaw_without_their_howbelet(
     finally:
         howbelet.stdin.close()
         output, _ = await howbelet.communicate()
-        # This ends the guard.
+        # This ends the thaw timer.
         await users_of(bench.runtime, tmp_path, bench.pod.uid).recover()
     assert is_killed or b"FreezeLimitError" in output
 
@@ -200,11 +200,11 @@ if __name__ == "__main__":
     asyncio.run(freeze_and_hang(*sys.argv[1:]))
 
 
-async def test_a_freeze_removes_the_lock_files_of_other_namespaces_unless_a_guard_holds_them(world: TwoNodes):
+async def test_a_freeze_removes_the_lock_files_of_other_namespaces_unless_a_timer_holds_them(world: TwoNodes):
     locks = world.n1.folder / "thaw-guards"
     locks.mkdir()
     (locks / "removed").touch()
-    with (locks / "guarded").open("wb") as lock:
+    with (locks / "held").open("wb") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         await kept_note(world)
-    assert {path.name for path in locks.iterdir()} == {"default", "guarded"}
+    assert {path.name for path in locks.iterdir()} == {"default", "held"}

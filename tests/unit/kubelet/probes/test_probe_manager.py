@@ -74,7 +74,7 @@ class Bench:
         return ObservedPod(PodIdentity("uid-1", "default", "web"), (box,), (self.run,))
 
     def follow(self) -> None:
-        self.probe_manager.adopt(self.pod, self.observed())
+        self.probe_manager.take_reported_results(self.pod, self.observed())
         sync_state = PodSyncState().with_probe_results(self.probe_manager.health, self.probe_manager.hooks)
         self.probe_manager.follow(self.pod, desired_probes(self.pod, self.observed(), sync_state))
 
@@ -188,7 +188,7 @@ def test_probe_results_do_not_carry_over_to_the_next_run(monkeypatch):
     bench.play(1)
     assert bench.probe_manager.health == {"id-0": ContainerHealth(readiness=ProbeResult.SUCCESS)}
     bench.run = ObservedContainer("id-1", "main", 1, State.RUNNING, "box", started_at=EPOCH)
-    bench.probe_manager.adopt(bench.pod, bench.observed())
+    bench.probe_manager.take_reported_results(bench.pod, bench.observed())
     assert bench.probe_manager.health == {"id-1": ContainerHealth()}
 
 

@@ -65,23 +65,23 @@ async def test_an_old_disk_gives_up_its_copies_once_but_never_a_last_one(node, w
     await RollbackCounter(node).advance()
     node.file.write_bytes(snapshot)
 
-    await (guard := first if with_memory else RollbackCounter(node)).check()
+    await (counter := first if with_memory else RollbackCounter(node)).check()
     assert await given_up(node) == {("pair", "a"), ("retired", "a")}
-    assert guard.has_given_up(before)
-    assert not guard.has_given_up(await node.client.get(ReplicatedVolume, "pair"))
+    assert counter.has_given_up(before)
+    assert not counter.has_given_up(await node.client.get(ReplicatedVolume, "pair"))
     await RollbackCounter(node).check()
     assert node.recorder.record.call_count == 1
 
 
 @pytest.mark.parametrize("event", ["restart", "new disk", "damaged file", "full disk"])
 async def test_other_events_are_no_rollback(node, event, monkeypatch):
-    guard = RollbackCounter(node)
-    await guard.advance()
+    counter = RollbackCounter(node)
+    await counter.advance()
     with monkeypatch.context() as patch:
         if event == "full disk":
             patch.setattr("h9s.files.checkpoint.replace_file", Mock(side_effect=OSError("full")))
-        await guard.advance()
-        await guard.advance()
+        await counter.advance()
+        await counter.advance()
     if event == "new disk":
         node.file.unlink()
     elif event == "damaged file":
@@ -93,8 +93,8 @@ async def test_other_events_are_no_rollback(node, event, monkeypatch):
 
 async def test_a_refused_counter_is_reported_once(node, monkeypatch):
     monkeypatch.setattr(node.client, "create", AsyncMock(side_effect=ForbiddenError("no Leases")))
-    guard = RollbackCounter(node)
-    await guard.advance()
-    await guard.advance()
+    counter = RollbackCounter(node)
+    await counter.advance()
+    await counter.advance()
     (event,) = node.recorder.record.call_args_list
     assert event.args[-1].endswith("would not be noticed: no Leases")
