@@ -35,11 +35,9 @@ async def await_ready(
     layout: Layout,
     *,
     awaits_node: bool = True,
-    is_adopted: bool = False,
 ) -> list[Verdict]:
     """Wait until the cluster has a leader and, if pods run here, all conditions of this node say that it
     serves. Return what is left to warn of. Without `awaits_node`, bad conditions are among that.
-    `is_adopted`: the leader may be too old to report on proxies, so they count only if it does.
 
     Raises TimeoutExpiredError with what is missing, and RefusedError if the cluster was replaced.
     """
@@ -51,7 +49,7 @@ async def await_ready(
         if is_server:
             await await_on_this_machine(partial(_missing_verdict, client, layout), what=f"{name} to be ready")
         await await_on_this_machine(
-            partial(_missing, client, name, layout, has_node=has_node and awaits_node, is_adopted=is_adopted),
+            partial(_missing, client, name, layout, has_node=has_node and awaits_node),
             what=f"{name} to be ready",
         )
         network = await read_network(client)
@@ -86,9 +84,7 @@ async def _missing_verdict(client: Client, layout: Layout) -> str:
     return "a leader" if status.looks_for_successor else ""
 
 
-async def _missing(
-    client: Client, node_name: str, layout: Layout, *, has_node: bool, is_adopted: bool
-) -> str:
+async def _missing(client: Client, node_name: str, layout: Layout, *, has_node: bool) -> str:
     """Return what is missing, or "". Raises RefusedError."""
     clones.require_own_name(layout)
     try:
@@ -101,7 +97,7 @@ async def _missing(
     own = address_file(layout).load()
     if own is not None and all(each.address != own.ip for each in node.status.addresses):
         return f"its node to report the address {own.ip}"
-    return missing_from_node(node, has_ingress=_runs_ingress(layout), awaits_proxies=not is_adopted)
+    return missing_from_node(node, has_ingress=_runs_ingress(layout))
 
 
 def _runs_ingress(layout: Layout) -> bool:

@@ -139,7 +139,7 @@ def test_each_file_of_a_feature_touches_the_first_area_that_the_architecture_nam
     for path in paths:
         modules = [file for file in files if is_within(file, f"h9s/{path}") and file.endswith(".py")]
         assert modules, path
-        assert [module for module in modules if areas[0] not in areas_of(module, TESTS)] == []
+        assert [module for module in modules if areas[0] not in (areas_of(module, TESTS) or ())] == []
 
 
 def test_every_subject_of_the_api_is_in_the_table_of_features():

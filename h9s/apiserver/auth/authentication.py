@@ -20,11 +20,12 @@ from h9s.api.access.tokens import ISSUER
 from h9s.apiserver.auth.attributes import Attributes
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.impersonation import impersonated, permissions_for
+from h9s.apiserver.auth.released_clients import USER_NAME_KEY, USER_ROLE_KEY, named_user
 from h9s.apiserver.auth.tokens import Token, Tokens
 from h9s.apiserver.auth.user_info import USER_ROLES
 from h9s.apiserver.auth.users import Users
 from h9s.apiserver.oidc.setting import CurrentProvider
-from h9s.client.connection.transport import DELEGATION_KEY, USER_NAME_KEY, USER_ROLE_KEY
+from h9s.client.connection.transport import DELEGATION_KEY
 from h9s.clock import Clock, SystemClock
 from h9s.errors import ForbiddenError, InvalidError, UnauthenticatedError
 from h9s.monitoring.certificates import CertificateInfo
@@ -260,7 +261,7 @@ def _only_impersonates(delegation: Delegation) -> bool:
 
 
 def _delegation_of(metadata: Iterable[Any]) -> Delegation | None:
-    """Return the Delegation in a call's metadata, or the user that a gateway of the previous version names.
+    """Return the Delegation in a call's metadata, or the user that a released client names there.
     Raises UnauthenticatedError."""
     found = sorted((key, value) for key, value in metadata if key in _KEYS)
     if not found:
@@ -269,8 +270,8 @@ def _delegation_of(metadata: Iterable[Any]) -> Delegation | None:
     try:
         if keys.count(DELEGATION_KEY) == 1:
             return Delegation.FromString(found[0][1])
-        if keys == (USER_NAME_KEY, USER_ROLE_KEY) and all(value for _, value in found):
-            return Delegation(name=found[0][1].decode(), role=found[1][1].decode())
+        if (user := named_user(found)) is not None:
+            return user
     except (DecodeError, UnicodeDecodeError) as error:
         raise UnauthenticatedError("the user in the call's metadata cannot be decoded") from error
     raise UnauthenticatedError(

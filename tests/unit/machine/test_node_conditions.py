@@ -49,11 +49,11 @@ def test_an_ingress_counts_only_where_it_is_to_run():
     assert missing_from_node(node_with_conditions(IngressControllerReady="Unknown"), has_ingress=False) == ""
 
 
-def test_under_a_leader_that_reports_no_proxies_a_ready_node_is_enough():
-    adopted = core_pb2.Node()
-    adopted.status.conditions.add(type="Ready", status="True")
-    assert missing_from_node(adopted, has_ingress=False) == "its node to report ServiceProxyReady"
-    assert missing_from_node(adopted, has_ingress=True, awaits_proxies=False) == ""
+def test_a_ready_node_is_enough_if_no_proxy_is_awaited():
+    ready = core_pb2.Node()
+    ready.status.conditions.add(type="Ready", status="True")
+    assert missing_from_node(ready, has_ingress=False) == "its node to report ServiceProxyReady"
+    assert missing_from_node(ready, has_ingress=True, awaits_proxies=False) == ""
 
 
 def test_a_probe_is_awaited_and_no_finding():
