@@ -16,7 +16,7 @@ from h9s.gateway.negotiation import JSON
 from h9s.gateway.request import split_path
 from h9s.gateway.resources import OWN_RESOURCES, RESOURCES, Resource
 from h9s.gateway.status import StatusError, bad_request, unknown_path
-from h9s.gateway.streams.upgrades import TOKEN_PROTOCOL
+from h9s.gateway.streams.protocol_switches import TOKEN_PROTOCOL
 from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
 
 _CONFIGURATION_PATH, _KEYS_PATH = "/.well-known/openid-configuration", "/openid/v1/jwks"

@@ -16,7 +16,7 @@ from aiohttp import web
 
 from h9s.gateway.request import split_path
 from h9s.gateway.status import StatusError
-from h9s.gateway.streams.upgrades import TOKEN_PROTOCOL
+from h9s.gateway.streams.protocol_switches import TOKEN_PROTOCOL
 
 _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?")
 #: The WebSocket library of Go needs an origin, and Kubernetes' own programs give it this one.

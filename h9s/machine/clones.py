@@ -21,18 +21,18 @@ from h9s.diagnosis.verdict import Verdict, fault
 from h9s.errors import RefusedError, UsageError, usage_error_from_os
 from h9s.files.durable import replace_file, sync_paths, write_private
 from h9s.machine import systemd
-from h9s.machine.checks.servers import (
+from h9s.machine.configuration_file import save_options
+from h9s.machine.identity import SERVER, MachineIdentity, Role, require_valid_name
+from h9s.machine.joining.tokens import read_token, require_token
+from h9s.machine.own_address import address_file
+from h9s.machine.pace import slowness
+from h9s.machine.server_calls import (
     ANSWER_SECONDS,
     ask_servers,
     client_configs,
     load_client_config,
     open_client,
 )
-from h9s.machine.configuration_file import save_options
-from h9s.machine.identity import SERVER, MachineIdentity, Role, require_valid_name
-from h9s.machine.joining.tokens import read_token, require_token
-from h9s.machine.own_address import address_file
-from h9s.machine.pace import slowness
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine_parts.layout import HOWBELET, PROXY, Layout
 from h9s.machine_parts.settings import load_settings

@@ -18,8 +18,8 @@ from h9s.config import ClientConfig
 from h9s.errors import H9sError, RefusedError
 from h9s.files.durable import replace_file
 from h9s.kubelet.replication import support
-from h9s.machine.checks.servers import open_client
 from h9s.machine.pace import await_on_this_machine
+from h9s.machine.server_calls import open_client
 from h9s.machine_parts.layout import Layout
 from h9s.machine_parts.settings import MachineSettings
 

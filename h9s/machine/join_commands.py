@@ -14,10 +14,10 @@ from h9s.client.retry import RetryPolicy
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import H9sError, UsageError
-from h9s.machine.checks.servers import open_client
 from h9s.machine.identity import WORKER, MachineIdentity
 from h9s.machine.joining.addresses import find_address
 from h9s.machine.own_settings import shared_settings
+from h9s.machine.server_calls import open_client
 from h9s.machine_parts.layout import DEFAULT_BASE_PORT, Layout, Ports
 from h9s.machine_parts.settings import MachineSettings
 from h9s.network import wireguard

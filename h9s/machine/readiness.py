@@ -16,10 +16,10 @@ from h9s.errors import H9sError, RefusedError
 from h9s.machine import clones
 from h9s.machine.checks.cluster_network import ignored_settings, read_network
 from h9s.machine.checks.node_conditions import missing_from_node, node_findings
-from h9s.machine.checks.servers import open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.own_address import address_file
 from h9s.machine.pace import await_on_this_machine
+from h9s.machine.server_calls import open_client
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine_parts.layout import HOWBELET, INGRESS, Layout
 from h9s.machine_parts.probes import missing_gateway

@@ -20,7 +20,6 @@ from h9s.machine.backups.from_target import TargetBackup
 from h9s.machine.checks.engine import ask_engine, engine_address, without_live_restore
 from h9s.machine.checks.finding import refuse
 from h9s.machine.checks.preflight import ingress_findings, uses_engine
-from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.configuration_file import save_options
 from h9s.machine.docker_settings import DAEMON_JSON, enable_live_restore, may_enable
 from h9s.machine.firewall.commands import open_firewalls
@@ -30,6 +29,7 @@ from h9s.machine.join_commands import introduction
 from h9s.machine.joining.tokens import JoinTokens
 from h9s.machine.pace import await_on_this_machine, slowness
 from h9s.machine.readiness import await_gateway, await_ready
+from h9s.machine.server_calls import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.service import StartRequest, run
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.takeover.replacement import await_replacement

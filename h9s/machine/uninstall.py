@@ -44,11 +44,11 @@ from h9s.kubelet.kernel.linux_mounts import unmount_nfs
 from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.machine import clones, docker_settings, systemd, volume_copies
 from h9s.machine.checks.engine import engine_address
-from h9s.machine.checks.servers import client_configs, load_client_config
 from h9s.machine.firewall.commands import installed_firewalls, withdraw
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.pace import slowness
+from h9s.machine.server_calls import client_configs, load_client_config
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.supervisor.stop_pods import stop_pods
 from h9s.machine_parts.kubeconfigs.user_context import UserContext

@@ -15,10 +15,10 @@ from h9s.errors import H9sError, NotLeaderError, TimeoutExpiredError, Unavailabl
 from h9s.raft.environment import Environment, ReplicaIdentity, ReplicaStorage
 from h9s.raft.errors import RemovedError
 from h9s.raft.group_commit import GroupCommit, OnOutcome, Proposal
+from h9s.raft.housekeeping import Housekeeping
 from h9s.raft.latency import RecentLatency
 from h9s.raft.log.disk_worker import DiskThread
 from h9s.raft.log.entries import decode_entry
-from h9s.raft.maintenance import Maintenance
 from h9s.raft.members.administration import Administration
 from h9s.raft.members.configuration import Configuration, initial_configuration
 from h9s.raft.members.membership import Membership
@@ -93,12 +93,12 @@ class ReplicatedStore:
             clock=environment.clock,
             loop=environment.loop,
         )
-        self._maintenance = Maintenance(self.node, self.machine, self._groups, storage, settings)
+        self._housekeeping = Housekeeping(self.node, self.machine, self._groups, storage, settings)
 
     async def start(self) -> None:
         """Join the cluster."""
         self.node.start()
-        self._maintenance.start()
+        self._housekeeping.start()
 
     async def stop(self, *, transfer_leadership: bool = True) -> None:
         """Leave the cluster. Writers that still wait are told that the outcome is open.
@@ -117,11 +117,11 @@ class ReplicatedStore:
             self.node.journal.join()
             self.node.journal.mark_synced()
         self._disk_worker.close()
-        self._maintenance.stop()
+        self._housekeeping.stop()
         self._reject_pending()
         self.node.background.cancel()
         self._groups.abandon(UnavailableError("this replica is shutting down"))
-        self._maintenance.archiver.close()
+        self._housekeeping.archiver.close()
 
     async def _transfer_leadership(self, successor: str, *, until_known: bool = True) -> bool:
         """Transfer the leadership after the entries in flight are committed. Return whether that
@@ -163,7 +163,7 @@ class ReplicatedStore:
         return self.machine.history.oldest_recent_revision
 
     async def read_history(self, work: Callable[[HistoryView], T]) -> T:
-        past = self._maintenance.archiver.history_view
+        past = self._housekeeping.archiver.history_view
         return cast("T", await self.node.environment.run_off_loop(lambda: work(past)))
 
     def view(self, revision: int = 0) -> View:
@@ -220,13 +220,13 @@ class ReplicatedStore:
     def _require_disk_space(self, transaction: log_pb2.Transaction) -> None:
         """Raise DiskFullError if the disk has no space for the transaction, unless it is a retry of one that
         was done."""
-        disk = self._maintenance.disk
+        disk = self._housekeeping.disk
         if disk is None or not self.node.role.ready:
             return
         refusal = disk.refusal(transaction, self.machine.view(), replica_id=self.replica_id)
         if not refusal:
             return
-        self._maintenance.check_disk_space()
+        self._housekeeping.check_disk_space()
         if self._is_transferring:
             return
         request_id = transaction.request_id
@@ -307,7 +307,7 @@ class ReplicatedStore:
 
     def usage(self) -> cluster_pb2.Usage:
         """Return how much is used of everything that is limited."""
-        return self._maintenance.usage()
+        return self._housekeeping.usage()
 
     def status(self) -> cluster_pb2.ClusterStatusResponse:
         return status_of(self._identity, self.node, self.machine, self.usage())

@@ -21,9 +21,9 @@ from h9s.gateway.aggregation.connections import Connections
 from h9s.gateway.authentication import check
 from h9s.gateway.status import StatusError, bad_request
 from h9s.gateway.streams.byte_streams import run_with
+from h9s.gateway.streams.protocol_switches import wanted_upgrade
 from h9s.gateway.streams.proxy.destinations import unavailable
 from h9s.gateway.streams.proxy.relay import forwarded_headers, relay, request_head
-from h9s.gateway.streams.upgrades import wanted_upgrade
 
 #: The time limit until the response begins.
 _ANSWER_SECONDS = 60.0

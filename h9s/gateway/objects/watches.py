@@ -47,7 +47,7 @@ from h9s.gateway.request import ApiRequest
 from h9s.gateway.resources import Resource
 from h9s.gateway.responses import add_warnings, chunks, drain
 from h9s.gateway.status import StatusError, status_of
-from h9s.gateway.streams.upgrades import require_protocol_beside_token, websocket_protocols
+from h9s.gateway.streams.protocol_switches import require_protocol_beside_token, websocket_protocols
 
 BOOKMARK_SECONDS = 20.0
 INITIAL_EVENTS_END = {"k8s.io/initial-events-end": "true"}

@@ -17,7 +17,7 @@ from typing import Any
 from h9s.client.http.streams import CHUNK_BYTES
 from h9s.concurrency.time_limit import is_set_within
 from h9s.gateway.streams.byte_streams import ProtocolError, running
-from h9s.gateway.streams.upgrades import WebSocket
+from h9s.gateway.streams.protocol_switches import WebSocket
 
 logger = logging.getLogger(__name__)
 

@@ -15,7 +15,7 @@ from h9s.errors import FieldError, H9sError, InvalidError
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import StatusError, bad_request, invalid
 from h9s.gateway.streams.byte_streams import ProtocolError, discard, until_first_ends
-from h9s.gateway.streams.upgrades import WebSocket, wanted_upgrade
+from h9s.gateway.streams.protocol_switches import WebSocket, wanted_upgrade
 
 logger = logging.getLogger(__name__)
 

@@ -19,8 +19,8 @@ from h9s.gateway.status import bad_request
 from h9s.gateway.streams.byte_streams import ProtocolError, copy, run_with, running, until_first_ends
 from h9s.gateway.streams.channels import Channel, WebSocketChannels
 from h9s.gateway.streams.pod_calls import check, connect, parse_port
+from h9s.gateway.streams.protocol_switches import WebSocket, accept_spdy, header_values, wanted_upgrade
 from h9s.gateway.streams.spdy import SpdyConnection
-from h9s.gateway.streams.upgrades import WebSocket, accept_spdy, header_values, wanted_upgrade
 
 logger = logging.getLogger(__name__)
 

@@ -18,8 +18,8 @@ from h9s.gateway.status import bad_request
 from h9s.gateway.streams.byte_streams import ProtocolError, run_with
 from h9s.gateway.streams.channels import V5, Channel, WebSocketChannels
 from h9s.gateway.streams.pod_calls import check
+from h9s.gateway.streams.protocol_switches import WebSocket, accept_spdy, wanted_upgrade
 from h9s.gateway.streams.spdy import SpdyConnection
-from h9s.gateway.streams.upgrades import WebSocket, accept_spdy, wanted_upgrade
 
 _SPDY_PROTOCOLS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
 _WEBSOCKET_PROTOCOLS = (V5, *_SPDY_PROTOCOLS, "v4.base64.channel.k8s.io", "base64.channel.k8s.io")

@@ -14,6 +14,7 @@ from h9s.client.http.streams import CHUNK_BYTES, ByteStream
 from h9s.concurrency.time_limit import time_limit
 from h9s.gateway.streams.byte_streams import ProtocolError, discard
 from h9s.gateway.streams.channels import Channel, Multiplexer
+from h9s.gateway.streams.protocol_switches import CLOSE_SECONDS
 from h9s.gateway.streams.spdy_frames import (
     DICTIONARY,
     Frame,
@@ -22,7 +23,6 @@ from h9s.gateway.streams.spdy_frames import (
     control_frame,
     data_frame,
 )
-from h9s.gateway.streams.upgrades import CLOSE_SECONDS
 
 #: Open at a time. A forwarded connection takes two.
 MAX_STREAMS = 2048

@@ -11,9 +11,9 @@ from h9s.api.cluster.components import READY
 from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.machine_files import MachineFiles
-from h9s.machine.checks.servers import ServerAnswer
 from h9s.machine.joining.addresses import HostAddress, host_addresses, is_usable
 from h9s.machine.own_address import OwnAddress
+from h9s.machine.server_calls import ServerAnswer
 from h9s.network.local_address import is_local
 from h9s.virtual_ip.address_check import virtual_ip_error
 

@@ -10,7 +10,7 @@ from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.clocks import clock_findings
 from h9s.machine.checks.connections import REFUSED, SILENT
 from h9s.machine.checks.finding import elsewhere
-from h9s.machine.checks.servers import ServerAnswer
+from h9s.machine.server_calls import ServerAnswer
 
 
 def connection_finding(error: str, *, port: str, tls: str) -> Verdict:

@@ -52,7 +52,10 @@ from h9s.machine.checks.node_conditions import node_findings, old_node_findings
 from h9s.machine.checks.preflight import ingress_findings
 from h9s.machine.checks.python import check_python
 from h9s.machine.checks.replica_data import read_replica_data, replica_data_findings
-from h9s.machine.checks.servers import (
+from h9s.machine.checks.supervised import hang_findings, last_lines, read_log, restarting, supervised_findings
+from h9s.machine.launchers import own_version
+from h9s.machine.pace import slowness
+from h9s.machine.server_calls import (
     ANSWER_SECONDS,
     ServerAnswer,
     ask_servers,
@@ -61,9 +64,6 @@ from h9s.machine.checks.servers import (
     open_client,
     replacement,
 )
-from h9s.machine.checks.supervised import hang_findings, last_lines, read_log, restarting, supervised_findings
-from h9s.machine.launchers import own_version
-from h9s.machine.pace import slowness
 from h9s.machine_parts.layout import APISERVER, GATEWAY, MACHINE_CONTROLLER
 from h9s.machine_parts.probes import missing_gateway
 from h9s.network.local_address import is_local

@@ -8,8 +8,8 @@ from pathlib import Path
 from h9s.errors import UsageError
 from h9s.local_cluster.layout import HOST, Layout
 from h9s.local_cluster.manager import existing_cluster
-from h9s.machine.checks.servers import ANSWER_SECONDS
 from h9s.machine.pace import slowness
+from h9s.machine.server_calls import ANSWER_SECONDS
 from h9s.machine_parts.probes import fetch
 
 

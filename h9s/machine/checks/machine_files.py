@@ -10,9 +10,9 @@ from typing import TypeVar
 from h9s.apiserver.settings import Settings
 from h9s.config import ClientConfig
 from h9s.errors import H9sError
-from h9s.machine.checks.servers import client_configs, load_client_config
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.own_address import OwnAddress, address_file
+from h9s.machine.server_calls import client_configs, load_client_config
 from h9s.machine.supervisor.state import SupervisorState, load_supervisor
 from h9s.machine_parts.layout import APISERVER, Layout
 from h9s.machine_parts.settings import MachineSettings, load_settings

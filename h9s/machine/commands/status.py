@@ -38,7 +38,9 @@ from h9s.machine.checks.processes import (
     find_supervised,
     runs_supervisor,
 )
-from h9s.machine.checks.servers import (
+from h9s.machine.identity import SERVER, MachineIdentity
+from h9s.machine.pace import slowness
+from h9s.machine.server_calls import (
     ANSWER_SECONDS,
     ask_servers,
     client_configs,
@@ -47,8 +49,6 @@ from h9s.machine.checks.servers import (
     open_client,
     replacement,
 )
-from h9s.machine.identity import SERVER, MachineIdentity
-from h9s.machine.pace import slowness
 from h9s.machine.supervisor.state import SupervisorState, load_supervisor
 from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.presentation.columns.nodes import node_status

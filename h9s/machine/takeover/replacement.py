@@ -7,9 +7,9 @@ from functools import partial
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
-from h9s.machine.checks.servers import find_leader, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.pace import await_on_this_machine
+from h9s.machine.server_calls import find_leader, open_client
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.upgrade.readiness import missing_components, missing_replica
 from h9s.machine_parts.layout import HOWBELET, Layout

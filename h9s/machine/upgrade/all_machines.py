@@ -13,7 +13,7 @@ from h9s.client.machines.maintenance_plans import restart_sequence
 from h9s.concurrency.time_limit import time_limit
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError
-from h9s.machine.checks.servers import find_leader
+from h9s.machine.server_calls import find_leader
 from h9s.machine.upgrade.lease import reserved_for_upgrades
 from h9s.machine.upgrade.upgrade_request import (
     Answer,

@@ -13,10 +13,10 @@ from h9s.client.client import Client
 from h9s.clock import Clock, SystemClock
 from h9s.errors import H9sError, RefusedError, TimeoutExpiredError, UnavailableError, UsageError
 from h9s.machine import environment, systemd
-from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.identity import SERVER, MachineIdentity
 from h9s.machine.installation import Installation
 from h9s.machine.pace import await_on_this_machine
+from h9s.machine.server_calls import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine.upgrade import compatibility
 from h9s.machine.upgrade.installed import InstalledVersions

@@ -6,7 +6,7 @@ import asyncio
 
 from h9s._pb.cluster_pb2 import ClusterStatusResponse
 from h9s.client.client import Client
-from h9s.machine.checks.servers import find_leader
+from h9s.machine.server_calls import find_leader
 from h9s.machine.upgrade.readiness import restart_problem
 
 #: A healthy server also lags for a moment, after a burst of writes or when the leader has just changed.

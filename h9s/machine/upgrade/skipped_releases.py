@@ -14,8 +14,8 @@ from h9s.api.cluster.releases import HOW_TO_GO_ON, PREVIOUS_LEVEL, PREVIOUS_VERS
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.errors import RefusedError
-from h9s.machine.checks.servers import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.installation import Installation
+from h9s.machine.server_calls import client_configs, find_leader, load_client_config, open_client
 from h9s.machine.supervisor.state import load_supervisor
 from h9s.machine_parts.layout import Layout
 

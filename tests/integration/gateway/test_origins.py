@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from h9s.gateway.streams.upgrades import TOKEN_PROTOCOL
+from h9s.gateway.streams.protocol_switches import TOKEN_PROTOCOL
 from tests.integration.gateway.objects import MAPS, config_map
 
 OTHER = "https://elsewhere.example"

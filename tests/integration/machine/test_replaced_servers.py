@@ -19,11 +19,11 @@ from h9s.config import ClientConfig
 from h9s.errors import ForbiddenError, H9sError, RefusedError
 from h9s.kubelet.rpc.peers import peer_channel
 from h9s.machine.backups.restore import restore
-from h9s.machine.checks.servers import client_configs
 from h9s.machine.commands.status import ask_cluster
 from h9s.machine.identity import MachineIdentity
 from h9s.machine.joining.worker import join_as_worker
 from h9s.machine.readiness import await_ready
+from h9s.machine.server_calls import client_configs
 from h9s.machine.state_snapshots.create import create_state_snapshot
 from h9s.machine_parts.layout import APISERVER, HOWBELET, MACHINE_CONTROLLER, SCHEDULER
 from tests.integration.machine.machines import OUTSIDE, TOKENS, client_of, incarnations, set_up

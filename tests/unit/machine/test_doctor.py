@@ -26,9 +26,9 @@ from h9s.machine.checks.disks import DiskFacts, disk_findings, measure_disk
 from h9s.machine.checks.examination import examine
 from h9s.machine.checks.finding import Check
 from h9s.machine.checks.machine_files import read_machine_files
-from h9s.machine.checks.servers import ServerAnswer, cluster_view, load_client_config
 from h9s.machine.checks.supervised import last_lines, restarting, supervised_findings
 from h9s.machine.commands.doctor import has_failed, lines_of
+from h9s.machine.server_calls import ServerAnswer, cluster_view, load_client_config
 from h9s.machine.supervisor.state import ComponentState, SupervisorState
 from h9s.machine_parts.layout import Layout
 from h9s.pki import ROLE_NODE, create_ca, issue

@@ -10,10 +10,10 @@ from h9s.errors import UsageError
 from h9s.machine import own_address
 from h9s.machine.checks.addresses import lost_address, separation
 from h9s.machine.checks.machine_files import MachineFiles
-from h9s.machine.checks.servers import ServerAnswer
 from h9s.machine.identity import SERVER, WORKER, MachineIdentity
 from h9s.machine.joining.addresses import HostAddress
 from h9s.machine.own_address import OwnAddress, settle_address
+from h9s.machine.server_calls import ServerAnswer
 from h9s.machine_parts.layout import Layout
 from h9s.machine_parts.settings import MachineSettings
 

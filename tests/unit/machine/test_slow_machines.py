@@ -11,8 +11,7 @@ from h9s._pb import cluster_pb2
 from h9s.clock import LoopClock, SystemClock
 from h9s.config import ClientConfig
 from h9s.errors import TimeoutExpiredError
-from h9s.machine import pace, start
-from h9s.machine.checks import servers
+from h9s.machine import pace, server_calls, start
 from h9s.machine.checks.engine import ask_engine, engine_findings
 from h9s.machine.joining import first_server
 from h9s.machine_parts.layout import Layout
@@ -79,17 +78,17 @@ async def test_a_server_that_takes_connections_is_asked_again_with_more_time(mon
         closed.bind(("127.0.0.1", 0))
         absent = f"127.0.0.1:{closed.getsockname()[1]}"
         config = ClientConfig((mute, absent), b"", b"", b"")
-        async with servers.open_client(config, clock=SystemClock(), name="test") as client:
+        async with server_calls.open_client(config, clock=SystemClock(), name="test") as client:
             monkeypatch.setattr(client, "cluster_status", status)
-            answers = await servers.ask_servers(client, timeout=1)
-            leader = await servers.find_leader(client, [mute])
+            answers = await server_calls.ask_servers(client, timeout=1)
+            leader = await server_calls.find_leader(client, [mute])
     assert [answer.error for answer in answers] == ["", "no answer"]
     assert leader == answers[0].status
 
 
 @pytest.mark.parametrize(("told", "ahead"), [(100, 0), (108, 0), (90, 10), (120, -12)])
 def test_a_slow_answer_is_no_wrong_clock(told, ahead):
-    assert servers.least_ahead(told, before=100, after=108) == ahead
+    assert server_calls.least_ahead(told, before=100, after=108) == ahead
 
 
 @pytest.mark.parametrize(("factors", "seconds"), [([1], 90), ([1, 1, 5, 2], 450)])

@@ -14,10 +14,10 @@ from h9s.client.http.tls import TlsStream
 from h9s.errors import NotFoundError, RefusedError, UnavailableError
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.streams.pod_calls import connect
+from h9s.gateway.streams.protocol_switches import wanted_upgrade
 from h9s.gateway.streams.proxy.destinations import find_destination, unavailable
 from h9s.gateway.streams.proxy.links import LinkRewriter
 from h9s.gateway.streams.proxy.relay import forwarded_headers, relay, request_head
-from h9s.gateway.streams.upgrades import wanted_upgrade
 from h9s.syntax.addresses import format_address
 
 #: A larger page passes with its links as they are.

@@ -14,7 +14,7 @@ from h9s.client.http.streams import CHUNK_BYTES
 from h9s.gateway.bodies import send_continue
 from h9s.gateway.status import bad_request
 from h9s.gateway.streams.byte_streams import copy, run_with, until_first_ends
-from h9s.gateway.streams.upgrades import RawConnection, wanted_upgrade, websocket_protocols
+from h9s.gateway.streams.protocol_switches import RawConnection, wanted_upgrade, websocket_protocols
 
 #: Changes the headers of a response. It may read the start of the body, and returns what to send for it.
 Rewrite = Callable[[CIMultiDict[str], Exchange], Awaitable[bytes]]

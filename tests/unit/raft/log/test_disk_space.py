@@ -83,7 +83,7 @@ async def test_with_full_disks_the_leader_accepts_deletes_and_retries():
     leader = cluster.leader
     disk, others = Disk(5000), Disk(5000)
     for store in cluster.stores.values():
-        store._maintenance.disk = disk.space if store is leader else others.space
+        store._housekeeping.disk = disk.space if store is leader else others.space
     write = put(b"v")
     write.request_id.CopyFrom(api_pb2.RequestId(nonce=bytes(16), issued_at_ms=1_700_000_000_000))
     first = await leader.propose(write, timeout=5)

@@ -17,7 +17,7 @@ async def test_what_was_written_before_a_restart_counts_too():
         for number in range(4):
             await cluster.leader.propose(put(f"{life}-{number}", bytes(1000)), timeout=1)
         await asyncio.sleep(1)
-        assert (cluster.leader._maintenance._snapshots.latest() is not None) == (life == 2)
+        assert (cluster.leader._housekeeping._snapshots.latest() is not None) == (life == 2)
         await cluster.crash("r1")
         await cluster.start("r1")
         await cluster.settle()

@@ -62,7 +62,7 @@ async def test_a_snapshot_without_enough_space_is_postponed(monkeypatch):
     await asyncio.sleep(5)
     assert cluster.failures == []
     assert all(
-        store.node.journal.size_bytes and store._maintenance._snapshots.infos()
+        store.node.journal.size_bytes and store._housekeeping._snapshots.infos()
         for store in cluster.stores.values()
     )
 

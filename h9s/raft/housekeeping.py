@@ -18,7 +18,7 @@ from h9s.raft.snapshots.log_compaction import LogCompaction
 from h9s.store.state_machine import StateMachine
 
 
-class Maintenance:
+class Housekeeping:
     """The timers of one replica, and the parts that they drive."""
 
     def __init__(
