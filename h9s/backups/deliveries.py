@@ -1,8 +1,9 @@
 """Chooses the nodes and storage classes that get the data of a restore. Pure.
 
-The invariant: data that pods use together goes to one node, on which those pods could run. As far as the
-nodes allow, what was on one node stays together and what was apart stays apart, so that the pods' affinities
-hold again. A choice that an earlier attempt has made is never changed.
+The invariant: data that pods use together goes to one node. Unless the user has named that node, it is one on
+which those pods could run. As far as the nodes allow, what was on one node stays together and what was apart
+stays apart, so that the pods' affinities hold again. A ClaimRestore of an earlier attempt keeps its node and
+its class.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Decides what a backup has to take, which node takes it, and what it leaves out. Pure.
 
-The invariant: no volume is left out in silence. Each is among the backup's parts, with a problem if it cannot
-be taken now, or is named with a reason among what the backup does not cover.
+The invariant: no volume that may have an application's data is left out in silence. Each is among the
+backup's parts, with a problem if it cannot be taken now, or is named with a reason among what the backup does
+not cover.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Looks after one target: opens it, mirrors its backups as objects, and makes, tries and removes them.
 
-The invariants: one backup is made at a time, with at most one trial restore beside it. Nothing is removed
+The invariants: one backup is made at a time, with at most one trial restore beside it. No data is removed
 while either runs or a restore reads the target, and nothing that another cluster has stored is ever removed.
 """
 

@@ -1,7 +1,7 @@
 """Decides which objects a restore of a namespace, a stack or a claim wants, and in which form. Pure.
 
 `select` chooses the objects, and `renewed` gives each its form. The invariant for a copy (`--as`): it takes
-nothing from the original, and does not write to its data. An object that would is adapted or left out, and
+nothing from the original, and does not write to its files. An object that would is adapted or left out, and
 the plan says so.
 """
 

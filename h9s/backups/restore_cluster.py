@@ -1,7 +1,7 @@
 """Restores all the data that a cluster has lost. Its objects exist already.
 
-The invariant: no pod starts on a folder that should have been filled, and no application that cannot be
-restored keeps the others down. So a failure is only noted, and the restore goes on in this order:
+The invariant: no pod starts on a folder that still lacks its files, and no application that cannot be
+restored keeps the others down. So a part that fails is only noted, and the restore goes on in this order:
 
 1. Load the images, so that pods find them as soon as their volumes are there.
 2. Restore the claims, on all nodes at once. Those that pods use together are bound together.

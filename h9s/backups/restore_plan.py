@@ -5,7 +5,7 @@ Two invariants protect the user's data:
 - A user's object, or a claim's data, is replaced only through `_may_replace`, which lists it in
   `replaced`, so that the restore can be refused unless the user has asked for that.
 - No pod starts on an empty volume or folder in place of data that the backup should have had. Such data is
-  listed in `missing`.
+  listed in `missing`, unless the user accepts what a folder has (`--keep-existing`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Decides which pods of a node are marked not ready, evicted or deleted, and when. Pure.
 
-The invariant: a pod is removed without a grace period only if its node has been deleted. On any other node it
-may still be running, so an eviction only asks it to stop. Each commit also fails if the node has changed, so
-no pod is evicted from a node that has just become ready.
+The invariant: this controller removes a pod without a grace period only if its node has been deleted. On any
+other node it may still be running, so an eviction only asks it to stop. Each commit also fails if the node
+has changed, so no pod is evicted from a node that has just become ready.
 
 A pod is evicted at the earliest of three times:
 
@@ -11,8 +11,8 @@ A pod is evicted at the earliest of three times:
 - when its howbelet has given it up for too long, because the container runtime is away
   (`_given_up_eviction`). The node's other pods are not affected by that.
 
-A pod that no other node could run is not evicted for its node's state: that would only restart it when the
-node is back.
+A pod that no other node could run is not evicted for its node's state, unless the machine shuts down. That
+would only restart it when the node is back.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Chooses pods of lower priority whose end makes room for a pod that fits nowhere.
 
-The invariants: every victim has a lower priority than the pod, the pod fits once the victims have gone, and a
-disruption budget is broken only if no other node would do.
+The invariants: every victim has a lower priority than the pod, and the pod fits once the victims and the pods
+that are leaving anyway have gone. A disruption budget is broken only if the trial of every node breaks one,
+or finds no room.
 
 The search has four steps:
 
@@ -9,7 +10,7 @@ The search has four steps:
 2. Try the nodes in that order (`_victims`). As in Kubernetes, a trial takes away all pods that may go, and
    then puts back as many as possible: first those that a budget protects, then the most important.
 3. Stop when the next estimate is worse than the best trial, since no later node can be better. `_Harm`
-   defines what is better.
+   defines what is better. Also stop when `_ENOUGH_CANDIDATES` nodes would do, and the best breaks no budget.
 4. Name the pods on whose health the victims' budgets rely (`_staying`), so that the commit can check them.
 """
 

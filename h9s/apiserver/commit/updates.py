@@ -1,7 +1,7 @@
 """Adds the verbs UPDATE, UPDATE_STATUS and UPDATE_OWNERS to a transaction. Pure.
 
 An update is built, mutated, validated, admitted and stored, in this order. So a caller is authorized before
-any webhook sees its object, and whatever a webhook has changed is validated like the rest.
+any webhook sees its object, and whatever a mutating webhook has changed is validated like the rest.
 """
 
 from __future__ import annotations

@@ -58,8 +58,8 @@ class ObservedJob:
 def decide(observed: ObservedJob) -> Decision:
     """Return the next commit for a Job.
 
-    A Job that has ended only lets its pods go. Any other first settles which pods are its own, in commits of
-    their own, so that it never counts or replaces a pod that is somebody else's.
+    A Job that has ended lets its pods go, and may then expire. Any other first settles which pods are its
+    own, in separate commits, so that it never counts or replaces a pod that is somebody else's.
     """
     job = observed.job
     if is_managed_elsewhere(job):

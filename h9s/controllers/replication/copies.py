@@ -1,9 +1,10 @@
 """Decides which nodes have a volume's copies, and which is to be the primary. Pure.
 
 The invariant: no confirmed write depends on these decisions. A successor is only a wish, which the nodes
-carry out when it is safe, and a retired copy is kept until two others are current.
+carry out when it is safe. A retired copy is kept until two others are current, a new copy needs its place,
+or the volume is released.
 
-Each decision changes one thing in the record. Keeping the volume usable comes first, then letting the copies
+Each decision takes one step in the record. Keeping the volume usable comes first, then letting the copies
 reach each other, and last giving it a second copy in the right place. `next_record` has the steps.
 """
 

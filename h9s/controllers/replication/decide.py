@@ -1,8 +1,8 @@
 """Decides on one commit for a replicated volume: its record, and its volume, claim and pods. Pure.
 
-The invariant: a pod is deleted without a grace period only if the volume has left its node, so that it can
-confirm no write there any more. Every commit fails if the record has changed, so nothing is derived from a
-record that is out of date.
+The invariant: this controller deletes a pod without a grace period only if the volume has left its node, so
+that it can confirm no write there any more. A commit that follows from the record fails if the record has
+changed, so nothing is derived from one that is out of date.
 """
 
 from __future__ import annotations

@@ -80,8 +80,8 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
 def _phase_in_use(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> tuple[str, str]:
     """Return the phase and its cause for a volume that has data and a current copy.
 
-    The cases that need no person come before those that suggest promoting a copy. A primary that is silent
-    comes before all that its report says, since that report is out of date.
+    Two linked copies, and a takeover that is under way, come first, because nobody should promote a copy
+    then. After them, a silent primary comes before what its report says, since that report is out of date.
     """
     status, name = observed.record.status, primary.node_name
     if peer is not None and _is_replicating(observed, peer):

@@ -1,7 +1,7 @@
-"""Decides which pod is evicted when a resource is short, and says why. Pure.
+"""Decides which pod is evicted for a shortage or for its own disk limits, and says why. Pure.
 
-The invariant: a critical pod is never evicted, and another one only if that helps to end the shortage, or
-keeps the pod from taking what is left. `victim` has the steps.
+The invariant of a shortage: a critical pod is never evicted, and another one only if that helps to end the
+shortage, or keeps the pod from taking what is left. `victim` has the steps.
 """
 
 from __future__ import annotations

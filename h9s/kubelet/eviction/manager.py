@@ -291,7 +291,7 @@ class EvictionManager:
         return await self._evict_victim(condition)
 
     async def _evict_victim(self, condition: str) -> PodWorker | None:
-        """Evict the pod whose end helps most against the first signal that has one, and return its worker."""
+        """Evict the victim of the first signal that is short and has one, and return its worker."""
         for signal in self.reading.short(condition):
             uses = await self._uses(signal)
             # Measure again now: the kernel may have killed the largest user meanwhile, and the next in line

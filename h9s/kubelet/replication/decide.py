@@ -12,12 +12,13 @@ record that keep this true. A node adds three of its own:
 
 A decision is one action, after which the node observes the volume again. Any action may fail or be cut short
 by a crash, so no decision counts on the previous one. Each goes through the same stages, and the first stage
-that has work to do, or has to wait, ends it. A stage can therefore rely on all that come before it:
+that has work to do ends it. Stages 1 and 2 also end it when they wait, so the later ones can rely on them:
 
-1. Stop what the record does not allow (`_tend_copy`). This needs no working disk, and waits for nothing else.
+1. Stop what the record does not allow (`_tend_copy`). This needs no working disk.
 2. Create the copy, note the record, and attach the copy (`_prepare_copy`).
 3. Act in the copy's role: `_lead` on the primary, and `_follow` on its peer.
-4. Do what only concerns speed and size (`upkeep.keep_up`).
+4. Do what only concerns speed and size (`upkeep.keep_up`). This also happens while the role has to wait,
+   since a peer may be waiting for its own file to grow.
 """
 
 from __future__ import annotations
@@ -150,7 +151,7 @@ def _stop(seen: Observed) -> Step:
 def _tend_copy(seen: Observed, record: ReplicatedVolume, group: Sequence[Observed]) -> Action:
     """Return the next action that brings the node's copy into line with the record.
 
-    The cases in which the copy must not be used come first, so that no later step can keep it in use.
+    The cases in which the copy must not be used come before all steps that use it.
     """
     # The record forgets a retired copy that the node no longer has.
     for retired in record.status.retired:

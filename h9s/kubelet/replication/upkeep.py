@@ -1,7 +1,7 @@
 """Decides how a replicated volume is formatted, mounted, enlarged, compared and resynced. Pure.
 
-`decide` asks this module last, when the copy's role and its link need nothing. So nothing here changes which
-copy may be written.
+`decide` asks this module for a step last, when it has none to take now for the copy's role or its link.
+Nothing here changes which copy may be written.
 """
 
 from __future__ import annotations

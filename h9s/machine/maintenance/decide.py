@@ -8,9 +8,10 @@ It goes through these steps, from Planning to Recovering once for each machine:
     reboots:  Checking, Planning, Draining, Rebooting, Recovering
     a drill:  Checking, Planning, Probing, Cutting, Recovering, Reporting
 
-Checking and Planning change nothing, and come first so that most refusals find the cluster untouched. In some
-steps machines have to act (`asked_machines`), and the step goes on only when they have answered. All state is
-in the status, so any server that leads can take the next decision.
+Checking and Planning come first, so that most refusals find the cluster untouched: the first change is the
+cordon, in the commit that begins Draining. In some steps machines have to act (`asked_machines`), and the
+step goes on only when they have answered. All state is in the status, so any server that leads can take the
+next decision.
 """
 
 from __future__ import annotations
