@@ -24,7 +24,7 @@ def database_claim(mode="ReadWriteOnce", **spec):
     return PersistentVolumeClaim(metadata=meta("db", "default"), spec=PersistentVolumeClaimSpec(**spec))
 
 
-def level_record(**status):
+def current_record(**status):
     """Return the record `pv`, with current copies on n1 and n2, and a retired copy on n3."""
     record = new_record("pv", database_claim(), replicated_class(), "")
     fields: Any = {"epoch": 5, "primary": "n1", "link": "Open", "formatted": True} | status
@@ -36,7 +36,7 @@ def level_record(**status):
     return record
 
 
-RECORD = level_record(successor="n2")
+RECORD = current_record(successor="n2")
 VOLUME = new_volume("pv", database_claim(), replicated_class(), node())
 
 

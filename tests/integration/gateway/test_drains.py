@@ -8,7 +8,7 @@ from h9s._pb.core_pb2 import Node
 from h9s.client.objects.updates import change_status
 from h9s.client.operations import create, update_status
 from tests.builders.nodes import ready_node
-from tests.builders.replicated_volumes import VOLUME, level_record
+from tests.builders.replicated_volumes import VOLUME, current_record
 
 API = "/apis/h9s.io/v1"
 
@@ -16,7 +16,7 @@ API = "/apis/h9s.io/v1"
 @pytest.fixture
 async def record(client):
     """The volume of the claim default/db. It is current on n1 and n2, and in use on n1."""
-    made, nodes = level_record(), [ready_node("n1"), ready_node("n2")]
+    made, nodes = current_record(), [ready_node("n1"), ready_node("n2")]
     await client.commit([*map(create, (*nodes, made, VOLUME)), *map(update_status, (*nodes, made))])
     return await client.get(type(made), made.metadata.name)
 

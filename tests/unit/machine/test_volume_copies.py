@@ -15,9 +15,9 @@ from h9s.machine.installation import Installation
 from h9s.machine_parts.layout import HOWBELET, Layout
 from h9s.programs.progress import NoProgress
 from tests.builders.nodes import ready_node
-from tests.builders.replicated_volumes import NOW, level_record
+from tests.builders.replicated_volumes import NOW, current_record
 
-ALONE = replication_records.fenced(level_record(), NOW)
+ALONE = replication_records.fenced(current_record(), NOW)
 
 
 class Machine:
@@ -28,11 +28,11 @@ class Machine:
         self.installation = Installation(folder / "opt", folder / "bin")
         self.copy = self.layout.data(HOWBELET) / "replicated" / "copies" / "pv.a1"
         self.copy.mkdir(parents=True)
-        self.records, self.later, self.has_pods = [level_record()], None, True
+        self.records, self.later, self.has_pods = [current_record()], None, True
         self.client = AsyncMock(**{"list.side_effect": self._list, "__aexit__.return_value": False})
         self.client.__aenter__.return_value = self.client
         monkeypatch.setattr(
-            volume_copies, "read_notes", lambda _: {self.copy: CopyNote(record=level_record())}
+            volume_copies, "read_notes", lambda _: {self.copy: CopyNote(record=current_record())}
         )
         monkeypatch.setattr(systemd, "uninstall", lambda: None)
         monkeypatch.setattr(uninstall, "_SWITCH_SECONDS", 0.001)
@@ -58,7 +58,7 @@ def machine(tmp_path, monkeypatch):
 
 
 def test_it_leaves_after_the_switchover(machine):
-    machine.later = level_record(primary="n2")
+    machine.later = current_record(primary="n2")
     machine.uninstall()
     assert not machine.copy.exists()
 

@@ -1,4 +1,4 @@
-"""`howbectl volume` orders the work, and tells how it has ended."""
+"""`howbectl volume` requests snapshots and restores, and tells how they have ended."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from h9s.raft.snapshots.inspection import inspect
 from h9s.raft.snapshots.new_log import create_log
 from h9s.store.state_snapshot import with_revision_gap
 from tests.builders.nodes import node, ready_node
-from tests.builders.replicated_volumes import NOW, RECORD, VOLUME, database_claim, level_record
+from tests.builders.replicated_volumes import NOW, RECORD, VOLUME, current_record, database_claim
 from tests.unit.apiserver.support import SEED, CommitPath
 
 
@@ -48,11 +48,11 @@ def test_a_new_log_has_restored_records_in_a_new_version(world, tmp_path):
 
 
 def test_a_record_in_use_is_not_released_deleted_or_taken_back(world):
-    released = level_record()
+    released = current_record()
     released.spec.released = True
     # It stays while its claim is bound.
     world.commit(delete(VOLUME))
-    for operation in (update(released), delete(RECORD), update_status(level_record(epoch=4))):
+    for operation in (update(released), delete(RECORD), update_status(current_record(epoch=4))):
         with pytest.raises(RefusedError, match='ReplicatedVolume "pv"'):
             world.commit(operation)
 

@@ -10,7 +10,7 @@ from h9s.client.nodes.drain_selection import DrainOptions, select_pods
 from h9s.errors import ForbiddenError, TooManyDisruptionsError
 from tests.builders.nodes import ready_node, reported_node
 from tests.builders.pods import reported_pod
-from tests.builders.replicated_volumes import level_record
+from tests.builders.replicated_volumes import current_record
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 
@@ -149,10 +149,10 @@ def test_one_refused_eviction_does_not_stop_the_others(cluster: FakeCluster, how
 def test_volumes_switch_over_before_the_node_counts_as_drained(
     cluster: FakeCluster, howbectl: Howbectl
 ) -> None:
-    for each in (ready_node("n1"), ready_node("n2"), level_record()):
+    for each in (ready_node("n1"), ready_node("n2"), current_record()):
         cluster.put(each)
     assert "timed out waiting for replicated volumes" in howbectl("drain n1 --timeout 50ms").stderr
-    cluster.put(level_record(primary="n2"))
+    cluster.put(current_record(primary="n2"))
     result = howbectl("drain n1")
     assert result.lines == ["node/n1 already cordoned", "node/n1 drained"]
     assert "while n1 is off, these claims have one copy: default/db" in result.stderr
@@ -161,13 +161,13 @@ def test_volumes_switch_over_before_the_node_counts_as_drained(
 def test_the_volume_of_a_pod_that_stays_is_not_awaited(cluster: FakeCluster, howbectl: Howbectl) -> None:
     agent = owned("agent", kind="DaemonSet")
     agent.spec.volumes.add(name="data").persistent_volume_claim.claim_name = "db"
-    for each in (ready_node("n1"), ready_node("n2"), level_record(), agent):
+    for each in (ready_node("n1"), ready_node("n2"), current_record(), agent):
         cluster.put(each)
     assert howbectl("drain n1 --ignore-daemonsets --timeout 30s").exit_code == 0
 
 
 def test_the_last_usable_copy_needs_an_option(cluster: FakeCluster, howbectl: Howbectl) -> None:
-    for each in (ready_node("n1"), ready_node("n2"), level_record(), owned("a")):
+    for each in (ready_node("n1"), ready_node("n2"), current_record(), owned("a")):
         cluster.put(each)
     assert "a current copy of the claims default/db" in howbectl("drain n2 n1 --force").stderr
     assert cluster.stored(core_pb2.Pod, "a") is not None
