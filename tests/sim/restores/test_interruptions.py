@@ -134,7 +134,7 @@ def test_a_restore_that_is_cancelled_between_its_claims_can_be_run_again() -> No
             "was replaced",
         ),
         (
-            "controllers.storage.restore_leftovers.settled_volume",
+            "controllers.volumes.restore_leftovers.settled_volume",
             lambda it, _: it,
             "move-elsewhere",
             "deleted",
