@@ -84,7 +84,7 @@ class Node:
             own.data.disks += [disk] * exists
 
     def _check_counter(self) -> Activity:
-        """As `RollbackGuard`."""
+        """As `RollbackCounter`."""
         world = self.world
         while self.is_rolled_back:
             changes = (

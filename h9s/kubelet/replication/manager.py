@@ -470,7 +470,7 @@ class ReplicationManager:
 
 
 async def _succeeds(step: Callable[[], Awaitable[None]]) -> bool:
-    """Run a method of the `RollbackGuard`, and return whether the apiservers have answered."""
+    """Run a method of the `RollbackCounter`, and return whether the apiservers have answered."""
     try:
         async with time_limit(_SURVEY_SECONDS):
             await step()
