@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from h9s._pb import core_pb2, volumes_pb2
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
+from h9s.api.cluster import releases
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.volumes import storage
 from h9s.syntax.durations import parse_duration
@@ -97,7 +98,10 @@ class Offer(NamedTuple):
 
 
 def offer_of(node: core_pb2.Node) -> Offer:
-    """Return the node's offer. One that is missing or damaged has a problem."""
+    """Return the node's offer. One that is missing or damaged has a problem, and so has that of a node that
+    is too old."""
+    if too_old := releases.node_problem(node):
+        return Offer(f"it {too_old}")
     try:
         found = json.loads(node.metadata.annotations.get(NODE_OFFER, ""))
         return Offer(
@@ -108,7 +112,7 @@ def offer_of(node: core_pb2.Node) -> Offer:
             str(found.get("fence_problem", "")),
         )
     except (ValueError, TypeError, AttributeError, OverflowError):
-        return Offer("its version of h9s has no replicated volumes: upgrade it")
+        return Offer("it has not reported its room for replicated volumes")
 
 
 def is_replicated(volume: volumes_pb2.PersistentVolume) -> bool:

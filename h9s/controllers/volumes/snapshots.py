@@ -60,7 +60,7 @@ class Surroundings:
         if too_old := releases.node_problem(node):
             return f"node {name!r} {too_old}"
         if snapshots.NODE_SUPPORT not in node.metadata.annotations:
-            return f"node {name!r} runs a version of h9s without snapshots: upgrade it"
+            return f"node {name!r} has not reported that it takes snapshots"
         return ""
 
     def require_nodes(self, *names: str) -> None:

@@ -171,7 +171,7 @@ async def test_a_node_that_went_back_to_an_earlier_version_gets_no_copy(machines
     node.metadata.resource_version, node.status.node_info.kubelet_version = "", "v0.3.0"
     await plane.client.update_status(node)
     await plane.apply(claim("a") + workload("db", "a"))
-    await machines.until_said("n2: its version of h9s has no replicated volumes")
+    await machines.until_said("n2: it runs h9s 0.3.0, but this cluster needs")
 
 
 async def test_a_volume_does_not_grow_past_a_quota_by_itself(machines):

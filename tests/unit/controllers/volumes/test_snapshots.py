@@ -57,7 +57,7 @@ def foreign() -> Surroundings:
         (foreign(), "", "was not created by the local-path provisioner"),
         (surroundings(), "n9", "there is no node 'n9'"),
         (surroundings(lost="n1"), "", "node 'n1' is not ready"),
-        (surroundings(old="n2"), "n2", "node 'n2' runs a version of h9s without snapshots"),
+        (surroundings(old="n2"), "n2", "node 'n2' has not reported that it takes snapshots"),
     ],
 )
 def test_a_snapshot_that_cannot_be_taken_fails_with_the_cause(around: Surroundings, node: str, message: str):

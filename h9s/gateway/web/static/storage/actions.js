@@ -69,7 +69,7 @@ function refusalIn(offer) {
     return String(problem || fenceProblem || "");
   } catch {
     // The annotation is missing or damaged.
-    return "its version of h9s has no replicated volumes";
+    return "it has not reported its room for replicated volumes";
   }
 }
 
