@@ -25,13 +25,14 @@ from h9s.api.kinds import ADMISSION_GROUP, ApiObject, M, is_custom_group, kind_o
 from h9s.api.objects import controller_of, object_name
 from h9s.api.patch.undo import new_from_old
 from h9s.api.rules.jobs import JOB_UID_LABELS
-from h9s.api.stacks import docker_view, shared_networks
+from h9s.api.stacks import docker_view
 from h9s.api.stacks.stack_labels import ROUTING_LABEL
 from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
 from h9s.api.volumes import host_folders, smb, storage
 from h9s.api.workloads import pods
 from h9s.backups import helm, isolation
 from h9s.backups.inventory import is_provisioned
+from h9s.backups.old_formats import with_network_list
 from h9s.client.operations import creation_order
 from h9s.errors import RefusedError
 from h9s.stacks.members import service_of, stack_of
@@ -70,7 +71,7 @@ def select(
     # Add the objects without a namespace that these need.
     names = {("Namespace", spec.namespace), *(name for each in asked for name in _references(each))}
     kinds = {(kind_of(each).group, kind_of(each).kind) for each in chosen}
-    shared = [_with_network_list(each, saved) for each in saved if not each.metadata.namespace]
+    shared = [with_network_list(each, saved) for each in saved if not each.metadata.namespace]
     chosen += [each for each in shared if _is_needed(each, spec, names, kinds)]
     return sorted(chosen, key=_creation_key)
 
@@ -115,16 +116,6 @@ def _without_unwanted(
         else:
             chosen.append(each)
     return chosen
-
-
-def _with_network_list(obj: ApiObject, saved: Sequence[ApiObject]) -> ApiObject:
-    """Give a namespace that an earlier version has confined the list that an upgrade would have given it."""
-    if not isinstance(obj, core_pb2.Namespace) or not shared_networks.lacks_list(obj.metadata):
-        return obj
-    used = shared_networks.networks_in_use(it for it in saved if it.metadata.namespace == obj.metadata.name)
-    listed = copy.deepcopy(obj)
-    listed.metadata.annotations[shared_networks.SHARED_NETWORKS] = ",".join(used)
-    return listed
 
 
 def _external_claims(members: Sequence[ApiObject]) -> list[str]:

@@ -7,16 +7,15 @@ A step *destroys* if it replaces the data of a claim or deletes an object. Three
 3. A restore is planned again when it is confirmed, and after a failover. It may then destroy only what its
    status has listed.
 
-Up to 0.4.0, a status had only sentences. `_from_sentence` is the one place that reads them.
+Up to 0.4.0, a status had only sentences. `old_formats.py` reads them.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreStatus, RestoreStep
-from h9s.api.backups import backups
+from h9s.api.backups import backups, old_formats
 from h9s.errors import RefusedError
 
 #: The types of steps. `RestoreStep` in the protocol explains them.
@@ -32,9 +31,6 @@ _MOST_BYTES = 1_000_000
 _FRAMING_BYTES = 6
 #: If a plan is too long, these steps get their places before the harmless ones, in this order.
 _PREFERRED = (REACH, WARNING, REPLACE, LEAVE_OUT)
-
-_RELEASED_REPLACE_DATA = re.compile(r"replace the data of claim ([^/]+)/([^:]+):")
-_RELEASED_MORE = re.compile(r"and \d+ more")
 
 
 def step(type_: str, text: str) -> RestoreStep:
@@ -102,20 +98,21 @@ def steps_of(status: BackupRestoreStatus) -> list[RestoreStep]:
 def _is_typed(status: BackupRestoreStatus) -> bool:
     """Return whether the typed steps in `plan` are up to date.
 
-    An older coordinator that takes a restore over writes new sentences, and leaves `plan` as it was.
+    A coordinator of 0.4.0 that takes a restore over writes new sentences, and leaves `plan` as it was.
     """
     return [each.text for each in status.plan] == list(status.steps)
 
 
 def _from_sentence(text: str) -> RestoreStep:
-    """Read a step of 0.4.0 or earlier. Those versions no longer change, so neither do their sentences."""
-    if claim := _RELEASED_REPLACE_DATA.match(text):
+    """Return the typed step that a sentence of 0.4.0 or earlier stands for."""
+    if claim := old_formats.replaced_claim(text):
+        namespace, name = claim
         return RestoreStep(
-            type=REPLACE_DATA, text=text, kind="PersistentVolumeClaim", namespace=claim[1], name=claim[2]
+            type=REPLACE_DATA, text=text, kind="PersistentVolumeClaim", namespace=namespace, name=name
         )
-    if _RELEASED_MORE.fullmatch(text):
+    if old_formats.counts_more_steps(text):
         return step(MORE, text)
-    return step(REACH if text.startswith(backups.REACHES) else UNKNOWN, text)
+    return step(REACH if old_formats.says_what_a_copy_reaches(text) else UNKNOWN, text)
 
 
 def require_shown(steps: Sequence[RestoreStep], status: BackupRestoreStatus) -> None:
@@ -139,7 +136,7 @@ def _subject(step: RestoreStep) -> tuple[str, str, str]:
 
 
 def may_hide_claims(restore: BackupRestore) -> bool:
-    """Return whether the plan may replace claims that it does not list, because an older version has cut it
+    """Return whether the plan may replace claims that it does not list, because 0.4.0 or earlier has cut it
     off."""
     if restore.spec.existing != backups.REPLACE or _is_typed(restore.status):
         return False

@@ -13,6 +13,7 @@ from h9s.api.cluster import components
 from h9s.api.scheduling.priorities import CRITICAL, SYSTEM_CLASSES
 from h9s.api.stacks import stack_labels
 from h9s.api.volumes import smb
+from h9s.api.workloads import old_formats
 from h9s.errors import InvalidError
 from h9s.syntax import quantity
 from h9s.syntax.quantity import ResourceList, parse_resource_list
@@ -162,18 +163,10 @@ def was_created_with_node(pod: core_pb2.Pod) -> bool:
 
 
 def known_as_created_with_node(pod: core_pb2.Pod) -> bool | None:
-    """Return whether the pod had its `nodeName` from the start, or None if that can no longer be told.
-
-    Versions up to 0.4.0 did not record it. There, a binding and an edit both count as a generation, so only a
-    pod whose spec has never changed is certain to have come with its node.
-    """
+    """Return whether the pod had its `nodeName` from the start, or None if that can no longer be told."""
     if pod.HasField("created_with_node"):
         return pod.created_with_node
-    if not pod.spec.node_name:
-        return False
-    if pod.metadata.generation > 1:
-        return None
-    return pod.metadata.generation == 1
+    return old_formats.guess_created_with_node(pod)
 
 
 def is_pinned(pod: core_pb2.Pod) -> bool:
