@@ -103,7 +103,7 @@ class Succession:
             return
         if generations.of_certificate(certificate_of(context)) == self._generation:
             return
-        # People keep their certificates. So do nodes of older versions, whose daemons do not name themselves.
+        # People keep their certificates, and so does any program that does not name itself as a daemon.
         agent = dict(context.invocation_metadata() or ()).get("user-agent", "")
         is_of_server = (
             caller.role in (pki.ROLE_GATEWAY, pki.ROLE_REPLICA)

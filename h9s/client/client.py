@@ -434,8 +434,7 @@ class Client:
     async def find_saved_logs(
         self, request: saved_logs_pb2.FindSavedLogsRequest
     ) -> saved_logs_pb2.FindSavedLogsResponse:
-        """Search all nodes for the logs of removed containers. Raises UnsupportedError if the apiserver is
-        too old."""
+        """Search all nodes for the logs of removed containers."""
         return await self._calls.call_any(methods.FIND_SAVED_LOGS, request, patient=True)
 
     async def read_saved_log(
@@ -496,8 +495,7 @@ class Client:
         without_nodes: Iterable[str] = (),
         any_node: bool = False,
     ) -> plans_pb2.PlanResponse:
-        """Return what would happen after the operations, and then without these machines or any one. Raises
-        UnsupportedError if an apiserver is too old for that."""
+        """Return what would happen after the operations, and then without these machines or any one."""
         request = plans_pb2.PlanRequest(operations=operations, without_nodes=without_nodes, any_node=any_node)
         # The empty request finds the leader in the usual time, or fails.
         found = await self._calls.call_leader(methods.PLAN, plans_pb2.PlanRequest())
@@ -515,7 +513,7 @@ class Client:
         )
 
     async def find_proxies(self, namespace: str, stack: str) -> docker_view_pb2.FindProxiesResponse:
-        """Return a stack's remembered options, and the proxies of the others. Needs feature level 15."""
+        """Return a stack's remembered options, and the proxies of the others."""
         request = docker_view_pb2.FindProxiesRequest(namespace=namespace, stack=stack)
         return await self._calls.call_any(methods.FIND_PROXIES, request)
 
@@ -537,7 +535,7 @@ class Client:
 
     async def keep_alive(self, lease: str) -> bool:
         """Tell the leader that the holder of this identity lease runs. Returns False if the Lease has to be
-        written again. Raises UnsupportedError if a replica is too old for that."""
+        written again."""
         request = cluster_pb2.KeepAliveRequest(lease=lease)
         return (await self._calls.call_leader(methods.KEEP_ALIVE, request)).held
 

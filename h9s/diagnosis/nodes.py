@@ -169,7 +169,7 @@ def _fact(node: str, found: Condition) -> str:
 
 
 def _silence(ready: Condition, snapshot: Snapshot) -> str:
-    # Older leaders have not noted the last heartbeat.
+    # A condition that an old release has stored has no time of the last heartbeat.
     heard = ready.last_heartbeat_time.seconds or ready.last_transition_time.seconds
     if not heard or ready.reason not in _SILENCES:
         return ready.message or ready.reason or "it is not reporting its status"

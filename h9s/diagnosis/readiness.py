@@ -138,7 +138,7 @@ def _gates(pod: core_pb2.Pod) -> Iterable[str]:
 
 
 def last_failure(events: Sequence[core_pb2.Event], container: str, check: str) -> str:
-    """Return what a container's check met when it last failed, or "". An older node's event does not say
+    """Return what a container's check met when it last failed, or "". An event of 0.4.0 does not say
     which check it is about, except in its message, which is then returned whole."""
     for event in sorted(events, key=event_order, reverse=True):
         details = Details.of_event(event)

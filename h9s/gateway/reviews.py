@@ -8,13 +8,10 @@ from typing import Any
 
 from aiohttp import web
 
-from h9s._pb.access_pb2 import BoundObject, RequestInfo, ReviewAccessResponse, ReviewRulesResponse, UserInfo
-from h9s._pb.cluster_pb2 import ResourceAccess
-from h9s._pb.rbac_pb2 import PolicyRule
+from h9s._pb.access_pb2 import BoundObject, RequestInfo, ReviewAccessResponse, UserInfo
 from h9s.api.kubernetes.documents import user_document
 from h9s.api.kubernetes.times import format_time
-from h9s.client import Client
-from h9s.errors import InvalidError, UnsupportedError
+from h9s.errors import InvalidError
 from h9s.gateway.negotiation import require_plain_form
 from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import field_of
@@ -97,31 +94,14 @@ async def _token_review(request: ApiRequest, document: _Document) -> _Document:
 
 
 async def _self(request: ApiRequest, _document: _Document) -> _Document:
-    try:
-        user = await request.client.access.identify()
-    except UnsupportedError:
-        # Apiservers before feature level 5 have only ReviewSelf, and serve only admins.
-        admin = await request.client.review_self()
-        user = UserInfo(username=admin.name, groups=[admin.role, "system:authenticated"])
+    user = await request.client.access.identify()
     return {"status": {"userInfo": user_document(user)}}
 
 
 async def _own_access(request: ApiRequest, document: _Document) -> _Document:
     spec, access = _access_in(request, document)
-    try:
-        answer = await request.client.access.review_access(access)
-    except UnsupportedError:
-        answer = await _access_by_old_apiserver(request.client, access)
+    answer = await request.client.access.review_access(access)
     return {"spec": spec, "status": _decision(answer)}
-
-
-async def _access_by_old_apiserver(client: Client, access: RequestInfo) -> ReviewAccessResponse:
-    fields = {
-        name: getattr(access, name) for name in ("verb", "resource", "subresource", "namespace", "name")
-    }
-    asked = [] if access.path else [ResourceAccess(group=access.api_group, **fields)]
-    denial = "".join((await client.review_self(asked)).denials)
-    return ReviewAccessResponse(allowed=not denial, reason=denial)
 
 
 async def _subject_access(request: ApiRequest, document: _Document) -> _Document:
@@ -147,14 +127,7 @@ async def _rules(request: ApiRequest, document: _Document) -> _Document:
     namespace = field_of(document, "spec.namespace", str) or ""
     if not 0 < len(namespace) <= 63:
         raise bad_request("spec.namespace must be the name of a namespace")
-    try:
-        answer = await request.client.access.review_rules(namespace)
-    except UnsupportedError:
-        await request.client.review_self()
-        on_paths = PolicyRule(verbs=["*"], non_resource_urls=["*"])
-        answer = ReviewRulesResponse(
-            rules=[PolicyRule(verbs=["*"], api_groups=["*"], resources=["*"]), on_paths]
-        )
+    answer = await request.client.access.review_rules(namespace)
     status = {
         "resourceRules": [
             _without_empty(

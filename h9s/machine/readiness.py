@@ -63,7 +63,6 @@ async def await_ready(
 async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
     """Wait until the address in a server's kubeconfig answers. Raises TimeoutExpiredError."""
     ca = ClientConfig.load(layout.admin_config).ca
-    # It is not ready while a server of a version without gateways leads.
     port = settings.ports.local_api
     check = partial(missing_gateway, LOCAL_API_HOST, port, ca, path="/livez", timeout=_ANSWER_SECONDS)
     await await_on_this_machine(check, what="the gateway")

@@ -93,7 +93,7 @@ def start(
             # The supervisor starts itself again after an upgrade, and must not restore or take over again
             # then.
             sys.argv = [sys.argv[0], _COMMANDS[role]]
-        # This choice is saved too, and an older version would refuse the option.
+        # This choice is saved too, so it need not be repeated.
         sys.argv = [word for word in sys.argv if word not in ("--kubeconfig", "--no-kubeconfig")]
         # What a service prints is kept in a log, which more people may read.
         run(

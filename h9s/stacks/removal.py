@@ -135,7 +135,7 @@ async def _unused_namespace(
         await client.commit([operations.delete(namespace)], dry_run=True)
         listings = await gather_bounded(client.list(kind, stack.namespace) for kind in kinds)
     except (ForbiddenError, InvalidError, NotFoundError):
-        # Whoever cannot see all that is in it must leave it. An older apiserver does not know all kinds.
+        # Whoever cannot see all that is in it must leave it. So must one whose apiserver lacks a kind.
         return None
     going = {each.metadata.uid for each in doomed}
     present = [each for listing in listings for each in listing.items]

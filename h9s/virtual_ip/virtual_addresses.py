@@ -36,8 +36,7 @@ logger = logging.getLogger(__name__)
 _RENEW_SECONDS = 1.0
 #: How long a free address waits for the node whose turn it is, before the next one takes it.
 _TURN_SECONDS = 1.0
-#: The pauses after another machine was faster, after other failures, and after a refusal: older apiservers
-#: do not let nodes write these Leases.
+#: The pauses after another machine was faster, after other failures, and after a refusal.
 _CONFLICT_SECONDS, _RETRY_SECONDS, _REFUSED_SECONDS = 0.1, 1.0, 10.0
 #: When to look again whether an address is still in use by a machine outside the cluster.
 _IN_USE_SECONDS = 5.0

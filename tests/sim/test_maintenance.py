@@ -245,7 +245,7 @@ def test_each_machine_is_asked_before_the_first_drain_and_before_its_reboot():
         cluster.systems["n1"].inhibitor = "inhibited by APT"
         assert await cluster.outcome("n1") == "Failed: n1 refuses: inhibited by APT"
         await cluster.kill("n3", CONTROLLER)
-        assert "if it has an older version" in await cluster.outcome("n1", "n3")
+        assert "run `h9s doctor` there" in await cluster.outcome("n1", "n3")
         assert 'is named "n9"' in await cluster.outcome("n9")
         assert (cluster.rebooted, cluster.cordoned()) == ([], [])
 

@@ -16,8 +16,6 @@ NAME_PREFIX = "kube-api-access-"
 NAME = f"{NAME_PREFIX}token"
 #: The ConfigMap that every namespace has, and its key.
 ROOT_CA_CONFIG_MAP, ROOT_CA_KEY = "kube-root-ca.crt", "ca.crt"
-#: In a Node's `status.declaredFeatures`: its howbelet knows the volume.
-NODE_FEATURE = "ServiceAccountTokens"
 
 #: Volumes, or mounts.
 _Entries: TypeAlias = "RepeatedCompositeFieldContainer[Any]"
@@ -28,7 +26,7 @@ def _new_volume() -> volumes_pb2.Volume:
     volume.projected.default_mode = 0o644
     token, ca, namespace = (volume.projected.sources.add() for _ in range(3))
     token.service_account_token.path, token.service_account_token.expiration_seconds = "token", 3607
-    # Optional for howbelets of earlier versions, which would wait for the ConfigMap.
+    # Stored pods have it as optional, and `is_unchanged` compares theirs with this volume.
     ca.config_map.name, ca.config_map.optional = ROOT_CA_CONFIG_MAP, True
     ca.config_map.items.add(key=ROOT_CA_KEY, path=ROOT_CA_KEY)
     field = namespace.downward_api.items.add(path="namespace").field_ref

@@ -24,7 +24,7 @@ GUARD_MACHINE = "h9s.io/guard-machine"
 COPY_POLICY = "h9s-copy"
 #: On a stack's Service in a restored copy: the original's namespace. Other stacks do not get its names.
 COPY_OF = "h9s.io/copy-of"
-#: How the step of a copy's plan begins that says what it reaches. Earlier versions have none, and no limits.
+#: How the step of a copy's plan begins that says what it reaches.
 REACHES = "the copy reaches"
 HIDDEN_CLAIMS = "the server that restores is too old to list all claims that such a long plan would replace"
 #: The schedule of a target that has none.

@@ -23,7 +23,7 @@ def machine_reports(
     settings: ClusterSettings, nodes: Iterable[Node], *, members: Container[str]
 ) -> list[MachineReport]:
     """Return the reports of the servers that are still `members`, then those of the workers that run
-    howbe-ingress. Machines of older versions and those of `h9s up` have none."""
+    howbe-ingress. The machines of `h9s up` have none."""
     servers = [report for report in settings.status.servers if report.name in members]
     workers = (_report_of(node) for node in nodes if node.metadata.name not in members)
     return [*servers, *filter(None, workers)]

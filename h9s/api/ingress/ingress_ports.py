@@ -28,7 +28,8 @@ def ingress_ports(node: Node) -> set[int]:
     """Return the TCP ports that howbe-ingress holds on this node, or takes again as soon as it can."""
     if (announced := node.metadata.annotations.get(PORTS_ANNOTATION)) is not None:
         return {int(port) for port in re.findall(r"[0-9]{1,5}", announced)}
-    # Older versions announce nothing, and their condition stays Unknown after they were turned off.
+    # A Node that 0.3.0 or earlier has stored announces nothing. Its condition stays Unknown after
+    # howbe-ingress was turned off.
     found = conditions.get(node.status.conditions, INGRESS_CONTROLLER_READY)
     return set(WEB_PORTS) if found is not None and found.status != "Unknown" else set()
 

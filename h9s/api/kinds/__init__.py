@@ -167,7 +167,10 @@ def is_unknown_kind(error: H9sError) -> bool:
 
 def is_too_new(kind: Kind, error: InvalidError) -> bool:
     """Return whether the error is that of an older apiserver which does not know the kind. No objects of the
-    kind are stored while the cluster has such a replica."""
+    kind are stored while the cluster has such a replica.
+
+    This serves every upgrade that brings a new kind, so it stays when a release brings none.
+    """
     return kind.feature_level > 0 and is_unknown_kind(error)
 
 

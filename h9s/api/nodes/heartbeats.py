@@ -34,7 +34,7 @@ def last_heartbeat(node: Node, now: float) -> int:
         return 0
     if ready.reason == components.HOWBELET_READY:
         return max(int(now // PERIOD_SECONDS) * PERIOD_SECONDS, ready.last_transition_time.seconds)
-    # Older leaders have noted none.
+    # A condition that an old release has stored has no time of the last heartbeat.
     return ready.last_heartbeat_time.seconds or ready.last_transition_time.seconds
 
 

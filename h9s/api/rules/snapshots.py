@@ -20,7 +20,7 @@ def snapshot_errors(snapshot: ClaimSnapshot) -> FieldErrors:
 def restore_defaults(restore: ClaimRestore) -> None:
     """Set the mode of a restore, in place.
 
-    A move also gets its flag, which is all that earlier versions read.
+    A move also gets its flag, which `mode_of` and released clients read.
     """
     restore.spec.move |= restore.spec.mode == snapshots.MOVE
     restore.spec.mode = restore.spec.mode or snapshots.mode_of(restore)

@@ -2,8 +2,8 @@
 
 A deploy makes one claim for each such folder, and a controller binds it to a volume that names the path and
 the node. So the scheduler, plans, backups and moves treat the folder as they treat other volumes. Templates
-keep their hostPath: pod security still judges it, older howbelets still mount it, and no pod restarts when a
-tie is made. Admission adds the claim to each new pod.
+keep their hostPath: pod security still judges it, and no pod restarts when a tie is made. Admission adds the
+claim to each new pod.
 
 When the folder is *moved*, the claim gets a volume of the cluster with a copy of the files, and admission
 mounts that in place of the hostPath. Nothing here ever deletes or replaces the folder itself.

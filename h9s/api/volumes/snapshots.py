@@ -69,7 +69,7 @@ _NODE_TURNS = {
     REPLACING: _Turn("status.node_name", ("inode",)),
 }
 
-#: On a Node whose howbelet takes and restores snapshots. Earlier versions do not.
+#: On a Node whose howbelet takes and restores snapshots.
 NODE_SUPPORT = "h9s.io/volume-snapshots"
 #: On a volume that its claim is about to leave: the uid of the restore. No container starts on it.
 CLOSED_BY = "h9s.io/closed-by"
@@ -86,7 +86,7 @@ _Either = TypeVar("_Either", bound=SnapshotOrRestore)
 def mode_of(restore: ClaimRestore) -> str:
     """Return the only valid value of `spec.mode`.
 
-    Use this instead of the field, which an apiserver of an earlier version neither sets nor checks.
+    Use this instead of the field, which is empty in a restore that 0.3.0 or earlier has stored.
     """
     spec = restore.spec
     if spec.backup_restore_uid:

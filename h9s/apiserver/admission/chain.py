@@ -141,15 +141,6 @@ class Admission:
         """Set the defaults of LimitRanges in a pod that is resized, in place."""
         limit_ranges.fill(new, self._limit_ranges(new.metadata.namespace, index))
 
-    def fit_to_node(self, new: ApiObject, old: ApiObject | None) -> None:
-        """Take from a valid pod that is being bound what admission added and its node would refuse, in
-        place."""
-        if not isinstance(new, core_pb2.Pod) or not (node_name := new.spec.node_name):
-            return
-        if not (isinstance(old, core_pb2.Pod) and old.spec.node_name):
-            # Unguarded: a node's status changes for many other reasons.
-            service_accounts.fit_token_to_node(new, self._keys.peek(_NODE, "", node_name))
-
     def unmet_priority(self, new: ApiObject, old: ApiObject | None, index: int) -> list[IgnoredField]:
         """Return the fields about priority that do not act as they say, without those that `old` had."""
         if isinstance(new, core_pb2.Pod) or controller_of(new) is not None:

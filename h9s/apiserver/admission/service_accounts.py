@@ -7,7 +7,6 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import config_pb2, core_pb2, meta_pb2
 from h9s.api.access import token_volume
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.syntax.caches import bounded_cache
 
 DEFAULT = "default"
 SERVICE_ACCOUNT = kind_of(config_pb2.ServiceAccount)
@@ -40,22 +39,6 @@ def mount_token(pod: core_pb2.Pod, account: config_pb2.ServiceAccount | None) ->
                 return
             break
     token_volume.add(pod.spec)
-
-
-def fit_token_to_node(pod: core_pb2.Pod, node: bytes | None) -> None:
-    """Remove the token's volume from a pod that is being bound, in place, if it could keep the pod from
-    starting there. `node` is the stored Node."""
-    if node is not None and _may_refuse_volumes(node):
-        token_volume.remove(pod.spec)
-
-
-@bounded_cache(1024)
-def _may_refuse_volumes(node: bytes) -> bool:
-    """Return whether the node may refuse a container because of its volumes. Without root, the process
-    runtime of earlier versions refuses every container that mounts a volume."""
-    status = core_pb2.Node.FromString(node).status
-    is_process = status.node_info.container_runtime_version.startswith("process://")
-    return is_process and token_volume.NODE_FEATURE not in status.declared_features
 
 
 def keep_account(new: ApiObject, old: ApiObject) -> None:

@@ -44,7 +44,6 @@ class Creates:
         kind, new, generated = self._copy_replica(index, operation) or self._new_object(index, operation)
         key = self._free_key(kind, new, index, generated=generated)
         draft.admission.addresses.allocate(new, None, index)
-        draft.admission.fit_to_node(new, None)
         draft.admission.validate(new, None, index)
         Security(draft).admit(new, None, index)
         draft.report_ignored_fields(kind, new, None, index)

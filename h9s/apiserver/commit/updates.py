@@ -129,7 +129,6 @@ class _Update:
         if writes_metadata:
             object_metadata.note_schedule_change(new, old, draft.context.now)
         if writes_spec:
-            draft.admission.fit_to_node(new, old)
             object_metadata.count_generation(kind, new, old)
             object_metadata.count_secret_change(new, old)
             draft.report_ignored_fields(kind, new, old, index)

@@ -59,7 +59,7 @@ class HeartbeatStreams:
     async def serve(self, node_name: str, requests: AsyncIterator[api_pb2.HeartbeatRequest]) -> None:
         """Report the node as alive until its howbelet ends the stream.
 
-        Raises UnavailableError or UnsupportedError if the howbelet must connect to another replica, and
+        Raises UnavailableError if the howbelet must connect to another replica, and
         NotFoundError if there is no Node object.
         """
         end: asyncio.Future[str] = asyncio.get_running_loop().create_future()

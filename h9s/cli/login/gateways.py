@@ -77,7 +77,7 @@ def _exchange(connection: http.client.HTTPConnection, address: str, body: dict[s
     except (OSError, http.client.HTTPException, ValueError) as error:
         raise CommandError(f"{address} does not respond like a gateway: {error}") from error
     if answer.status == 404 or not isinstance(document, dict):
-        raise CommandError(f"{address} is not a gateway, or is too old for OpenID Connect")
+        raise CommandError(f"{address} is not a gateway")
     if answer.status != 200:
         raise (UnauthenticatedError if answer.status == 401 else CommandError)(str(document.get("message")))
     return document

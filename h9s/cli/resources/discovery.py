@@ -15,13 +15,12 @@ from h9s.api.kinds import (
     ApiObject,
     Kind,
     find_kind,
-    is_unknown_kind,
     kind_of,
     unknown_kind,
 )
 from h9s.api.kinds.absent import absence_of
 from h9s.cli.errors import print_warning
-from h9s.errors import ForbiddenError, H9sError, InvalidError, UnsupportedError
+from h9s.errors import ForbiddenError, H9sError, InvalidError
 from h9s.syntax.suggestions import suggestion
 
 if TYPE_CHECKING:
@@ -45,19 +44,14 @@ CATEGORIES = {
 
 async def discover(client: Client, with_schemas: Iterable[str] = ()) -> Sequence[CustomResourceDefinition]:
     """Return all definitions; only those named in `with_schemas` have their schemas."""
-    try:
-        return await client.access.discover(with_schemas)
-    except UnsupportedError:
-        return ()  # no definition can be stored while the cluster has a replica of such a version
+    return await client.access.discover(with_schemas)
 
 
 async def _readable_api_services(client: Client) -> Sequence[APIService]:
     try:
         return (await client.list(APIService)).items
-    except H9sError as error:
-        if isinstance(error, ForbiddenError) or is_unknown_kind(error):  # the latter: an older apiserver
-            return ()
-        raise
+    except ForbiddenError:
+        return ()
 
 
 class Discovery:

@@ -44,7 +44,7 @@ class ClaimListing:
         self._folder = folder
         self._rest = b""
         self.leftovers = Leftovers()
-        #: Older nodes send no names, and those without root may not be able to read all.
+        #: Whether the node has sent all names. One without root may not be able to read them all.
         self.is_complete = False
 
     async def take(self, piece: bytes) -> None:

@@ -12,7 +12,7 @@ from h9s.client.connection.calls import Calls
 class Access:
     """The calls about credentials and permissions.
 
-    Any replica answers them. One of a version without users raises UnsupportedError.
+    Any replica answers them.
     """
 
     def __init__(self, calls: Calls) -> None:

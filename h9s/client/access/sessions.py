@@ -12,8 +12,7 @@ _ATTEMPT_BYTES = 16
 
 
 class Sessions:
-    """The calls about sessions, which the leader answers. They raise UnsupportedError until all apiservers
-    have sessions."""
+    """The calls about sessions, which the leader answers."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls

@@ -231,7 +231,7 @@ class Certificates:
         """Return the authorities that the replica at `server` trusts and, for admins, the certificates it has
         seen.
 
-        The replica is asked once. Raises UnsupportedError if its version is too old.
+        The replica is asked once.
         """
         request = cluster_pb2.CertificatesRequest()
         return await self._calls.transport.unary(server, methods.CERTIFICATES, request, timeout=timeout)

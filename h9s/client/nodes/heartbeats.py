@@ -42,8 +42,8 @@ class HeartbeatStreams:
         The last message tells the replica which: a howbelet that is stopped leaves its pods running.
         `on_accepted` is called once a replica has accepted the stream.
 
-        Raises NotFoundError if there is no such Node, UnsupportedError if the apiserver is too old, and the
-        error that ended the stream, also if the replica hangs; the next call uses another replica.
+        Raises NotFoundError if there is no such Node, and the error that ended the stream, also if the
+        replica hangs; the next call uses another replica.
         """
         calls = self._calls
         server = calls.servers.for_reading()

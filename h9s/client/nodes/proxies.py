@@ -101,7 +101,7 @@ class ProxyReporter:
 
     async def run(self) -> NoReturn:
         """Run until cancelled, however long the apiservers are unavailable. Raises errors that a retry would
-        not fix; an apiserver that is too old for these reports is retried."""
+        not fix."""
         calls = self._calls
         backoff = calls.backoff()
         tried: set[str] = set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M, is_too_new, is_unknown_kind, kind_of
+from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M, is_unknown_kind, kind_of
 from h9s.errors import InvalidError, NotFoundError
 
 if TYPE_CHECKING:
@@ -65,16 +65,6 @@ async def find_object(client: Client, cls: ClassOrKind[M], name: str, namespace:
         return await get_object(client, cls, name, namespace)
     except NotFoundError:
         return None
-
-
-async def list_if_known(client: Client, cls: type[M], namespace: str = "") -> list[M]:
-    """List the objects of a built-in kind. An apiserver that is too old for it has none."""
-    try:
-        return (await client.list(cls, namespace)).items
-    except InvalidError as error:
-        if not is_too_new(kind_of(cls), error):
-            raise
-        return []
 
 
 def is_undefined(cls: ClassOrKind[M], error: InvalidError) -> bool:

@@ -1,6 +1,6 @@
 """A service's folders in memory: `tmpfs`, volumes of that type, and `shm_size`.
 
-Each is named in an annotation, and is an emptyDir as well, for runtimes and older howbelets that ignore that.
+Each is named in an annotation, and is an emptyDir as well, for runtimes that ignore that.
 """
 
 from __future__ import annotations

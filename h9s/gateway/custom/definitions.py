@@ -68,7 +68,7 @@ class _SharedRead(Generic[T]):
 
 class Definitions:
     """Reads and remembers the CustomResourceDefinitions. Methods raise H9sError if the apiservers do not
-    answer. Those that are too old have no definitions."""
+    answer."""
 
     def __init__(self, client: Client, *, on_outdated: Callable[[Collection[Resource]], None]) -> None:
         """Begin without definitions. `client` has the gateway's own identity. `on_outdated` gets the

@@ -151,7 +151,6 @@ def _own_account(answer: ClusterStatusResponse, *, is_voter: bool, sample_second
         "version": answer.version,
         "time": _micro_time(answer.wall_time_ms),
     }
-    # Replicas of the previous version do not measure.
     if answer.HasField("recent"):
         now = answer.wall_time_ms // 1000
         account["diskLatency"] = _latency(answer.recent.syncs, now, sample_seconds)

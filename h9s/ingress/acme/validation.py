@@ -17,8 +17,7 @@ from h9s.ingress.acme.wanted import Wanted
 from h9s.ingress.change_tracker import ChangeTracker
 from h9s.ingress.status import addresses_of, is_ready
 
-#: How long to wait for a machine that does not answer challenges. Its howbe-ingress may be gone for good, or
-#: of an older version.
+#: How long to wait for a machine that does not answer challenges. Its howbe-ingress may be gone for good.
 ANSWER_SECONDS = 30.0
 _LOOK_SECONDS = 0.1
 _POLL_SECONDS = 1.0

@@ -18,12 +18,11 @@ from h9s._pb.images_pb2 import LoadedImage, LoadedImageReport, PlatformImage
 from h9s.api.images import loaded_images
 from h9s.api.images.image_pins import LOADED_LABEL
 from h9s.api.images.loaded_images import FAILED, FETCHING, KEPT, LOADED, LOADING
-from h9s.api.kinds import is_unknown_kind
 from h9s.client.client import Client
 from h9s.client.informer import Informer
 from h9s.concurrency.threads import in_thread
 from h9s.concurrency.time_limit import is_set_within
-from h9s.errors import DamagedError, H9sError, InvalidError
+from h9s.errors import DamagedError, H9sError
 from h9s.kubelet.images import fetch
 from h9s.kubelet.images.engine_images import EngineImages
 from h9s.kubelet.images.reports import Reports
@@ -40,7 +39,7 @@ from h9s.syntax.image_names import short_name
 logger = logging.getLogger(__name__)
 
 _BACKOFF = BackoffPolicy(5.0, 300.0)
-#: How soon to clean up again while something is left, and to ask again an apiserver that is too old.
+#: How soon to clean up again while something is left.
 _AGAIN_SECONDS = 10.0
 _NEEDS_DOCKER = "its runtime has no images: running them needs Docker"
 
@@ -148,7 +147,7 @@ class LoadedImages:
         """Run until cancelled. `platform` is the engine's, such as `linux/amd64`."""
         self.platform = platform
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._watch(), name="list of loaded images")
+            group.create_task(self._informer.run(), name="list of loaded images")
             group.create_task(self._reports.run(), name="reports on loaded images")
             await is_set_within(self._informer.synced, self._away_seconds)
             self._known.set()
@@ -158,17 +157,6 @@ class LoadedImages:
                 await self._replace_workers(group)
                 is_clean = await self._clean_up()
                 await is_set_within(self._changed, None if is_clean else _AGAIN_SECONDS)
-
-    async def _watch(self) -> NoReturn:
-        while True:
-            try:
-                await self._informer.run()
-            except InvalidError as error:
-                if not is_unknown_kind(error):
-                    raise
-            # The apiserver is of an earlier version, so nothing is loaded yet.
-            self._known.set()
-            await asyncio.sleep(_AGAIN_SECONDS)
 
     def _on_change(self, old: LoadedImage | None, new: LoadedImage | None) -> None:
         if _version(old) != _version(new):
@@ -259,12 +247,7 @@ class LoadedImages:
             self.on_replaced(old.engine_id)
 
     async def _is_pinned(self, image_id: str) -> bool:
-        try:
-            pins = (await self._client.list(ImagePin, label_selector=LOADED_LABEL)).items
-        except InvalidError as error:
-            if not is_unknown_kind(error):
-                raise
-            return False
+        pins = (await self._client.list(ImagePin, label_selector=LOADED_LABEL)).items
         images = [image for pin in pins for image in pin.spec.images]
         return any(platform.id == image_id for image in images for platform in image.platforms)
 

@@ -17,7 +17,7 @@ from h9s.files.checkpoint import Checkpoint
 
 logger = logging.getLogger(__name__)
 
-#: How soon to try again after an error that is not retriable. Older apiservers do not have this kind.
+#: How soon to try again after an error that is not retriable.
 _RETRY_SECONDS = 30.0
 
 

@@ -76,7 +76,7 @@ class RollbackCounter:
                 else:
                     await self._client.create(lease)
             except ForbiddenError as error:
-                # Older apiservers refuse it during an upgrade, and so may a webhook or a quota.
+                # A webhook or a quota may refuse it.
                 if error.message != self._refusal:
                     message = f"a rollback of this machine's disk would not be noticed: {error.message}"
                     logger.warning("%s", message)

@@ -43,8 +43,7 @@ def wireguard_findings(transport: str, settings: MachineSettings, *, is_worker: 
 
 
 def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[Verdict]:
-    """Warn of nodes that joined although they cannot use the transport. Older nodes do not notice that
-    themselves."""
+    """Warn of nodes that joined although they cannot use the transport."""
     for reason in hindrances(nodes, transport):
         remedy = (
             f"until then, its pods may not reach the others over {transport}: cordon it with `howbectl "
@@ -74,9 +73,7 @@ def ignored_settings(
 def openness_findings(found: network_pb2.ClusterNetworkSpec) -> Iterator[Verdict]:
     """Warn of a cluster that trusts everybody, as those that older versions founded do."""
     if EVERY_NETWORK in map(str, trusted_networks(found)):
-        first = "" if found.transport else "upgrade all servers, then "
         yield warning(
             "anyone who adds a route to a node can reach all pods and cluster IPs",
-            f"{first}run {_EDIT}, and list in trustedNetworks only the networks that should have access, or "
-            "none",
+            f"run {_EDIT}, and list in trustedNetworks only the networks that should have access, or none",
         )

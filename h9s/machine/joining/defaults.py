@@ -37,8 +37,8 @@ async def await_defaults(client: Client) -> MachineDefaults:
     while not (stored := await read_cluster_settings(client)).spec.HasField("machine_defaults"):
         if client.clock.monotonic() > deadline:
             warn(
-                "the cluster has no defaults for new machines until all servers run this version of `h9s "
-                "server`. This machine has only the --vip, --ingress and --acme options that you specified"
+                "the cluster has no defaults for new machines until all servers run `h9s server`. This "
+                "machine has only the --vip, --ingress and --acme options that you specified"
             )
             break
         await asyncio.sleep(_INTERVAL_SECONDS)

@@ -267,10 +267,7 @@ class _Decider:
 
     def _await_answers(self, silent: Sequence[str]) -> None:
         if self._seconds_in_step > words.ANSWER_SECONDS:
-            self._give_up(
-                f"there is no response from {listed(silent)}: run `h9s doctor` there, or `h9s upgrade --all` "
-                "on a server if it has an older version"
-            )
+            self._give_up(f"there is no response from {listed(silent)}: run `h9s doctor` there")
         else:
             self._status.message = f"waiting for a response from {listed(silent)}"
 

@@ -33,7 +33,6 @@ def end_orphans(state_file: Path, *, grace: float = _GRACE_SECONDS) -> None:
     orphans = _find_orphans(state)
     becomes_true(lambda: not any(process.is_alive() for process in orphans), timeout=grace)
     for process, name in orphans.items():
-        # Components of an older version have no handler, and just end.
         if process.signal(STACKS_SIGNAL) and not process.wait(STACKS_SECONDS):
             logger.warning("killing %s, which has not stopped after its supervisor ended", name)
             process.kill()

@@ -97,6 +97,6 @@ class RequestWatch:
         self._start()
 
     async def _release_after(self, own: UpgradeRequest) -> None:
-        """Free the Lease for the next machine. Earlier versions sometimes keep it after their upgrade."""
+        """Free the Lease for the next machine. The process that has upgraded this one may have kept it."""
         if (answer := await read_answer(self._client, own)) and answer.is_finished:
             await release_lease(self._client, self._machine, UPGRADE, ended=answer.sent_at)

@@ -16,7 +16,7 @@ from h9s._pb.extensions_pb2 import (
     CustomResourceDefinition,
 )
 from h9s.api.manifests.codec import load_manifests
-from h9s.errors import ForbiddenError, H9sError, InternalError, InvalidError, UnsupportedError
+from h9s.errors import ForbiddenError, H9sError, InternalError
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
 
@@ -121,12 +121,6 @@ def test_a_list_of_a_cluster_scoped_kind_loses_its_namespaces(howbectl: Howbectl
     assert shown.lines == ["apiVersion: example.com/v1", "kind: Service", "metadata:", "  name: d"]
 
 
-def test_an_older_cluster_has_no_custom_kinds(cluster: ConvertingCluster, howbectl: Howbectl) -> None:
-    cluster.errors[access_pb2.DiscoverRequest] = UnsupportedError("no such method")
-    assert howbectl("get all").exit_code == 0
-    assert "unknown kind 'widgets'" in howbectl("get widgets").stderr
-
-
 def test_commands_that_need_no_cluster_warn_if_it_gives_no_definitions(
     cluster: ConvertingCluster, howbectl: Howbectl
 ) -> None:
@@ -147,6 +141,5 @@ def test_a_kind_of_an_api_service_is_left_to_kubectl(cluster: ConvertingCluster,
     for name in ("fl.w.io", "fl.v1.w.io"):
         assert "v1.w.io serves the group w.io, which kubectl can reach but" in howbectl(f"get {name}").stderr
     assert "APIService" not in howbectl("get fl.other.io").stderr
-    for error in (ForbiddenError("no"), InvalidError("unknown kind 'APIService.apiregistration.k8s.io'")):
-        cluster.errors[api_pb2.ListRequest] = error
-        assert howbectl("get fl.w.io").stderr.startswith("error: unknown kind 'fl.w.io'; ")
+    cluster.errors[api_pb2.ListRequest] = ForbiddenError("no")
+    assert howbectl("get fl.w.io").stderr.startswith("error: unknown kind 'fl.w.io'; ")

@@ -23,7 +23,7 @@ from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.client import operations
-from h9s.client.objects.served_objects import get_object, list_if_known
+from h9s.client.objects.served_objects import get_object
 from h9s.client.objects.updates import read_merge_write
 from h9s.clock import now_timestamp
 from h9s.presentation.volume_copies import claim_of
@@ -65,7 +65,7 @@ def change_all(
     Raises CommandError if an epoch or the consequences have changed meanwhile."""
 
     async def read(client: Client) -> _State:
-        stored = {each.metadata.name: each for each in await list_if_known(client, ReplicatedVolume)}
+        stored = {each.metadata.name: each for each in (await client.list(ReplicatedVolume)).items}
         return stored, ready_names((await client.list(Node)).items)
 
     def decide(state: _State) -> tuple[RecordChanges, object]:

@@ -16,7 +16,6 @@ from h9s.api.volumes import replication, storage
 from h9s.api.volumes.last_copies import ready_names
 from h9s.cli.describe.description import Section, format_time
 from h9s.cli.printers.tables import align
-from h9s.client.objects.served_objects import list_if_known
 from h9s.errors import ForbiddenError
 from h9s.presentation.columns.column import NONE, UNKNOWN, age, cell_text
 from h9s.presentation.columns.registry import columns_of
@@ -54,7 +53,7 @@ async def read_storage(client: Client, namespace: str) -> Storage:
 
     async def read(cls: type[M], where: str = "") -> list[M]:
         try:
-            return await list_if_known(client, cls, where)
+            return (await client.list(cls, where)).items
         except ForbiddenError:
             forbidden.append(kind_of(cls).plural)
             return []

@@ -70,7 +70,7 @@ class Query:
         return history_pb2.HistoryFilter(namespace=self.namespace, skipped_kinds=skipped)
 
     def selects(self, key: api_pb2.ObjectKey, author: str) -> bool:
-        """Return whether a change is asked for. Older apiservers ignore `filter`."""
+        """Return whether a change is asked for."""
         return (
             (key.group, key.kind) not in self.skipped_kinds
             and self.namespace in ("", key.namespace)

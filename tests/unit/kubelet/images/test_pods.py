@@ -2,11 +2,9 @@
 
 import json
 from pathlib import Path
-from unittest.mock import patch
 
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images.loaded_images import object_name
-from h9s.errors import InvalidError
 from h9s.syntax.image_names import short_name
 from tests.builders.images import Image
 from tests.memory_engine import MemoryEngine
@@ -48,19 +46,3 @@ async def test_a_pod_says_why_it_waits_and_starts_as_soon_as_its_image_is_loaded
         await until(lambda: "the image is for linux/s390x" in str(node.pod("web")))
         load(node, "linux/amd64")
         await until(lambda: node.phase("web") == "Running", seconds=2)
-
-
-@virtual
-async def test_pods_start_while_the_apiservers_cannot_list_loaded_images(tmp_path):
-    node = node_with_image(tmp_path)
-    real = node.api.objects.list
-
-    def too_old(request):
-        if request.key.kind == "LoadedImage":
-            raise InvalidError("unknown kind 'LoadedImage.h9s.io'")
-        return real(request)
-
-    with patch.object(node.api.objects, "list", too_old):
-        async with node:
-            node.put(assigned_pod())
-            await until(lambda: node.phase("web") == "Running", seconds=2)

@@ -15,7 +15,7 @@ from h9s.api.volumes import replication
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import Offer
 from h9s.controllers.state_metrics.volumes import add_replicated_volume
-from h9s.errors import ForbiddenError, InvalidError
+from h9s.errors import ForbiddenError
 from h9s.machine.checks.cluster_objects import object_checks
 from h9s.monitoring.exposition import Exposition
 from h9s.notifier.observer import Observer
@@ -99,15 +99,6 @@ def test_roles_in_a_namespace_show_what_the_claim_says(cluster, howbectl):
     assert db.endswith("one is current")
     assert notes.endswith("not replicated")
     assert "replicatedvolumes (you may not list them)" in howbectl("volume describe db").stdout
-
-
-def test_an_older_apiserver_has_no_records(cluster, howbectl):
-    store(cluster, connected_record())
-    refuse(cluster, InvalidError("unknown kind 'ReplicatedVolume.h9s.io'"), ReplicatedVolume)
-    assert "n2 (the only copy)" in howbectl("volume ls").stdout
-    assert [each.cause for each in doctor(cluster, "n1", "n2")] == [
-        "if n2 is lost, so is the only copy of default/notes"
-    ]
 
 
 @pytest.mark.parametrize(
