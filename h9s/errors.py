@@ -143,8 +143,8 @@ class UnauthenticatedError(H9sError):
 
 
 class TooManyFailuresError(UnauthenticatedError):
-    """The same, too often from one address. It travels as its base class, which older clients know, and
-    its message begins with `PREFIX`."""
+    """The same, too often from one address. It travels as its base class, which older clients know, with
+    the fault TooManyFailedSignIns. Its message begins with `PREFIX`, which gateways of 0.4.0 look for."""
 
     PREFIX: ClassVar[str] = "too many failed sign-ins from this address: "
 
@@ -238,6 +238,12 @@ class FutureRevisionError(H9sError):
 
     reason = "FutureRevision"
     grpc_code = "OUT_OF_RANGE"
+
+    @classmethod
+    def of(cls, revision: int, *, latest: int) -> FutureRevisionError:
+        """Return the error for a revision above the latest one, with both in its details."""
+        error = cls(f"revision {revision} does not exist yet: the latest is {latest}")
+        return error.with_details(revision=str(revision), latest_revision=str(latest))
 
 
 class TooLargeError(H9sError):

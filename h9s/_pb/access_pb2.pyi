@@ -543,19 +543,27 @@ class ReviewAccessResponse(_message.Message):
 
     ALLOWED_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    SHORT_REASON_FIELD_NUMBER: _builtins.int
     allowed: _builtins.bool
     reason: _builtins.str
+    short_reason: _builtins.str
+    """The reason as Kubernetes gives it, which does not say that a user has no rule for the access. It may name
+    roles that are bound but do not exist. Versions up to 0.4.0 do not set it.
+    """
     def __init__(
         self,
         *,
         allowed: _builtins.bool = ...,
         reason: _builtins.str = ...,
+        short_reason: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_short_reason", b"_short_reason", "short_reason", b"short_reason"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allowed", b"allowed", "reason", b"reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_short_reason", b"_short_reason", "allowed", b"allowed", "reason", b"reason", "short_reason", b"short_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__short_reason: _TypeAlias = _typing.Literal["short_reason"]  # noqa: Y015
+    _WhichOneofArgType__short_reason: _TypeAlias = _typing.Literal["_short_reason", b"_short_reason"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__short_reason) -> _WhichOneofReturnType__short_reason | None: ...
 
 Global___ReviewAccessResponse: _TypeAlias = ReviewAccessResponse  # noqa: Y015
 

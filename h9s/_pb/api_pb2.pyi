@@ -749,6 +749,7 @@ class ErrorDetail(_message.Message):
     STATUS_CODE_FIELD_NUMBER: _builtins.int
     STATUS_REASON_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    DETAILS_ARE_COMPLETE_FIELD_NUMBER: _builtins.int
     reason: _builtins.str
     """The name in h9s/errors.py's table: NotFound, Conflict, NotLeader..."""
     message: _builtins.str
@@ -763,6 +764,8 @@ class ErrorDetail(_message.Message):
     status_code: _builtins.int
     """Admission: the HTTP code and Kubernetes' reason that the webhook or policy gave."""
     status_reason: _builtins.str
+    details_are_complete: _builtins.bool
+    """Versions up to 0.4.0 do not set this. Most of their errors have only the message."""
     @_builtins.property
     def field_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___FieldError]:
         """Invalid: each fault with the path of its field."""
@@ -786,10 +789,11 @@ class ErrorDetail(_message.Message):
         status_code: _builtins.int = ...,
         status_reason: _builtins.str = ...,
         details: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        details_are_complete: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "operation", b"operation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "details", b"details", "field_errors", b"field_errors", "leader_address", b"leader_address", "message", b"message", "operation", b"operation", "reason", b"reason", "retry_after_ms", b"retry_after_ms", "server_time_ms", b"server_time_ms", "status_code", b"status_code", "status_reason", b"status_reason"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_operation", b"_operation", "details", b"details", "details_are_complete", b"details_are_complete", "field_errors", b"field_errors", "leader_address", b"leader_address", "message", b"message", "operation", b"operation", "reason", b"reason", "retry_after_ms", b"retry_after_ms", "server_time_ms", b"server_time_ms", "status_code", b"status_code", "status_reason", b"status_reason"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__operation: _TypeAlias = _typing.Literal["operation"]  # noqa: Y015
     _WhichOneofArgType__operation: _TypeAlias = _typing.Literal["_operation", b"_operation"]  # noqa: Y015

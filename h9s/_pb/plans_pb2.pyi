@@ -180,6 +180,7 @@ class PlanFinding(_message.Message):
     OBJECT_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     ADVICE_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
     severity: _builtins.str
     """Notice (all is well afterwards), Degraded (it runs with fewer pods than it wants) or Outage."""
     reason: _builtins.str
@@ -189,6 +190,10 @@ class PlanFinding(_message.Message):
     message: _builtins.str
     advice: _builtins.str
     """What to change."""
+    fault: _builtins.str
+    """For a pod that cannot be evicted, the code of the refusal if it has one, such as DisruptionBudget.
+    Versions up to 0.4.0 do not set it.
+    """
     @_builtins.property
     def object(self) -> _api_pb2.ObjectKey:
         """Unset for the cluster as a whole, and for what the caller may not list."""
@@ -201,11 +206,14 @@ class PlanFinding(_message.Message):
         object: _api_pb2.ObjectKey | None = ...,
         message: _builtins.str = ...,
         advice: _builtins.str = ...,
+        fault: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_fault", b"_fault", "fault", b"fault", "object", b"object"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["advice", b"advice", "message", b"message", "object", b"object", "reason", b"reason", "severity", b"severity"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fault", b"_fault", "advice", b"advice", "fault", b"fault", "message", b"message", "object", b"object", "reason", b"reason", "severity", b"severity"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__fault: _TypeAlias = _typing.Literal["fault"]  # noqa: Y015
+    _WhichOneofArgType__fault: _TypeAlias = _typing.Literal["_fault", b"_fault"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__fault) -> _WhichOneofReturnType__fault | None: ...
 
 Global___PlanFinding: _TypeAlias = PlanFinding  # noqa: Y015

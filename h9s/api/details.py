@@ -3,6 +3,9 @@
 Kubernetes' reasons are too coarse for a diagnosis, and its statuses have no room for more. So an error
 carries its details to the component that records an event, and the event has them as annotations. Readers
 must expect to find none: events expire, and older versions write no details.
+
+The detail `fault` is the code of an error. `Details` has the details that events carry too. An error may have
+further ones, which docs/reference/errors.md lists.
 """
 
 from __future__ import annotations
@@ -48,6 +51,31 @@ class Fault(StrEnum):
     IMAGE_NOT_FOUND = "ImageNotFound"
     PINNED_IMAGE_GONE = "PinnedImageGone"
     NO_PROGRAM = "NoProgram"
+
+    #: The apiserver does not know the kind `kind`, or the protobuf message `value`.
+    UNKNOWN_KIND = "UnknownKind"
+    UNKNOWN_MESSAGE = "UnknownMessage"
+    #: Nothing can be created in the namespace `name`.
+    NAMESPACE_NOT_FOUND = "NamespaceNotFound"
+    NAMESPACE_TERMINATING = "NamespaceTerminating"
+    #: A PodDisruptionBudget does not allow the eviction.
+    DISRUPTION_BUDGET = "DisruptionBudget"
+    TOO_MANY_FAILED_SIGN_INS = "TooManyFailedSignIns"
+    #: A cluster that was restored from a backup has replaced that of the server, or that of the caller.
+    SERVER_REPLACED = "ServerReplaced"
+    CALLER_OUTDATED = "CallerOutdated"
+
+    #: A client finds these itself when it cannot connect.
+    CONNECTION_REFUSED = "ConnectionRefused"
+    CONNECTION_CLOSED = "ConnectionClosed"
+    HANDSHAKE_FAILED = "HandshakeFailed"
+    #: The TCP connection stood, but gRPC's time for the handshakes ran out.
+    HANDSHAKE_TOO_SLOW = "HandshakeTooSlow"
+    OTHER_PROTOCOL = "OtherProtocol"
+    OTHER_AUTHORITY = "OtherAuthority"
+    OTHER_SERVER_NAME = "OtherServerName"
+    CERTIFICATE_EXPIRED = "CertificateExpired"
+    CERTIFICATE_NOT_YET_VALID = "CertificateNotYetValid"
 
 
 class Check(StrEnum):
@@ -96,10 +124,10 @@ class Details(NamedTuple):
     def of_error(cls, error: H9sError) -> Details:
         """Return the details of an error, or else of the one that it was raised from. Unless they have a
         text, they get the error's message."""
-        source = error
-        while not source.details and isinstance(source.__cause__, H9sError):
+        source, found = error, cls._read(error.details, "")
+        while not any(found) and isinstance(source.__cause__, H9sError):
             source = source.__cause__
-        found = cls._read(source.details, "")
+            found = cls._read(source.details, "")
         return found._replace(text=found.text or error.message)
 
     @classmethod
@@ -112,8 +140,7 @@ class Details(NamedTuple):
 
     def on(self, error: E) -> E:
         """Attach the details to an error, and return the error."""
-        error.details = self.written()
-        return error
+        return error.with_details(**self.written())
 
 
 NO_DETAILS = Details()

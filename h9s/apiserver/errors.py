@@ -6,12 +6,14 @@ import logging
 from collections.abc import Sequence
 
 from h9s._pb import api_pb2
+from h9s.api.details import Details
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.objects import parse_key
 from h9s.errors import (
     AlreadyExistsError,
     ConflictError,
     FieldError,
+    ForbiddenError,
     H9sError,
     InternalError,
     InvalidError,
@@ -75,7 +77,14 @@ def invalid(kind: Kind, name: str, field_errors: Sequence[FieldError]) -> Invali
 
 def not_found(kind: Kind, namespace: str, name: str) -> NotFoundError:
     """Return the error for an object that does not exist."""
-    return NotFoundError(f"{_describe(kind, namespace, name)} not found")
+    error = NotFoundError(f"{_describe(kind, namespace, name)} not found")
+    return Details(kind=kind.kind, name=name).on(error)
+
+
+def forbidden(subject: str, reason: str) -> ForbiddenError:
+    """Return a refusal in Kubernetes' words: `pods "web" is forbidden: REASON`. The detail `subject` tells a
+    gateway that the message names the object already."""
+    return ForbiddenError(f"{subject} is forbidden: {reason}").with_details(subject=subject)
 
 
 def already_exists(kind: Kind, namespace: str, name: str) -> AlreadyExistsError:

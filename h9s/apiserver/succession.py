@@ -20,6 +20,7 @@ import grpc.aio
 from h9s import pki
 from h9s._pb import coordination_pb2, core_pb2
 from h9s.api.backups import generations
+from h9s.api.details import Fault
 from h9s.api.kinds import kind_of
 from h9s.api.network.virtual_ips import address_lease
 from h9s.api.nodes.node_addresses import addresses_of
@@ -94,7 +95,7 @@ class Succession:
                 "/var/lib/h9s, run `h9s uninstall --force --keep-copies`, and join the restored cluster. To "
                 "continue with the old one instead, stop h9s on the restored one's machines and restart it "
                 "here"
-            )
+            ).with_details(fault=Fault.SERVER_REPLACED)
 
     def admit(self, caller: pki.Identity, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         """Raise UnavailableError if this replica must not serve the call, so that it goes to another one."""
@@ -115,7 +116,7 @@ class Succession:
             raise UnavailableError(
                 f"{generations.OUTDATED}: a worker gets a new one when its old servers have stopped, "
                 "and a server has to join again"
-            )
+            ).with_details(fault=Fault.CALLER_OUTDATED)
 
     async def run(self) -> NoReturn:
         """Look at the other machines, until cancelled."""

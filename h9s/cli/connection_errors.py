@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 
 from h9s.api.access.oidc import BEARER_NAME
+from h9s.api.details import Fault
 from h9s.client.connection.transport import RefusedCertificateError
 from h9s.errors import H9sError, InvalidError
 from h9s.monitoring.certificates import date_of
@@ -14,14 +15,16 @@ from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
 def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, now: float) -> str:
     """Return the message for a failed connection. `certificate` is the client's own, in PEM."""
     if isinstance(error, RefusedCertificateError):
-        clock = f" (this machine's clock says {date_of(now)})" if "it ended on" in error.message else ""
+        has_ended = error.fault == Fault.CERTIFICATE_EXPIRED
+        clock = f" (this machine's clock says {date_of(now)})" if has_ended else ""
         return f"{error.message}{clock}. {_way_to_a_new(certificate)}"
-    if "CERTIFICATE_VERIFY_FAILED" in error.message:
+    if error.fault == Fault.OTHER_AUTHORITY:
         return (
             f"the servers at {', '.join(servers)} do not belong to the cluster in this configuration: their "
             "certificate is signed by another CA. If the cluster was recreated, use its new howbectl.yaml"
         )
-    if all(server in error.message for server in servers):
+    named = error.details.get("servers", "").split(", ")
+    if all(server in named for server in servers):
         return f"{error.message}; `howbectl why servers` shows which servers are failing, and what to do"
     return f"no response from the cluster (tried {', '.join(servers)}): {error.message}"
 

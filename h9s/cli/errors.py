@@ -6,7 +6,6 @@ error of the cluster, `error: ...` for everything else.
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -63,7 +62,9 @@ def naming_duration_option() -> Iterator[None]:
     try:
         yield
     except InvalidError as error:
-        error.message = error.message.replace("spec.expirationSeconds:", "--duration:")
+        for each in error.field_errors:
+            if each.path == "spec.expirationSeconds":
+                error.message = f"--duration: {each.message}"
         raise
 
 
@@ -92,31 +93,37 @@ def format_error(error: H9sError) -> str:
     """Return the message for stderr."""
     if isinstance(error, _FROM_SERVER):
         return f"Error from server ({error.reason}): {printable(error.message)}"
-    if isinstance(error, InvalidError) and (resource := _too_new_resource(error.message)):
+    if isinstance(error, InvalidError) and (resource := _too_new_resource(error)):
         return f"error: the apiserver is too old for {resource}: upgrade it"
-    hint = _resource_version_hint(error.message) if isinstance(error, FutureRevisionError) else ""
+    hint = _resource_version_hint(error) if isinstance(error, FutureRevisionError) else ""
     return f"error: {printable(error.message)}{hint}"
 
 
-def _too_new_resource(message: str) -> str:
+def _too_new_resource(error: InvalidError) -> str:
     """Return the built-in resource of which an apiserver says that it does not know it, or ""."""
+    from h9s.api.details import Details, Fault
     from h9s.api.kinds import KINDS
 
+    unknown = Details.of_error(error)
     for kind in KINDS:
         name = f"{kind.kind}.{kind.group}" if kind.group else kind.kind
-        on_write = f"{kind.message.DESCRIPTOR.full_name!r} is not a kind of object"
-        if kind.feature_level and message.startswith((f"unknown kind {name!r}", on_write)):
+        on_read = error.fault == Fault.UNKNOWN_KIND and unknown.kind == name
+        on_write = error.fault == Fault.UNKNOWN_MESSAGE and unknown.value == kind.message.DESCRIPTOR.full_name
+        if kind.feature_level and (on_read or on_write):
             return kind.resource
     return ""
 
 
-def _resource_version_hint(message: str) -> str:
+def _resource_version_hint(error: FutureRevisionError) -> str:
     """Name the revision that a number stands for if it can be a resourceVersion of the REST API."""
     from h9s.api.resource_versions import is_plain_revision, revision_of
 
-    found = re.search(r"revision (\d+) does not exist yet: the latest is (\d+)", message)
-    if found is None or is_plain_revision(int(found[1]), latest=int(found[2])):
+    if "revision" not in error.details:
         return ""
-    if not 0 < (revision := revision_of(int(found[1]))) <= int(found[2]):
+    number, latest = int(error.details["revision"]), int(error.details["latest_revision"])
+    if is_plain_revision(number, latest=latest):
         return ""
-    return f". If {found[1]} is a resourceVersion from kubectl, use its revision: {revision}"
+    revision = revision_of(number)
+    if not 0 < revision <= latest:
+        return ""
+    return f". If {number} is a resourceVersion from kubectl, use its revision: {revision}"

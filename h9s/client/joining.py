@@ -14,6 +14,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from h9s._pb import cluster_pb2
+from h9s.api.details import Details, Fault
+from h9s.client.connection import connection_faults
 from h9s.client.connection.calls import Calls
 from h9s.client.connection.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport, Metadata
 from h9s.client.connection.servers import Servers
@@ -40,10 +42,8 @@ from h9s.pki import BACKDATE_SECONDS, make_csr
 
 logger = logging.getLogger(__name__)
 
-#: What gRPC and OpenSSL say of a port with another protocol, and gRPC of one that requires client
-#: certificates. The last message may also come from a server that is stopping, but not so often in a row.
-_OTHER_PROTOCOL = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "missing selected ALPN property")
-_CLOSED = "Socket closed"
+#: A port that requires client certificates closes each connection. So does a server that is stopping, but
+#: not so often in a row.
 _CLOSED_IN_A_ROW = 10
 #: For the kernel of another machine to accept a connection, with one packet lost.
 _CONNECT_SECONDS = 2.0
@@ -228,9 +228,8 @@ class _JoinTransport(GrpcTransport):
         except UntrustedServerError:
             raise
         except (NotConnectedError, TimeoutExpiredError) as error:
-            self._closed_in_a_row = self._closed_in_a_row + 1 if _CLOSED in error.message else 0
-            is_other_protocol = any(sign in error.message for sign in _OTHER_PROTOCOL)
-            if is_other_protocol or self._closed_in_a_row >= _CLOSED_IN_A_ROW:
+            self._closed_in_a_row = self._closed_in_a_row + 1 if error.fault == Fault.CONNECTION_CLOSED else 0
+            if error.fault == Fault.OTHER_PROTOCOL or self._closed_in_a_row >= _CLOSED_IN_A_ROW:
                 raise _not_a_join_address(server) from error
             if error.message != self._logged.get(server):
                 self._logged[server] = error.message
@@ -254,7 +253,9 @@ async def fetch_certificate(server: str, *, timeout: float) -> bytes:
     except TimeoutError as error:
         raise TimeoutExpiredError(f"{server}: nothing answers") from error
     except OSError as error:
-        raise NotConnectedError(f"{server}: {_reason(error)}") from error
+        reason = _reason(error)
+        failure = NotConnectedError(f"{server}: {reason}")
+        raise Details(connection_faults.classify(reason)).on(failure) from error
     certificate: bytes = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
     writer.transport.abort()
     return ssl.DER_cert_to_PEM_cert(certificate).encode()

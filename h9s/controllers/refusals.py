@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-import re
-
 from h9s.api.details import Details
 from h9s.api.kinds import ApiObject
 from h9s.controllers.decision import EventNote
 from h9s.errors import H9sError
-
-#: The pod's name at the start of a refusal, and that name without its random suffix.
-_REFUSED_POD = re.compile(r"""(?:Pod|pods) ["'](?P<name>(?P<prefix>[^"']+-)[a-z0-9]+)["']""")
 
 
 def stable_message(error: H9sError) -> str:
@@ -18,8 +13,10 @@ def stable_message(error: H9sError) -> str:
 
     Each attempt has another name. Without it, repeats count up one event and leave the status as it is.
     """
-    found = _REFUSED_POD.match(error.message)
-    return error.message.replace(found["name"], found["prefix"]) if found else error.message
+    name = error.details.get("generated_name")
+    if not name:
+        return error.message
+    return error.message.replace(name, error.details["name_prefix"])
 
 
 def failed_create(

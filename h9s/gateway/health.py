@@ -10,6 +10,7 @@ from aiohttp import web
 from prometheus_client import generate_latest
 
 from h9s.api.backups.generations import REPLACED
+from h9s.api.details import Fault
 from h9s.client import Client
 from h9s.errors import H9sError
 from h9s.gateway import authentication
@@ -77,6 +78,6 @@ async def _apiserver_problem(client: Client) -> str:
     except H9sError as error:
         # Anybody may ask, so the addresses in the message stay in the log.
         logger.warning("not ready: %s", error.message)
-        if REPLACED in error.message:
+        if error.fault == Fault.SERVER_REPLACED:
             return f"{REPLACED}: `h9s status` there says what to do"
         return "no apiserver answers"

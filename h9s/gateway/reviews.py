@@ -11,6 +11,7 @@ from aiohttp import web
 from h9s._pb.access_pb2 import BoundObject, RequestInfo, ReviewAccessResponse, UserInfo
 from h9s.api.kubernetes.documents import user_document
 from h9s.api.kubernetes.times import format_time
+from h9s.client import previous_release
 from h9s.errors import InvalidError
 from h9s.gateway.negotiation import require_plain_form
 from h9s.gateway.objects.changes import require_type
@@ -163,10 +164,8 @@ def _access_in(request: ApiRequest, document: _Document) -> tuple[_Document, Req
 
 
 def _decision(answer: ReviewAccessResponse) -> _Document:
-    reason = answer.reason
-    if 'forbidden: User "' in reason:
-        # As in Kubernetes, no rule is no reason: kubectl would print it after the "no" that scripts compare.
-        reason = "".join(reason.partition("RBAC: ")[1:])
+    # As in Kubernetes, no rule is no reason: kubectl would print it after the "no" that scripts compare.
+    reason = answer.short_reason if answer.HasField("short_reason") else previous_release.short_reason(answer)
     return {"allowed": answer.allowed, **_without_empty(reason=reason)}
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -10,6 +9,7 @@ import orjson
 from aiohttp import web
 
 from h9s import errors
+from h9s.api.details import Details, Fault
 from h9s.api.kinds import KINDS, is_unknown_kind
 from h9s.errors import FieldCode, FieldError, H9sError
 from h9s.gateway.resources import RESOURCES, Resource
@@ -32,10 +32,6 @@ _CODES: dict[type[H9sError], tuple[int, str]] = {
     errors.RequestExpiredError: (504, "Timeout"),
     errors.TimeoutExpiredError: (504, "Timeout"),
 }
-#: How the apiservers begin a message about one object: `Pod "web"`, `namespace "shop"`.
-_OBJECT = re.compile(r'(\w+) "(.*?)"(?: in namespace "[^"]*")? (not found|already exists|is being deleted)')
-#: A refusal that has Kubernetes' words already.
-_REFUSAL = re.compile(r'[\w.-]+( ".*?")? is forbidden: ')
 _BY_SINGULAR = {kind.singular: RESOURCES.get((kind.api_version, kind.plural)) for kind in KINDS}
 _MAX_CAUSES = 100
 #: The codes that a Status shows as they are. It shows any other one as FieldValueInvalid.
@@ -139,14 +135,12 @@ def status_of(error: H9sError, resource: Resource | None = None, name: str = "")
     if isinstance(error, errors.FutureRevisionError):
         details = _cause("ResourceVersionTooLarge", "Too large resource version")
         return StatusError(504, "Timeout", f"Too large resource version: {message}", details)
-    if isinstance(error, errors.UnauthenticatedError) and message.startswith(
-        errors.TooManyFailuresError.PREFIX
-    ):
+    if isinstance(error, errors.UnauthenticatedError) and error.fault == Fault.TOO_MANY_FAILED_SIGN_INS:
         return StatusError(429, "TooManyRequests", message, {"retryAfterSeconds": 2})
     if isinstance(error, errors.TooManyDisruptionsError):
         refusal = "Cannot evict pod as it would violate the pod's disruption budget."
         # kubectl prints only this text, so another reason than a budget has to be in it.
-        refusal = refusal if "PodDisruptionBudget" in message else message
+        refusal = refusal if error.fault == Fault.DISRUPTION_BUDGET else message
         return StatusError(429, "TooManyRequests", refusal, _cause("DisruptionBudget", message))
     if isinstance(error, errors.AdmissionError):
         # kubectl shows the causes of an invalid object in place of the message.
@@ -169,7 +163,7 @@ def status_response(error: StatusError | H9sError) -> web.Response:
 
 
 def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError | None:
-    named = _OBJECT.match(error.message)
+    named = Details.of_error(error)
     if is_unknown_kind(error) and not resource.built_in_kind:
         # Its definition has gone since the request arrived.
         return unknown_path()
@@ -180,15 +174,16 @@ def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError
     if isinstance(error, errors.AlreadyExistsError):
         message = f'{resource.qualified_name} "{name}" already exists'
         return StatusError(409, "AlreadyExists", message, details_of(resource, name))
-    if isinstance(error, errors.NotFoundError) and named:
-        missing = resource if named[1] == resource.kind else _BY_SINGULAR.get(named[1].lower())
-        return not_found(missing, named[2]) if missing else None
+    if isinstance(error, errors.NotFoundError) and "kind" in error.details:
+        missing = resource if named.kind == resource.kind else _BY_SINGULAR.get(named.kind.lower())
+        return not_found(missing, named.name) if missing else None
     if isinstance(error, errors.ForbiddenError):
         details, cause = details_of(resource, name), error.message
-        if named and named[3] == "is being deleted":
-            cause = f"unable to create new content in namespace {named[2]} because it is being terminated"
+        if error.fault == Fault.NAMESPACE_TERMINATING:
+            cause = f"unable to create new content in namespace {named.name} because it is being terminated"
             details |= _cause("NamespaceTerminating", error.message, field="metadata.namespace")
-        elif _REFUSAL.match(cause):
+        elif "subject" in error.details:
+            # The message has Kubernetes' words already.
             return StatusError(403, "Forbidden", cause, details)
         subject = f'{resource.qualified_name} "{name}"' if name else resource.qualified_name
         return StatusError(403, "Forbidden", f"{subject} is forbidden: {cause}", details)

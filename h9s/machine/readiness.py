@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from h9s._pb import core_pb2
-from h9s.api.backups.generations import REPLACED
+from h9s.api.details import Fault
 from h9s.apiserver.settings import Settings
 from h9s.client.access.kubeconfig import LOCAL_API_HOST
 from h9s.client.client import Client
@@ -77,7 +77,7 @@ async def _missing_verdict(client: Client, layout: Layout) -> str:
     try:
         status = await client.cluster_status(server, timeout=_ANSWER_SECONDS)
     except H9sError as error:
-        if REPLACED in error.message:
+        if error.fault == Fault.SERVER_REPLACED:
             raise RefusedError(error.message) from error
         return error.message
     return "a leader" if status.looks_for_successor else ""

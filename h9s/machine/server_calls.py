@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from h9s._pb import cluster_pb2
-from h9s.api.backups.generations import OUTDATED, REPLACED
+from h9s.api.details import Fault
 from h9s.cli.cluster_status import ClusterView
 from h9s.client.client import Client
 from h9s.client.cluster.control_plane import load_members
@@ -51,6 +51,8 @@ class ServerAnswer:
     error: str = ""
     clock_ahead: float | None = None
     has_timed_out: bool = False
+    #: The code of the error, if it has one.
+    fault: str = ""
 
 
 def client_configs(layout: Layout) -> list[Path]:
@@ -119,7 +121,8 @@ async def _ask(client: Client, server: str, timeout: float) -> ServerAnswer:
     try:
         status = await _status(client, server, timeout)
     except H9sError as error:
-        return ServerAnswer(server, error=error.message, has_timed_out=isinstance(error, TimeoutExpiredError))
+        has_timed_out = isinstance(error, TimeoutExpiredError)
+        return ServerAnswer(server, error=error.message, has_timed_out=has_timed_out, fault=error.fault)
     told = status.wall_time_ms / 1000
     # Older versions do not tell their time.
     ahead = least_ahead(told, before=before, after=client.clock.wall()) if told else None
@@ -137,8 +140,13 @@ async def _status(client: Client, server: str, timeout: float) -> cluster_pb2.Cl
 
 def replacement(answers: Collection[ServerAnswer]) -> str:
     """Return why none of the servers serves this machine, if a restore is the reason; else ""."""
-    errors = (one.error for sign in (REPLACED, OUTDATED) for one in answers if sign in one.error)
-    return "" if any(one.status for one in answers) else next(errors, "")
+    if any(one.status for one in answers):
+        return ""
+    for fault in (Fault.SERVER_REPLACED, Fault.CALLER_OUTDATED):
+        for one in answers:
+            if one.fault == fault:
+                return one.error
+    return ""
 
 
 def least_ahead(told: float, *, before: float, after: float) -> float:

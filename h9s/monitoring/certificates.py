@@ -109,6 +109,14 @@ def problem_of(credential: Credential, authorities_pem: bytes, *, now: float) ->
     return ""
 
 
+def has_ended(certificate_pem: bytes, *, now: float) -> bool:
+    """Return whether the certificate's validity is over. That is false for one that cannot be read."""
+    try:
+        return now >= CertificateInfo.of(certificate_pem).not_after
+    except InvalidError:
+        return False
+
+
 def is_signed_by(certificate_pem: bytes, authorities: Sequence[bytes]) -> bool:
     """Return whether one of these CAs (PEM) has signed the certificate."""
     certificate = _parse(certificate_pem)[0]

@@ -7,6 +7,7 @@ from h9s._pb.plans_pb2 import PlanFinding
 from h9s.api.kinds import ApiObject
 from h9s.client import operations
 from h9s.diagnosis.verdict import Verdict, sentence
+from h9s.errors import H9sError
 from h9s.presentation.plans import DEGRADED, NOTICE, OUTAGE
 
 _SEVERITIES = {"error": OUTAGE, "warning": DEGRADED}
@@ -22,3 +23,10 @@ def finding(about: ApiObject | ObjectKey | None, verdict: Verdict) -> PlanFindin
         message=verdict.cause,
         advice=sentence(verdict.next_step),
     )
+
+
+def blocked_eviction(pod: ObjectKey, refusal: H9sError) -> PlanFinding:
+    """Return the finding that a pod stays because the apiserver refuses to evict it."""
+    found = finding(pod, Verdict("warning", "Blocked", f"stays: {refusal.message}"))
+    found.fault = refusal.fault
+    return found

@@ -16,7 +16,7 @@ from h9s.api.workloads import pods
 from h9s.diagnosis.verdict import Verdict, listed
 from h9s.errors import NotFoundError, RefusedError, TooManyDisruptionsError
 from h9s.planning.cluster_copy import ClusterCopy, NoShortcutError
-from h9s.planning.findings import finding
+from h9s.planning.findings import blocked_eviction, finding
 from h9s.planning.image_pulls import pull_findings
 from h9s.planning.later_pods import LaterPods
 from h9s.planning.losses import Machines, is_local
@@ -126,12 +126,10 @@ class Planner:
                 try:
                     self._make(operation)
                 except (TooManyDisruptionsError, RefusedError) as error:
-                    refused.append((operation, error.message))
+                    refused.append((operation, error))
             self._nodes.settle()
             if len(refused) == len(waiting):
-                return [
-                    finding(each.key, Verdict("warning", "Blocked", f"stays: {why}")) for each, why in refused
-                ]
+                return [blocked_eviction(each.key, refusal) for each, refusal in refused]
             waiting = [each for each, _ in refused]
 
     def _loss(

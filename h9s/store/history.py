@@ -124,4 +124,4 @@ def compacted_error(revision: int, floor: int) -> CompactedError:
 
 def future_revision_error(revision: int, latest: int) -> FutureRevisionError:
     """Return the error for a `revision` above the latest."""
-    return FutureRevisionError(f"revision {revision} does not exist yet: the latest is {latest}")
+    return FutureRevisionError.of(revision, latest=latest)

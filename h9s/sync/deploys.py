@@ -221,8 +221,8 @@ class ManifestFolder:
         try:
             self._manifests = parse_manifests(texts, session, compute=compute)
         except CommandError as error:
-            # A sync has no such option.
-            raise CommandError(error.message.partition("; --skip-unknown")[0]) from error
+            # The message may advise an option of howbectl, which a sync does not have.
+            raise CommandError(error.details.get("text", error.message)) from error
         for each in self._manifests:
             if not each.message.metadata.name:
                 raise InvalidError(

@@ -10,7 +10,11 @@ from __future__ import annotations
 import re
 from functools import lru_cache
 
-#: How the message of an apiserver begins that knows of its successor.
+from h9s.api.details import Fault
+
+#: The faults with which an apiserver refuses a call because a restore has replaced a cluster.
+RESTORE_FAULTS = (Fault.SERVER_REPLACED, Fault.CALLER_OUTDATED)
+#: How the message of an apiserver begins that knows of its successor. Clients of 0.4.0 look for this text.
 REPLACED = "this server's cluster was replaced by one that was restored from a backup"
 #: The same for a caller of an earlier generation.
 OUTDATED = "the caller's certificate is from before this cluster was restored"

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeAlias, TypeVar
 
 from h9s._pb import extensions_pb2
+from h9s.api.details import Details, Fault
 from h9s.api.kinds.absent import ABSENT_KINDS, absence_of
 from h9s.api.kinds.descriptions import ADMISSION_GROUP as ADMISSION_GROUP
 from h9s.api.kinds.descriptions import ALL_KINDS_LEVEL as ALL_KINDS_LEVEL
@@ -109,9 +110,10 @@ def custom_kind(group: str, version: str, kind: str, plural: str, namespaced: bo
     """Return a custom kind without its definition. Raises InvalidError if there can be none with these
     names."""
     if sum(map(len, (group, version, kind, plural))) > _MAX_CUSTOM_NAMES_LENGTH:
-        raise InvalidError("unknown kind: its group, version and names are too long")
+        error = InvalidError("unknown kind: its group, version and names are too long")
+        raise Details(Fault.UNKNOWN_KIND).on(error)
     if not is_custom_group(group) or not kind or "/" in kind:
-        raise InvalidError(unknown_kind(f"{kind}.{group}" if group else kind))
+        raise unknown_kind_error(f"{kind}.{group}" if group else kind)
     return CustomKind(group, version, kind, plural or kind.lower(), kind.lower(), (), namespaced)
 
 
@@ -121,7 +123,7 @@ def kind_by(group: str, kind: str) -> Kind:
     try:
         return _BY_GROUP_AND_KIND[group, kind]
     except KeyError:
-        raise InvalidError(unknown_kind(f"{kind}.{group}" if group else kind)) from None
+        raise unknown_kind_error(f"{kind}.{group}" if group else kind) from None
 
 
 def kind_by_message_name(full_name: str) -> Kind:
@@ -129,7 +131,8 @@ def kind_by_message_name(full_name: str) -> Kind:
     try:
         return _BY_MESSAGE_NAME[full_name]
     except KeyError:
-        raise InvalidError(f"{full_name!r} is not a kind of object") from None
+        error = InvalidError(f"{full_name!r} is not a kind of object")
+        raise Details(Fault.UNKNOWN_MESSAGE, value=full_name).on(error) from None
 
 
 def find_kind(name: str) -> Kind:
@@ -138,7 +141,7 @@ def find_kind(name: str) -> Kind:
     wanted, _, group = name.lower().partition(".")
     found = [kind for kind in KINDS if wanted in kind.names and (not group or kind.group == group)]
     if not found:
-        raise InvalidError(unknown_kind(name))
+        raise unknown_kind_error(name)
     if len(found) > 1:
         raise InvalidError(
             f"{name!r} could be {' or '.join(kind.resource for kind in found)}: specify the group"
@@ -160,9 +163,14 @@ def unknown_kind(name: str) -> str:
     return f"unknown kind {name!r}" + (hint or "; `howbectl api-resources` lists all kinds")
 
 
+def unknown_kind_error(name: str, message: str = "") -> InvalidError:
+    """Return the error for a kind that does not exist. Without a message, it gets the usual one."""
+    return Details(Fault.UNKNOWN_KIND, kind=name).on(InvalidError(message or unknown_kind(name)))
+
+
 def is_unknown_kind(error: H9sError) -> bool:
     """Return whether an apiserver has answered that it does not know a kind."""
-    return isinstance(error, InvalidError) and error.message.startswith("unknown kind")
+    return isinstance(error, InvalidError) and error.fault == Fault.UNKNOWN_KIND
 
 
 def is_too_new(kind: Kind, error: InvalidError) -> bool:

@@ -15,7 +15,7 @@ from h9s._pb import api_pb2
 from h9s._pb.extensions_pb2 import CustomObject, CustomResourceDefinition, CustomResourceDefinitionVersion
 from h9s.api.custom_resources import definitions, objects, scale, versions
 from h9s.api.custom_resources.custom_kinds import DEFINITION, CustomKinds, kind_of_definition, version_of
-from h9s.api.kinds import ApiObject, CustomKind, Kind, unknown_kind
+from h9s.api.kinds import ApiObject, CustomKind, Kind, unknown_kind_error
 from h9s.api.objects import encode, parse_key
 from h9s.apiserver import errors
 from h9s.apiserver.admission.kind_steps import KindSteps
@@ -66,7 +66,7 @@ class CustomResources(KindSteps):
         """Return the kind after the operations so far. Raises InvalidError."""
         kind = self._written.get((group, name)) or self._stored.by_name(group, name)
         if kind is None or self._keys.read_object(DEFINITION, "", kind.resource, index).value is None:
-            raise InvalidError(unknown_kind(f"{name}.{group}"))
+            raise unknown_kind_error(f"{name}.{group}")
         return kind
 
     # Definitions

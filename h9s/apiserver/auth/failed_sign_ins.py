@@ -6,6 +6,7 @@ from __future__ import annotations
 import logging
 from ipaddress import ip_network
 
+from h9s.api.details import Details, Fault
 from h9s.clock import Clock
 from h9s.errors import TooManyFailuresError, UnauthenticatedError
 
@@ -40,7 +41,8 @@ class FailedSignIns:
         self._debts[key] = (until, True)
         if not is_logged:
             logger.warning("too many failed sign-ins from %s: %s", key[0], error.message)
-        return TooManyFailuresError(f"{TooManyFailuresError.PREFIX}{error.message}")
+        refusal = TooManyFailuresError(f"{TooManyFailuresError.PREFIX}{error.message}")
+        return Details(Fault.TOO_MANY_FAILED_SIGN_INS).on(refusal)
 
 
 def network_of(source: str) -> str:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from h9s._pb import api_pb2, core_pb2
 from h9s._pb.certificates_pb2 import CertificateSigningRequest
+from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api import defaults, validation
 from h9s.api.cluster.components import CONTROL_PLANE_LABEL
 from h9s.api.kinds import EXTENSIONS_LEVEL, ApiObject, Kind
@@ -19,8 +20,9 @@ from h9s.apiserver.commit.draft import Draft
 from h9s.apiserver.commit.extensions import Change
 from h9s.apiserver.commit.object_metadata import GENERATED_NAME_ATTEMPTS, new_uid
 from h9s.apiserver.commit.read_write_set import TrackedKey
-from h9s.errors import InvalidError, RefusedError
+from h9s.errors import H9sError, InvalidError, RefusedError
 from h9s.pki import ROLE_NODE
+from h9s.syntax.names import LONGEST_PREFIX
 
 
 class _ReplicaTemplate(NamedTuple):
@@ -37,9 +39,25 @@ class Creates:
     def __init__(self, draft: Draft) -> None:
         self._draft = draft
         self._replica_template: _ReplicaTemplate | None = None
+        #: The metadata of the object that is being added, once its name has been generated.
+        self._generated: ObjectMeta | None = None
 
     def add(self, index: int, operation: api_pb2.Operation) -> None:
         """Add a CREATE. Raises H9sError if it is not possible."""
+        self._generated = None
+        try:
+            self._add(index, operation)
+        except H9sError as error:
+            self._tell_generated_name(error)
+            raise
+
+    def _tell_generated_name(self, error: H9sError) -> None:
+        """Add the generated name to an error that may quote it. The caller has no other way to learn it."""
+        if self._generated is not None:
+            prefix = self._generated.generate_name[:LONGEST_PREFIX]
+            error.with_details(generated_name=self._generated.name, name_prefix=prefix)
+
+    def _add(self, index: int, operation: api_pb2.Operation) -> None:
         draft = self._draft
         kind, new, generated = self._copy_replica(index, operation) or self._new_object(index, operation)
         key = self._free_key(kind, new, index, generated=generated)
@@ -83,6 +101,7 @@ class Creates:
         generated = not metadata.name and bool(metadata.generate_name)
         if generated:
             metadata.name = draft.generate_name(metadata.generate_name, index, 0)
+            self._generated = metadata
         if generated or is_mutable:
             # Some names are reserved, and a mutation may have added rules or subjects.
             self._authorize(index, operation, kind, new)
@@ -144,6 +163,7 @@ class Creates:
         new.CopyFrom(template.pod)
         new.metadata.uid = new_uid(draft.context.rng)
         new.metadata.name = draft.generate_name(new.metadata.generate_name, index, 0)
+        self._generated = new.metadata
         return object_metadata.POD, new, True
 
     def _free_key(self, kind: Kind, new: ApiObject, index: int, *, generated: bool) -> TrackedKey:

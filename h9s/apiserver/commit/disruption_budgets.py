@@ -16,6 +16,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import core_pb2, meta_pb2, policy_pb2
 from h9s.api import conditions
+from h9s.api.details import Fault
 from h9s.api.kinds import kind_of
 from h9s.api.labels import Selector
 from h9s.api.objects import encode
@@ -76,7 +77,7 @@ def _budget_of(pod: core_pb2.Pod, keys: ReadWriteSet) -> policy_pb2.PodDisruptio
         names = ", ".join(sorted(budget.metadata.name for budget in protectors))
         raise RefusedError(
             f"pod {pod.metadata.name!r} has several PodDisruptionBudgets, {names}: only one is supported"
-        )
+        ).with_details(fault=Fault.DISRUPTION_BUDGET)
     return protectors[0] if protectors else None
 
 
@@ -85,7 +86,7 @@ def _require_allowed_disruption(budget: policy_pb2.PodDisruptionBudget, pod: cor
         raise TooManyDisruptionsError(
             f"cannot evict pod {pod.metadata.name!r}:"
             f" PodDisruptionBudget {budget.metadata.name!r} has no current status yet: try again"
-        )
+        ).with_details(fault=Fault.DISRUPTION_BUDGET)
     if budget.status.disruptions_allowed <= 0:
         raise _too_few(budget, pod, budget.status.current_healthy)
 
@@ -125,4 +126,4 @@ def _too_few(
     return TooManyDisruptionsError(
         f"cannot evict pod {pod.metadata.name!r}: PodDisruptionBudget {budget.metadata.name!r} needs"
         f" {budget.status.desired_healthy} healthy pods and has {healthy}"
-    )
+    ).with_details(fault=Fault.DISRUPTION_BUDGET)

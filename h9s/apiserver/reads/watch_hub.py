@@ -13,14 +13,14 @@ from contextlib import contextmanager
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.custom_resources.custom_kinds import DEFINITION
-from h9s.api.kinds import RBAC_GROUP, unknown_kind
+from h9s.api.kinds import RBAC_GROUP, unknown_kind_error
 from h9s.api.objects import encode, from_any, object_key
 from h9s.apiserver import metrics
 from h9s.apiserver.reads.listing import write_object
 from h9s.apiserver.reads.selection import POD, Selection, is_custom_key, key_prefixes
 from h9s.apiserver.secret_encryption import NO_ENCRYPTION, SecretEncryption
 from h9s.concurrency.periods import sleep_until_next
-from h9s.errors import CompactedError, HistoryNotHeldError, InvalidError, UnavailableError
+from h9s.errors import CompactedError, HistoryNotHeldError, UnavailableError
 from h9s.store.model import Change, KeyValue
 from h9s.store.protocol import Store, View
 from h9s.syntax.caches import bounded_cache
@@ -92,7 +92,7 @@ class Watcher:
             if self._lacks_leader:
                 raise UnavailableError(f"replica {self._hub.store.leadership().replica_id} has no leader")
             if self._is_undefined and (kind := self._selection.kind):
-                raise InvalidError(unknown_kind(f"{kind.kind}.{kind.group}"))
+                raise unknown_kind_error(f"{kind.kind}.{kind.group}")
             response = await (self._read() if self._is_recent else self._read_old())
             if self.authorize is not None:
                 self.authorize()

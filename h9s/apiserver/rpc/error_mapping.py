@@ -75,6 +75,9 @@ def within_headers(detail: api_pb2.ErrorDetail) -> api_pb2.ErrorDetail:
     short.message = _cut(message, _MAX_MESSAGE_LENGTH)
     while short.field_errors and short.ByteSize() > _MAX_DETAIL_BYTES:
         del short.field_errors[-1]
+    if short.ByteSize() > _MAX_DETAIL_BYTES:
+        for key, value in detail.details.items():
+            short.details[key] = _cut(value, _MAX_PROBLEM_LENGTH)
     return short
 
 

@@ -93,9 +93,7 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         # For the caller, the namespace was empty until it was created.
         first, last = max(first, oldest), last and max(last, oldest)
         if last > self.store.revision:
-            raise FutureRevisionError(
-                f"revision {last} does not exist yet: the latest is {self.store.revision}"
-            )
+            raise FutureRevisionError.of(last, latest=self.store.revision)
         response = await self.store.read_history(
             lambda past: _differences(past, selection, first, last, after, self.encryption)
         )

@@ -314,9 +314,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             # The watch will start when this replica gets there.
             return
         if revision > self.store.revision:
-            raise FutureRevisionError(
-                f"revision {revision} does not exist yet: the latest is {self.store.revision}"
-            )
+            raise FutureRevisionError.of(revision, latest=self.store.revision)
 
     async def _begin(
         self,

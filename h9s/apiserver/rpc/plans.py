@@ -150,6 +150,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
             pods = [each for each in outcome.pods if may_list("", "Pod", each.workload.namespace)]
             hidden = {each.fate for each in outcome.pods if not may_list("", "Pod", each.workload.namespace)}
             findings = []
+            has_hidden_finding = False
             for each in outcome.findings:
                 if not each.object.name or may_list(
                     each.object.group, each.object.kind, each.object.namespace
@@ -157,7 +158,8 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
                     findings.append(each)
                 elif (unnamed := PlanFinding(severity=each.severity, message=_HIDDEN)) not in findings:
                     findings.append(unnamed)
-            if hidden and not any(each.message == _HIDDEN for each in findings):
+                    has_hidden_finding = True
+            if hidden and not has_hidden_finding:
                 findings.append(PlanFinding(severity=NOTICE, message=_HIDDEN))
             del outcome.pods[:], outcome.findings[:]
             outcome.pods.extend(pods)

@@ -121,7 +121,8 @@ def _report_unknown(unknown: Sequence[UnknownKind], *, skip: bool) -> None:
             " answers: send it with `kubectl create -o yaml -f FILE`"
         )
     if not skip:
-        raise CommandError(f"{unknown[0].place}h9s has no kind {kinds}; --skip-unknown skips such objects")
+        cause = f"{unknown[0].place}h9s has no kind {kinds}"
+        raise CommandError(f"{cause}; --skip-unknown skips such objects").with_details(text=cause)
     objects = "1 object" if len(unknown) == 1 else f"{len(unknown)} objects"
     print_warning(f"skipped {objects} of kinds that h9s does not have: {kinds}")
 
@@ -136,7 +137,7 @@ def _load(
         try:
             loaded = load(text, source=source, unknown=unknown, custom=custom)
         except InvalidError as error:
-            if SOPS_MARK in text and "sops: unknown field" in error.message:
+            if SOPS_MARK in text and any(each.path.endswith("sops") for each in error.field_errors):
                 raise CommandError(
                     f"{source} is encrypted with sops: decrypt it first, or deploy it with `howbectl sync`"
                 ) from error

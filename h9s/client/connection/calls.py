@@ -18,7 +18,8 @@ from typing import TypeVar
 from google.protobuf.message import Message
 
 from h9s._pb import api_pb2
-from h9s.api.backups.generations import OUTDATED, REPLACED
+from h9s.api.backups.generations import RESTORE_FAULTS
+from h9s.api.details import Fault
 from h9s.api.kinds import is_unknown_kind
 from h9s.client.connection.hangs import HEALTH_CHECK, MOVABLE, QUESTION_SECONDS, HangDetector, Patience
 from h9s.client.connection.lookout import RARE_BOOKMARKS_MS, Lookout
@@ -60,7 +61,6 @@ _FUTURE_REVISION_SECONDS = 1.0
 #: While all servers refuse connections, a call waits so many times as long as it took to find that out, up to
 #: so many seconds. That is next to nothing, except where retries would keep a slow server from starting.
 _REST_FACTOR, _LONGEST_REST = 8.0, 5.0
-_REFUSED = "Connection refused"
 
 #: When new watches get no answer in time, all watches of a client may be silent for longer: at most so many
 #: times as long, and for so many seconds. Otherwise a slow server does nothing but begin them again.
@@ -293,9 +293,7 @@ class Calls:
                     self._observe(method, refusal.reason, started)
                     raise refusal from None
                 # The daemons of a replaced server would fill its log if their calls failed at once.
-                waits = self.generation is not None and (
-                    REPLACED in error.message or OUTDATED in error.message
-                )
+                waits = self.generation is not None and error.fault in RESTORE_FAULTS
                 if isinstance(error, UntrustedServerError) and not waits:
                     untrusted.add(server)
                 if isinstance(error, HistoryNotHeldError):
@@ -316,9 +314,9 @@ class Calls:
                 timeouts += isinstance(error, TimeoutExpiredError)
                 if timeouts >= _MANY_TIMEOUTS:
                     self._answer_seconds[method.path] = wait
-                is_refused = isinstance(error, NotConnectedError) and _REFUSED in error.message
+                is_refused = isinstance(error, NotConnectedError) and error.fault == Fault.CONNECTION_REFUSED
                 quickest = min(quickest, self.clock.monotonic() - now if is_refused else 0.0)
-                if is_full or last is None or REPLACED not in last.message:
+                if is_full or last is None or last.fault != Fault.SERVER_REPLACED:
                     last = error
             else:
                 self._answer_seconds[method.path] = self.clock.monotonic() - now
@@ -342,7 +340,10 @@ class Calls:
         seconds = self.clock.monotonic() - started
         servers = ", ".join(self.servers.known)
         reason = f": {last.message}" if last else ""
-        return TimeoutExpiredError(f"no answer to {method.name} from {servers} in {seconds:.1f} s{reason}")
+        error = TimeoutExpiredError(f"no answer to {method.name} from {servers} in {seconds:.1f} s{reason}")
+        if last is not None and last.fault:
+            error.with_details(fault=last.fault)
+        return error.with_details(servers=servers)
 
     def _observe(self, method: Method[Q, R], outcome: str, started: float) -> None:
         self.observer.answered(method.name, outcome, self.clock.monotonic() - started)
@@ -429,7 +430,7 @@ async def watch(
                 raise error
             raise TimeoutExpiredError(
                 f"no replica has served the watch for {now - last_success:.0f} s: {error.message}"
-            ) from error
+            ).with_details(**error.details) from error
         logger.debug("watch after revision %d reconnects: %s", position, error.message)
         calls.record_failure(server, error, started=max(opened, last_success))
         await asyncio.sleep(backoff.next())

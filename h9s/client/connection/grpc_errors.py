@@ -12,9 +12,11 @@ import grpc
 import grpc.aio
 
 from h9s._pb import api_pb2, core_pb2
-from h9s.api.backups.generations import OUTDATED, REPLACED
+from h9s.api.backups.generations import RESTORE_FAULTS
+from h9s.api.details import Fault
 from h9s.api.nodes.node_addresses import unreachable
-from h9s.client.connection import previous_release
+from h9s.client import previous_release
+from h9s.client.connection import connection_faults
 from h9s.client.connection.transport import NotConnectedError, RefusedCertificateError, UntrustedServerError
 from h9s.clock import Clock
 from h9s.config import ClientConfig
@@ -38,23 +40,19 @@ from h9s.errors import (
 #: The key of the serialized ErrorDetail in a failed call's trailing metadata.
 TRAILER = "h9s-error-bin"
 
-#: What gRPC says, with the code UNAVAILABLE, if there is no connection, and if that is because of the
-#: server's certificate.
+#: What gRPC says, with the code UNAVAILABLE, if there is no connection.
 _NO_CONNECTION = "failed to connect"
-_NOT_TRUSTED = ("CERTIFICATE_VERIFY_FAILED", "Hostname Verification Check failed")
-#: What BoringSSL says of a certificate at the wrong time, and what we say.
-_NOT_VALID_NOW = {
-    "certificate has expired": "has expired",
-    "certificate is not yet valid": "is not valid yet",
+#: The faults of a server's certificate at the wrong time, and the words for each.
+_NOT_VALID_NOW: dict[str, str] = {
+    Fault.CERTIFICATE_EXPIRED: "has expired",
+    Fault.CERTIFICATE_NOT_YET_VALID: "is not valid yet",
 }
+_NOT_TRUSTED = (Fault.OTHER_AUTHORITY, Fault.OTHER_SERVER_NAME, *_NOT_VALID_NOW)
 #: What gRPC says, with the code INTERNAL, of a write on a call whose connection is gone.
 _BROKEN_CALL = "Internal error from Core"
 _UNKNOWN_METHOD = "Method not found!"
-#: What it says if a connection ends during the TLS handshake, and of a key that it cannot use. A server that
-#: does not accept a client's certificate only closes the connection.
-_HANDSHAKE_FAILED = ("Socket closed", "Connection reset by peer", "Failed to create security handshaker")
-#: What it says if the TCP connection stood, but its own time for the handshakes ran out.
-_HANDSHAKE_TOO_SLOW = ("Endpoint closing", "Handshake timed out", "before receiving SETTINGS frame")
+#: A server that does not accept a client's certificate only ends the connection during the handshake.
+_MAYBE_NOT_ACCEPTED = (Fault.CONNECTION_CLOSED, Fault.HANDSHAKE_FAILED)
 #: What an apiserver of an earlier version says to a gateway. During an upgrade, another one may serve it.
 _GATEWAYS_UNKNOWN = "organization is 'h9s:gateway'"
 #: What one says that knows no users, to a gateway and to others.
@@ -79,8 +77,9 @@ def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
     """Return the exception that a server has sent, with its class and fields. An unknown reason gives
     InternalError."""
     error = _error_of_reason(detail)
-    error.details = dict(detail.details)
-    return error
+    if not detail.details_are_complete:
+        error.with_details(**previous_release.details_of(error))
+    return error.with_details(**detail.details)
 
 
 def _error_of_reason(detail: api_pb2.ErrorDetail) -> H9sError:
@@ -115,26 +114,34 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
                 return NotConnectedError(f"{server} is too old for gateways: upgrade it")
             if isinstance(raised, ForbiddenError) and raised.message.endswith(_USERS_UNKNOWN):
                 return NotConnectedError(f"{server} is too old for users and tokens: upgrade it")
-            if isinstance(raised, UnavailableError) and raised.message.startswith((OUTDATED, REPLACED)):
-                return UntrustedServerError(f"{server}: {raised.message}")
+            if isinstance(raised, UnavailableError) and raised.fault in RESTORE_FAULTS:
+                untrusted = UntrustedServerError(f"{server}: {raised.message}")
+                return untrusted.with_details(fault=raised.fault, servers=server)
             return raised
     details = error.details() or error.code().name
+    fault = connection_faults.classify(details)
+    failure = _failure_of(error.code(), details, fault, server).with_details(servers=server)
+    return failure.with_details(fault=fault) if fault else failure
+
+
+def _failure_of(code: grpc.StatusCode, details: str, fault: str, server: str) -> H9sError:
+    """Return the error for a call that gRPC itself has ended with this code and this text."""
     if details == _BROKEN_CALL:
         return UnavailableError(f"{server}: the connection broke")
     if details == _UNKNOWN_METHOD:
         return UnsupportedError(f"{server} is too old for this request: upgrade it")
-    if error.code() is grpc.StatusCode.UNAVAILABLE and _NO_CONNECTION in details:
+    if code is grpc.StatusCode.UNAVAILABLE and _NO_CONNECTION in details:
         reason = details.partition("last error: ")[2] or details
-        if any(sign in details for sign in _NOT_TRUSTED):
+        if fault in _NOT_TRUSTED:
             return UntrustedServerError(f"{server} is not a server of this cluster: {reason}")
         return NotConnectedError(f"{server}: {reason}")
-    cls = _BY_CODE.get(error.code(), InternalError)
+    cls = _BY_CODE.get(code, InternalError)
     return cls(f"{server}: {details}")
 
 
 def is_slow_handshake(error: BaseException) -> bool:
     """Return whether a translated error says that the server is there, but connecting to it took too long."""
-    return isinstance(error, NotConnectedError) and any(sign in error.message for sign in _HANDSHAKE_TOO_SLOW)
+    return isinstance(error, NotConnectedError) and error.fault == Fault.HANDSHAKE_TOO_SLOW
 
 
 def translate(error: BaseException, server: str, config: ClientConfig, *, clock: Clock) -> BaseException:
@@ -149,8 +156,8 @@ def translate(error: BaseException, server: str, config: ClientConfig, *, clock:
         task = asyncio.current_task()
         if task is not None and task.cancelling():
             return error
-        return UnavailableError(f"{server}: the call was cancelled")
-    return UnavailableError(f"{server}: the call has ended: {error}")
+        return UnavailableError(f"{server}: the call was cancelled").with_details(servers=server)
+    return UnavailableError(f"{server}: the call has ended: {error}").with_details(servers=server)
 
 
 def _explain_certificate(error: H9sError, server: str, config: ClientConfig, *, clock: Clock) -> H9sError:
@@ -158,23 +165,24 @@ def _explain_certificate(error: H9sError, server: str, config: ClientConfig, *, 
     if not isinstance(error, NotConnectedError):
         return error
     # Not at the top: commands start faster without.
-    from h9s.monitoring.certificates import TLS_FAILURES, problem_of
+    from h9s.monitoring.certificates import TLS_FAILURES, has_ended, problem_of
     from h9s.pki import Credential
 
     if isinstance(error, UntrustedServerError):
         TLS_FAILURES.labels("server").inc()
-        for problem, words in _NOT_VALID_NOW.items():
-            if problem in error.message:
-                return UntrustedServerError(
-                    f"the certificate of {server} {words}, or this machine's clock is wrong"
-                )
+        if words := _NOT_VALID_NOW.get(error.fault):
+            message = f"the certificate of {server} {words}, or this machine's clock is wrong"
+            return UntrustedServerError(message).with_details(**error.details)
         return error
-    if not config.certificate or not any(sign in error.message for sign in _HANDSHAKE_FAILED):
+    if not config.certificate or error.fault not in _MAYBE_NOT_ACCEPTED:
         return error
     own = Credential(certificate=config.certificate, key=config.key)
     if problem := problem_of(own, config.ca, now=clock.wall()):
         TLS_FAILURES.labels("client").inc()
-        return RefusedCertificateError(f"{server} does not accept this client's certificate: {problem}")
+        refusal = RefusedCertificateError(f"{server} does not accept this client's certificate: {problem}")
+        if has_ended(config.certificate, now=clock.wall()):
+            refusal.with_details(fault=Fault.CERTIFICATE_EXPIRED)
+        return refusal.with_details(servers=server)
     return error
 
 

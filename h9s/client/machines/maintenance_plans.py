@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import replace
 from itertools import filterfalse
 from typing import TYPE_CHECKING
 
@@ -14,9 +15,10 @@ from h9s._pb.maintenance_pb2 import MaintenanceSpec
 from h9s._pb.plans_pb2 import PlanFinding, PlanResponse
 from h9s.api import conditions
 from h9s.api.cluster.components import READY
+from h9s.api.details import Fault
 from h9s.api.machines.maintenance import DRILL
 from h9s.api.workloads import pods
-from h9s.client import operations
+from h9s.client import operations, previous_release
 from h9s.client.nodes.drain_selection import DrainOptions, DrainSelection, select_pods
 from h9s.presentation import plans
 
@@ -45,14 +47,15 @@ def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> DrainSelecti
         force=spec.force,
         only_durable_data=True,
     )
+    if spec.HasField("not_after"):
+        # A reboot window has ordered this reboot, and not a command.
+        options = replace(options, data_option="the setting rebootWindow.deleteEmptyDirData")
     return select_pods(filterfalse(pods.is_terminal, members), options)
 
 
 def eviction_refusal(spec: MaintenanceSpec, machine: str, members: Iterable[Pod]) -> str:
     """Return why the options do not allow to evict these pods of a machine, or ""."""
     errors = "; it has ".join(evictions_for(spec, members).errors) if spec.action != DRILL else ""
-    if spec.HasField("not_after"):
-        errors = errors.replace("--delete-emptydir-data", "the setting rebootWindow.deleteEmptyDirData")
     return errors and f"{machine} has {errors}"
 
 
@@ -94,9 +97,11 @@ def plan_refusal(spec: MaintenanceSpec, plan: PlanResponse, node: Node | None) -
     for each in plans.problems(plan.change):
         if each.object.kind == "Pod":
             if each.reason == "Blocked":
-                advice = ". Add replicas or relax the budget, which `howbectl get pdb -A` shows"
-                why = plans.sentence(each)
-                return f"{machine} cannot be drained: {why}{advice if 'budget' in why.lower() else ''}"
+                refusal = f"{machine} cannot be drained: {plans.sentence(each)}"
+                fault = each.fault if each.HasField("fault") else previous_release.fault_of_finding(each)
+                if fault == Fault.DISRUPTION_BUDGET:
+                    refusal += ". Add replicas or relax the budget, which `howbectl get pdb -A` shows"
+                return refusal
         elif node is not None and node.spec.unschedulable:
             return (
                 f"{machine} would stay cordoned, and then {plans.sentence(each)}. "

@@ -37,6 +37,8 @@ class DrainOptions:
     timeout: float = 0.0
     dry_run: bool = False
     retry_seconds: float = RETRY_SECONDS
+    #: How a refusal names the user's way to set `delete_empty_dir_data`.
+    data_option: str = "--delete-emptydir-data"
 
     def removal(self, pod: core_pb2.Pod) -> api_pb2.Operation:
         """Return the operation that takes the pod off its node."""
@@ -82,7 +84,11 @@ def select_pods(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> Drai
             data.append(name)
     checks = (
         (daemons, draining.ignore_daemon_sets, "DaemonSet-managed pods (--ignore-daemonsets leaves them)"),
-        (data, draining.delete_empty_dir_data, "pods with local storage (--delete-emptydir-data deletes it)"),
+        (
+            data,
+            draining.delete_empty_dir_data,
+            f"pods with local storage ({draining.data_option} deletes it)",
+        ),
         (unmanaged, draining.force, "pods without a controller (--force deletes them)"),
     )
     errors = [f"{what}: {', '.join(names)}" for names, allowed, what in checks if names and not allowed]

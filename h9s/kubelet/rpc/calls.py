@@ -63,7 +63,9 @@ def _certificate(context: Context) -> bytes:
 
 async def abort(context: Context, error: H9sError) -> NoReturn:
     """End the call, so that the caller gets the same error."""
-    detail = api_pb2.ErrorDetail(reason=error.reason, message=error.message, details=error.details)
+    detail = api_pb2.ErrorDetail(
+        reason=error.reason, message=error.message, details=error.details, details_are_complete=True
+    )
     code = grpc.StatusCode[error.grpc_code]
     await context.abort(code, error.message, ((TRAILER, detail.SerializeToString()),))
     raise AssertionError("abort returned")

@@ -16,7 +16,8 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s._pb import config_pb2, meta_pb2
-from h9s.errors import InvalidError, UnavailableError
+from h9s.api.kinds import unknown_kind_error
+from h9s.errors import UnavailableError
 from h9s.gateway.own_api.changes import lines
 from tests.integration.apiserver.serving import CLOCK, serving
 from tests.integration.gateway.objects import (
@@ -140,7 +141,7 @@ async def test_a_kind_that_the_leader_is_too_old_for_has_no_objects(https, clien
 
     async def older(self, request):
         if request.key.kind == "ReplicatedVolume":
-            raise InvalidError("unknown kind 'ReplicatedVolume.h9s.io'")
+            raise unknown_kind_error("ReplicatedVolume.h9s.io")
         return await page(self, request)
 
     await created(https, PODS, POD)

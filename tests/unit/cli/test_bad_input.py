@@ -7,9 +7,11 @@ from pathlib import Path
 import pytest
 
 from h9s import pki
+from h9s._pb import api_pb2
+from h9s.api.details import Fault
 from h9s.cli.connection_errors import explain
+from h9s.client.connection.grpc_errors import to_error
 from h9s.client.connection.transport import RefusedCertificateError
-from h9s.errors import InvalidError
 from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
@@ -244,7 +246,8 @@ def test_an_expired_certificate_is_named_first(
 )
 def test_the_advice_for_an_expired_certificate_fits_its_role(role: str, advice: str) -> None:
     own = pki.issue(pki.create_ca("ca"), common_name="ann", organization=role)
-    said = explain(RefusedCertificateError("it ended on 1969-12-31"), ("a:1",), own.certificate, now=0)
+    error = RefusedCertificateError("it ended on 1969-12-31").with_details(fault=Fault.CERTIFICATE_EXPIRED)
+    said = explain(error, ("a:1",), own.certificate, now=0)
     assert "this machine's clock says 1970-01-01 00:00 UTC" in said
     assert advice in said
 
@@ -257,7 +260,7 @@ def test_an_apiserver_without_a_built_in_kind_is_called_too_old(
     cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch, answer: str
 ) -> None:
     async def refuse(*arguments: object, timeout: float) -> None:
-        raise InvalidError(answer)
+        raise to_error(api_pb2.ErrorDetail(reason="Invalid", message=answer))
 
     monkeypatch.setattr(cluster, "unary", refuse)
     assert howbectl("user list").stderr == "error: the apiserver is too old for users.h9s.io: upgrade it\n"

@@ -4,6 +4,7 @@ from contextlib import aclosing
 import pytest
 
 from h9s._pb import core_pb2
+from h9s.api.details import Fault
 from h9s.client import BatchingClient, Client, RetryPolicy, operations
 from h9s.client.connection.transport import NotConnectedError, RefusedCertificateError
 from h9s.errors import (
@@ -444,7 +445,7 @@ async def test_a_machine_that_is_slow_to_be_refused_tries_less_often(monkeypatch
     async def refuse(server, *_, timeout):
         attempts.append(server)
         await asyncio.sleep(min(seconds, timeout))
-        raise NotConnectedError(f"{server}: Connection refused")
+        raise NotConnectedError(f"{server}: Connection refused").with_details(fault=Fault.CONNECTION_REFUSED)
 
     monkeypatch.setattr(api, "unary", refuse)
     async with new_client(api, servers=("a:1",)) as client:

@@ -10,6 +10,7 @@ import pytest
 
 from h9s._pb import api_pb2, apps_pb2, config_pb2, core_pb2, meta_pb2
 from h9s.api import conditions
+from h9s.client.connection.grpc_errors import to_error
 from h9s.controllers.daemon_set.controller import DaemonSetController
 from h9s.controllers.decision import Decision
 from h9s.controllers.deployment.status import observed_status
@@ -169,7 +170,8 @@ def test_a_quota_may_admit_more_when_it_is_deleted_changed_or_used_less():
     ],
 )
 def test_a_refusal_loses_the_random_part_of_the_pods_name_and_nothing_else(message: str, expected: str):
-    assert stable_message(ForbiddenError(message)) == expected
+    from_previous_release = to_error(api_pb2.ErrorDetail(reason="Forbidden", message=message))
+    assert stable_message(from_previous_release) == expected
 
 
 def test_a_reworded_refusal_does_not_end_the_backoff_but_other_changes_do():

@@ -323,5 +323,5 @@ def _listed(problems: Iterable[str]) -> str:
 
 
 def _forbidden(obj: ApiObject, what: str) -> ForbiddenError:
-    error = ForbiddenError(f'{kind_of(obj).resource} "{obj.metadata.name}" is forbidden: violates {what}')
+    error = errors.forbidden(f'{kind_of(obj).resource} "{obj.metadata.name}"', f"violates {what}")
     return Details(Fault.NOT_ADMITTED, "Namespace", obj.metadata.namespace).on(error)
