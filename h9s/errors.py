@@ -72,7 +72,7 @@ class H9sError(Exception):
         """The code of the particular failure, a `h9s.api.details.Fault`. It is "" if the class says all."""
         return self.details.get("fault", "")
 
-    def with_details(self, **details: str) -> Self:
+    def with_details(self, /, **details: str) -> Self:
         """Add details to the error, and return it."""
         self.details = {**self.details, **details}
         return self

@@ -157,6 +157,7 @@ class BackupTargetStatus(_message.Message):
     UNSWEPT_FIELD_NUMBER: _builtins.int
     DAMAGED_REPOSITORIES_FIELD_NUMBER: _builtins.int
     LOCK_HOLDERS_FIELD_NUMBER: _builtins.int
+    APPEND_ONLY_UNPROVEN_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Ready or Failed, by whether a server could open it."""
     message: _builtins.str
@@ -171,6 +172,8 @@ class BackupTargetStatus(_message.Message):
     """Why old backups could not be removed, if so."""
     damaged_repositories: _builtins.int
     """How many repositories of volumes were given up because they are damaged."""
+    append_only_unproven: _builtins.bool
+    """The last test did not show that an append-only target refuses to delete. A warning says why."""
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The nodes that cannot use it, and why."""
@@ -218,10 +221,11 @@ class BackupTargetStatus(_message.Message):
         unswept: _abc.Iterable[_builtins.str] | None = ...,
         damaged_repositories: _builtins.int = ...,
         lock_holders: _abc.Iterable[_builtins.str] | None = ...,
+        append_only_unproven: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["complete_due_time", b"complete_due_time", "last_complete_time", b"last_complete_time", "last_proven_time", b"last_proven_time", "last_schedule_time", b"last_schedule_time", "owner_time", b"owner_time", "proven_due_time", b"proven_due_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_problem", b"backup_problem", "cleanup_problem", b"cleanup_problem", "complete_due_time", b"complete_due_time", "damaged_repositories", b"damaged_repositories", "last_complete_time", b"last_complete_time", "last_proven_time", b"last_proven_time", "last_schedule_time", b"last_schedule_time", "lock_holders", b"lock_holders", "message", b"message", "owner", b"owner", "owner_time", b"owner_time", "phase", b"phase", "proven_due_time", b"proven_due_time", "server", b"server", "unswept", b"unswept", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["append_only_unproven", b"append_only_unproven", "backup_problem", b"backup_problem", "cleanup_problem", b"cleanup_problem", "complete_due_time", b"complete_due_time", "damaged_repositories", b"damaged_repositories", "last_complete_time", b"last_complete_time", "last_proven_time", b"last_proven_time", "last_schedule_time", b"last_schedule_time", "lock_holders", b"lock_holders", "message", b"message", "owner", b"owner", "owner_time", b"owner_time", "phase", b"phase", "proven_due_time", b"proven_due_time", "server", b"server", "unswept", b"unswept", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -566,6 +570,8 @@ class BackupRestoreStatus(_message.Message):
     MADE_NAMESPACE_FIELD_NUMBER: _builtins.int
     HAS_CHANGED_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Planned, Running, and Succeeded or Failed."""
     message: _builtins.str
@@ -574,6 +580,10 @@ class BackupRestoreStatus(_message.Message):
     """It has made the namespace, and removes it if it fails."""
     has_changed: _builtins.bool
     """It has begun to change what the cluster had."""
+    fault: _builtins.str
+    """The code of its failure if it has one, such as WouldReplace."""
+    cause: _builtins.str
+    """With a fault: the cause alone, without the advice that the message adds."""
     @_builtins.property
     def steps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The texts of `plan`. Versions up to 0.4.0 read and write only these."""
@@ -593,10 +603,12 @@ class BackupRestoreStatus(_message.Message):
         made_namespace: _builtins.bool = ...,
         has_changed: _builtins.bool = ...,
         plan: _abc.Iterable[Global___RestoreStep] | None = ...,
+        fault: _builtins.str = ...,
+        cause: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["has_changed", b"has_changed", "made_namespace", b"made_namespace", "message", b"message", "phase", b"phase", "plan", b"plan", "steps", b"steps"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cause", b"cause", "fault", b"fault", "has_changed", b"has_changed", "made_namespace", b"made_namespace", "message", b"message", "phase", b"phase", "plan", b"plan", "steps", b"steps"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -308,22 +308,26 @@ class StandbyImageReport(_message.Message):
     KEY_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     """Names one version of an entry of the spec."""
     state: _builtins.str
     """Present, Pulling or Failed."""
     message: _builtins.str
     """Why it has Failed."""
+    fault: _builtins.str
+    """The code of that failure if it has one, such as NoRoom."""
     def __init__(
         self,
         *,
         key: _builtins.str = ...,
         state: _builtins.str = ...,
         message: _builtins.str = ...,
+        fault: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "message", b"message", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fault", b"fault", "key", b"key", "message", b"message", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

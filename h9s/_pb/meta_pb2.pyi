@@ -353,6 +353,7 @@ class Condition(_message.Message):
     LAST_PROBE_TIME_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     type: _builtins.str
     status: _builtins.str
     """True, False or Unknown."""
@@ -367,6 +368,12 @@ class Condition(_message.Message):
     def last_heartbeat_time(self) -> _timestamp_pb2.Timestamp: ...
     @_builtins.property
     def last_probe_time(self) -> _timestamp_pb2.Timestamp: ...
+    @_builtins.property
+    def details(self) -> Global___ConditionDetails:
+        """What the message says, for h9s' own programs. Manifests do not have it, so a status keeps the form that it
+        has in Kubernetes. It is unset if a version up to 0.4.0 or a client of the REST API wrote the condition.
+        """
+
     def __init__(
         self,
         *,
@@ -379,14 +386,85 @@ class Condition(_message.Message):
         last_probe_time: _timestamp_pb2.Timestamp | None = ...,
         reason: _builtins.str = ...,
         message: _builtins.str = ...,
+        details: Global___ConditionDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["last_heartbeat_time", b"last_heartbeat_time", "last_probe_time", b"last_probe_time", "last_transition_time", b"last_transition_time", "last_update_time", b"last_update_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "last_heartbeat_time", b"last_heartbeat_time", "last_probe_time", b"last_probe_time", "last_transition_time", b"last_transition_time", "last_update_time", b"last_update_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["last_heartbeat_time", b"last_heartbeat_time", "last_probe_time", b"last_probe_time", "last_transition_time", b"last_transition_time", "last_update_time", b"last_update_time", "message", b"message", "observed_generation", b"observed_generation", "reason", b"reason", "status", b"status", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "last_heartbeat_time", b"last_heartbeat_time", "last_probe_time", b"last_probe_time", "last_transition_time", b"last_transition_time", "last_update_time", b"last_update_time", "message", b"message", "observed_generation", b"observed_generation", "reason", b"reason", "status", b"status", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Condition: _TypeAlias = Condition  # noqa: Y015
+
+@_typing.final
+class ConditionDetails(_message.Message):
+    """Each field belongs to one type of condition."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REPLICA_SET_FIELD_NUMBER: _builtins.int
+    ENDED_PODS_FIELD_NUMBER: _builtins.int
+    CONTAINERS_FIELD_NUMBER: _builtins.int
+    CANNOT_GROW_FIELD_NUMBER: _builtins.int
+    replica_set: _builtins.str
+    """Progressing, of a Deployment: the ReplicaSet that is rolled out."""
+    cannot_grow: _builtins.bool
+    """Replicated, of a claim: its volume should grow, but something is in the way."""
+    @_builtins.property
+    def ended_pods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Ended, of a ReplicaSet and its Deployment: the pods that have done their work and are not replaced."""
+
+    @_builtins.property
+    def containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerImageDetails]:
+        """h9s.io/ImageDetails, of a stack's pod."""
+
+    def __init__(
+        self,
+        *,
+        replica_set: _builtins.str = ...,
+        ended_pods: _abc.Iterable[_builtins.str] | None = ...,
+        containers: _abc.Iterable[Global___ContainerImageDetails] | None = ...,
+        cannot_grow: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_grow", b"cannot_grow", "containers", b"containers", "ended_pods", b"ended_pods", "replica_set", b"replica_set"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ConditionDetails: _TypeAlias = ConditionDetails  # noqa: Y015
+
+@_typing.final
+class ContainerImageDetails(_message.Message):
+    """What only the image of a running container knows."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    EXPOSED_PORTS_FIELD_NUMBER: _builtins.int
+    HEALTH_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name of the container."""
+    health: _builtins.str
+    """The verdict of the image's health check: healthy or unhealthy. Anything else means that there is none yet."""
+    @_builtins.property
+    def exposed_ports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Such as 80/tcp."""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        exposed_ports: _abc.Iterable[_builtins.str] | None = ...,
+        health: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["exposed_ports", b"exposed_ports", "health", b"health", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ContainerImageDetails: _TypeAlias = ContainerImageDetails  # noqa: Y015
 
 @_typing.final
 class ObjectReference(_message.Message):

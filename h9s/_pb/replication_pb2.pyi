@@ -148,6 +148,7 @@ class ReplicatedVolumeStatus(_message.Message):
     COMPARISON_FIELD_NUMBER: _builtins.int
     PHASE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
+    CANNOT_GROW_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """Rises with each change of the fields 2 to 8, reports aside, and each time that the primary loses its peer."""
     primary: _builtins.str
@@ -168,6 +169,8 @@ class ReplicatedVolumeStatus(_message.Message):
     """For people: Creating, Replicated, Degraded (it works, on one current copy), Unavailable or Deleting."""
     message: _builtins.str
     """What is wrong, and what to do."""
+    cannot_grow: _builtins.bool
+    """It should grow, but something is in the way, which the message names."""
     @_builtins.property
     def copies(self) -> _containers.RepeatedCompositeFieldContainer[Global___VolumeCopy]:
         """At most two."""
@@ -199,10 +202,11 @@ class ReplicatedVolumeStatus(_message.Message):
         comparison: Global___VolumeComparison | None = ...,
         phase: _builtins.str = ...,
         message: _builtins.str = ...,
+        cannot_grow: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["comparison", b"comparison"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["comparison", b"comparison", "copies", b"copies", "epoch", b"epoch", "forced", b"forced", "formatted", b"formatted", "link", b"link", "message", b"message", "phase", b"phase", "primary", b"primary", "remembered", b"remembered", "restored", b"restored", "retired", b"retired", "size_bytes", b"size_bytes", "successor", b"successor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_grow", b"cannot_grow", "comparison", b"comparison", "copies", b"copies", "epoch", b"epoch", "forced", b"forced", "formatted", b"formatted", "link", b"link", "message", b"message", "phase", b"phase", "primary", b"primary", "remembered", b"remembered", "restored", b"restored", "retired", b"retired", "size_bytes", b"size_bytes", "successor", b"successor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import meta_pb2
+from h9s.api import old_formats
 
 if TYPE_CHECKING:
     from google.protobuf.internal.containers import RepeatedCompositeFieldContainer
@@ -29,6 +30,13 @@ def is_true(conditions: Iterable[meta_pb2.Condition], type: str) -> bool:  # noq
     """Return whether there is a condition of that type with status True."""
     condition = get(conditions, type)
     return condition is not None and condition.status == "True"
+
+
+def details_of(condition: meta_pb2.Condition) -> meta_pb2.ConditionDetails:
+    """Return what the condition's message says, as fields, whichever version has written it."""
+    if condition.HasField("details"):
+        return condition.details
+    return old_formats.condition_details(condition)
 
 
 def set_condition(
@@ -68,5 +76,6 @@ def _same(a: meta_pb2.Condition, b: meta_pb2.Condition) -> bool:
         a.status == b.status
         and a.reason == b.reason
         and a.message == b.message
+        and details_of(a) == details_of(b)
         and a.observed_generation == b.observed_generation
     )

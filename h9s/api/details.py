@@ -5,7 +5,7 @@ carries its details to the component that records an event, and the event has th
 must expect to find none: events expire, and older versions write no details.
 
 The detail `fault` is the code of an error. `Details` has the details that events carry too. An error may have
-further ones, which docs/reference/errors.md lists.
+further ones, which docs/extending/api.md lists.
 """
 
 from __future__ import annotations
@@ -39,6 +39,8 @@ class Fault(StrEnum):
     WEBHOOK_FAILED = "WebhookFailed"
     #: A backup target would refuse any other upload from the same machine too.
     TARGET_UNUSABLE = "TargetUnusable"
+    #: A restore would replace what exists, and was not told to.
+    WOULD_REPLACE = "WouldReplace"
     REQUEST_MISSING = "RequestMissing"
     #: `value` is the command.
     COMMAND_NOT_FOUND = "CommandNotFound"
@@ -51,6 +53,8 @@ class Fault(StrEnum):
     IMAGE_NOT_FOUND = "ImageNotFound"
     PINNED_IMAGE_GONE = "PinnedImageGone"
     NO_PROGRAM = "NoProgram"
+    #: The disk of a node's images has no room for an image that it is to keep for a failover.
+    NO_ROOM = "NoRoom"
 
     #: The apiserver does not know the kind `kind`, or the protobuf message `value`.
     UNKNOWN_KIND = "UnknownKind"
@@ -64,6 +68,9 @@ class Fault(StrEnum):
     #: A cluster that was restored from a backup has replaced that of the server, or that of the caller.
     SERVER_REPLACED = "ServerReplaced"
     CALLER_OUTDATED = "CallerOutdated"
+    #: Why a gateway is not ready.
+    NO_LEADER = "NoLeader"
+    NO_APISERVER = "NoApiserver"
 
     #: A client finds these itself when it cannot connect.
     CONNECTION_REFUSED = "ConnectionRefused"

@@ -6,12 +6,14 @@ import tempfile
 from pathlib import Path
 
 from h9s._pb.cluster_backups_pb2 import BackupTargetSpec, BackupTargetStatus
+from h9s.api.backups import old_formats
 from h9s.backups.state import UID_TAG
 from h9s.backups.target import Target
 from h9s.errors import H9sError
 from h9s.restic.failures import RemovalRefusedError
 from h9s.restic.repository import Repository
 
+#: How each warning about the test begins. Coordinators of 0.4.0 look for this text.
 _WARNING = "it is set to be append-only, but "
 #: No backup has this uid, so the snapshot is pruned like the leftovers of a failed one.
 _TAGS = (f"{UID_TAG}append-only-test",)
@@ -19,7 +21,8 @@ _TAGS = (f"{UID_TAG}append-only-test",)
 
 def is_untried(spec: BackupTargetSpec, status: BackupTargetStatus) -> bool:
     """Return whether an append-only target is new, was changed, or has failed the last attempt."""
-    return spec.append_only and (not status.phase or any(it.startswith(_WARNING) for it in status.warnings))
+    has_failed = status.append_only_unproven or any(map(old_formats.warns_of_failed_test, status.warnings))
+    return spec.append_only and (not status.phase or has_failed)
 
 
 async def try_to_delete(target: Target, repository: Repository) -> str:

@@ -199,14 +199,20 @@ class Keeper:
             nodes = (await self._client.list(Node)).items if before.warnings or not before.phase else []
             problems = await gather_bounded(self._problem_of(node, volumes) for node in nodes)
             problems += [await asyncio.to_thread(self._same_disk), self._coming_loss(await self._backups())]
+            failed_test = ""
             if append_only.is_untried(target.record.spec, before):
-                problems.append(await append_only.try_to_delete(target, volumes))
+                failed_test = await append_only.try_to_delete(target, volumes)
         except (H9sError, OSError) as error:
             await self._note(phase=backups.FAILED, message=str(error))
             self._next_check = clock.monotonic() + _RETRY_SECONDS
         else:
-            warnings = list(filter(None, problems))
-            await self._note(phase=backups.READY, message="", warnings=warnings, server=self._server)
+            await self._note(
+                phase=backups.READY,
+                message="",
+                warnings=list(filter(None, (*problems, failed_test))),
+                append_only_unproven=bool(failed_test),
+                server=self._server,
+            )
             # A node that is away is tried when it returns, but nothing tells when a ready one is repaired.
             pause = _CHECK_SECONDS if all(self._failed_nodes.values()) else _RETRY_SECONDS
             self._next_check, self._may_clean_again = clock.monotonic() + pause, True

@@ -27,6 +27,7 @@ from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.backups import backups, restore_steps
+from h9s.api.details import NO_DETAILS, Details
 from h9s.api.kinds import ApiObject
 from h9s.backups import objects, records, restore_reads
 from h9s.backups.restore_cluster import ClusterRestore
@@ -72,7 +73,7 @@ class Restoration:
             async with target.reading():
                 await self._plan_and_act(status, target, backup)
             phase = backups.SUCCEEDED if restore.spec.confirmed else backups.PLANNED
-            message = ""
+            message, failure = "", NO_DETAILS
         except TimeoutExpiredError:
             # The apiservers are away. The restore goes on when they are back.
             raise
@@ -82,9 +83,10 @@ class Restoration:
             else:
                 outcome = "Nothing was restored"
             phase, message = backups.FAILED, f"{error}. {outcome}"
+            failure = Details.of_error(error) if isinstance(error, H9sError) and error.fault else NO_DETAILS
             await self._take_back(status.restore)
         logger.info("restore %s: %s %s", self._name, phase, message)
-        await status.note_with_steps(phase=phase, message=message)
+        await status.note_with_steps(phase=phase, message=message, fault=failure.fault, cause=failure.text)
 
     async def _plan_and_act(self, status: RestoreStatus, target: Target, backup: ClusterBackup) -> None:
         client, spec = self._client, status.restore.spec

@@ -26,6 +26,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import OwnerReference
 from h9s.api.backups import backups
+from h9s.api.details import Details, Fault
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import kind_of_any
 from h9s.backups import records, restore_reads
@@ -49,11 +50,13 @@ async def check_namespace_plan(client: Client, spec: BackupRestoreSpec, plan: Re
     if plan.missing:
         raise RefusedError("; ".join(records.at_most(plan.missing, 3)))
     if plan.replaced and spec.existing != backups.REPLACE:
-        raise RefusedError(
-            f"it would replace {', '.join(records.at_most(plan.replaced, 3))}. Choose whether to "
-            "replace what exists (--replace), keep it (--keep-existing), or restore a copy "
+        cause = f"it would replace {', '.join(records.at_most(plan.replaced, 3))}"
+        # The web page of 0.4.0 looks for this advice.
+        advice = (
+            "Choose whether to replace what exists (--replace), keep it (--keep-existing), or restore a copy "
             "(--as NAMESPACE)"
         )
+        raise Details(Fault.WOULD_REPLACE, text=cause).on(RefusedError(f"{cause}. {advice}"))
     await _try_writes(client, plan, [] if plan.namespace is None else [operations.create(plan.namespace)])
 
 

@@ -17,7 +17,8 @@ from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet, StandbyImageSetSpec
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api import conditions
+from h9s.api import conditions, previous_release
+from h9s.api.details import Fault
 from h9s.api.images import image_pins
 from h9s.api.images.image_pins import Workload
 from h9s.api.images.loaded_images import platform_of
@@ -196,7 +197,8 @@ class ImagePinController(Controller[Workload]):
         suits, now = self._test_for(pod), self._clock.monotonic()
         for name in states:
             reports = image_pins.reports(self._sets.get("", name), key_of(pin))
-            if any(report.message == image_pins.NO_ROOM for _, report in reports):
+            faults = (report.fault or previous_release.fault_of_report(report) for _, report in reports)
+            if Fault.NO_ROOM in faults:
                 self._full_until[name] = now + _ROOM_SECONDS
         known = [name for name in (*states, *recent) if name not in used]
         requirements, platform = requirements_of(pod), self._platform(pod.spec.node_name)

@@ -263,7 +263,8 @@ def _ending(
     label = State.CRASHING
     # A container that waits may run again by the time that the user reads this.
     option = " --previous" if status.restart_count and not status.state.HasField("terminated") else ""
-    step = f"read its log: {command(f'logs -c {status.name}{option}', pod)}"
+    read_log = f"read its log: {command(f'logs -c {status.name}{option}', pod)}"
+    step = read_log
     if end.reason == "OOMKilled":
         limit = container.spec.resources.limits.get("memory") or pod.spec.resources.limits.get("memory")
         most = f"its limit of {limit}" if limit else "the node has"
@@ -284,7 +285,7 @@ def _ending(
         # With this policy the message may be the end of the log, which notifications must not pass on.
         if end.message and container.spec.termination_message_policy != "FallbackToLogsOnError":
             how += f": {end.message.strip()}"
-    return Verdict("error", label, f"{container} {how}", step, log=log)
+    return Verdict("error", label, f"{container} {how}", step, log=log, suggests_log=step == read_log)
 
 
 def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | None:
@@ -364,7 +365,9 @@ def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
         if is_last_run and stop.container == spec.name and (check := CHECK_NAMES.get(stop.check)):
             met = _met(pod, container, stop.check, snapshot)
             cause = f"{container} is restarted because its {check} fails{met}"
-            return verdict._replace(cause=cause, next_step=_mend_check(pod, container, check))
+            return verdict._replace(
+                cause=cause, next_step=_mend_check(pod, container, check), suggests_log=True
+            )
     return verdict
 
 
@@ -396,7 +399,7 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
             continue
         if is_init:
             step = f"see what it does: {command(f'logs -c {spec.name}', pod)}"
-            waiting = Verdict("busy", "Initializing", f"{each} has to finish first", step)
+            waiting = Verdict("busy", "Initializing", f"{each} has to finish first", step, suggests_log=True)
             return _unless_overdue(waiting, pod, snapshot)
         probe, has_probe = spec.readiness_probe, spec.HasField("readiness_probe")
         check = Check.READINESS if has_probe else Check.HEALTH
@@ -412,13 +415,15 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
         )
         if not is_early and ((met := _met(pod, each, check, snapshot)) or is_due):
             name = CHECK_NAMES[check]
-            return Verdict(
-                "warning", State.NOT_READY, f"the {name} of {each} fails{met}", _mend_check(pod, each, name)
-            )
+            cause = f"the {name} of {each} fails{met}"
+            return Verdict("warning", State.NOT_READY, cause, _mend_check(pod, each, name), suggests_log=True)
     if stalled := _stalled(pod, containers, snapshot):
         return stalled
     cause = pod.status.message or next((each.message for each in _warnings(pod, snapshot)), "")
-    return Verdict("busy", "Starting", cause, cause and f"wait, or read its log: {command('logs', pod)}")
+    if not cause:
+        return Verdict("busy", "Starting")
+    step = f"wait, or read its log: {command('logs', pod)}"
+    return Verdict("busy", "Starting", cause, step, suggests_log=True)
 
 
 def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict | None:

@@ -101,6 +101,8 @@ class Verdict(NamedTuple):
     is_final: bool = False
     #: A number that grows while a rollout gets on, which puts off a notification.
     progress: int = 0
+    #: Whether the next step includes reading a container's log.
+    suggests_log: bool = False
 
     def __str__(self) -> str:
         return ": ".join(filter(None, (self.cause or self.label, self.next_step)))
@@ -145,6 +147,7 @@ class Verdict(NamedTuple):
             "state": one_line(self.label),
             "cause": sentence(self.cause),
             "nextStep": sentence(self.next_step),
+            "suggestsLog": self.suggests_log,
             "evidence": list(map(one_line, self.evidence)),
             "chain": [each._asdict() for each in self.chain],
             "nodes": [{"name": name, "fails": list(fails)} for name, fails in self.nodes],

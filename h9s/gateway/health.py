@@ -23,6 +23,13 @@ logger = logging.getLogger(__name__)
 #: The checks of each endpoint.
 CHECKS = {"livez": ("ping",), "readyz": ("ping", "apiservers"), "healthz": ("ping", "apiservers")}
 METRICS_PATH = "/metrics"
+#: The header that names the fault of a failed check, for programs.
+FAULT_HEADER = "H9s-Fault"
+_PROBLEMS = {
+    Fault.NO_LEADER: "there is no leader",
+    Fault.NO_APISERVER: "no apiserver answers",
+    Fault.SERVER_REPLACED: f"{REPLACED}: `h9s status` there says what to do",
+}
 _TIMEOUT = 2.0
 
 
@@ -36,15 +43,18 @@ async def serve(http: web.BaseRequest, client: Client) -> web.Response:
         if only
         else [name for name in CHECKS[endpoint] if name not in http.query.getall("exclude", [])]
     )
-    problems = {name: await _apiserver_problem(client) if name == "apiservers" else "" for name in names}
-    failed = any(problems.values())
-    if not failed and "verbose" not in http.query:
+    # Only the check of the apiservers can fail.
+    fault = await _apiserver_fault(client) if "apiservers" in names else None
+    if fault is None and "verbose" not in http.query:
         return web.Response(text="ok")
     lines = [
-        f"[-]{name} failed: {problem}" if problem else f"[+]{name} ok" for name, problem in problems.items()
+        f"[-]{name} failed: {_PROBLEMS[fault]}" if fault and name == "apiservers" else f"[+]{name} ok"
+        for name in names
     ]
-    lines.append(f"{endpoint} check {'failed' if failed else 'passed'}\n")
-    return web.Response(status=500 if failed else 200, text="\n".join(lines))
+    if fault is None:
+        return web.Response(text="\n".join([*lines, f"{endpoint} check passed\n"]))
+    text = "\n".join([*lines, f"{endpoint} check failed\n"])
+    return web.Response(status=500, text=text, headers={FAULT_HEADER: fault.value})
 
 
 async def serve_metrics(http: web.BaseRequest, user: Client) -> web.Response:
@@ -72,12 +82,10 @@ async def has_leader(client: Client) -> bool:
     return any(await asyncio.gather(*map(ask, client.servers)))
 
 
-async def _apiserver_problem(client: Client) -> str:
+async def _apiserver_fault(client: Client) -> Fault | None:
     try:
-        return "" if await has_leader(client) else "there is no leader"
+        return None if await has_leader(client) else Fault.NO_LEADER
     except H9sError as error:
         # Anybody may ask, so the addresses in the message stay in the log.
         logger.warning("not ready: %s", error.message)
-        if error.fault == Fault.SERVER_REPLACED:
-            return f"{REPLACED}: `h9s status` there says what to do"
-        return "no apiserver answers"
+        return Fault.SERVER_REPLACED if error.fault == Fault.SERVER_REPLACED else Fault.NO_APISERVER

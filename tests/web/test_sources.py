@@ -48,7 +48,7 @@ def test_the_first_page_asks_for_all_its_modules_at_once():
 
 def test_the_grave_steps_of_a_plan_that_has_only_sentences_get_their_types():
     steps = ["create pod/a", "replace secret/b", "replace the data of claim shop/db: 1MiB", "warning: mind"]
-    program = (STATIC / "backups/steps.js").read_text()
+    program = (STATIC / "backups/previous-release.js").read_text()
     program += f"console.log(stepsOf({json.dumps({'steps': steps})}).map((step) => step.type).join());"
     printed = subprocess.check_output(["node", "--input-type=module"], input=program, text=True)
     assert printed.strip() == "Unknown,Replace,ReplaceData,Warning"

@@ -1,4 +1,4 @@
-"""Reads the steps of a restore that 0.4.0 or earlier has planned, whose status has only sentences. Pure.
+"""Reads the statuses of restores and targets that 0.4.0 or earlier wrote, which have only sentences. Pure.
 
 Those versions no longer change, so neither do their sentences.
 """
@@ -27,3 +27,8 @@ def counts_more_steps(sentence: str) -> bool:
 def says_what_a_copy_reaches(sentence: str) -> bool:
     """Return whether the step says what a restored copy can connect to."""
     return sentence.startswith(backups.REACHES)
+
+
+def warns_of_failed_test(warning: str) -> bool:
+    """Return whether a target's warning says that it has not proved to be append-only."""
+    return warning.startswith("it is set to be append-only, but ")

@@ -24,7 +24,7 @@ WORKLOAD_LABEL = "h9s.io/workload"
 #: On an ImagePin: `true` if one of its images was loaded.
 LOADED_LABEL = "h9s.io/loaded"
 PRESENT, PULLING, FAILED = STATES = ("Present", "Pulling", "Failed")
-#: The message of one reason for Failed, which other nodes may not have.
+#: The message of a report with the fault NoRoom. Controllers of 0.4.0 compare it.
 NO_ROOM = "the disk of the node's images has no room for it"
 ALWAYS, NEVER = "Always", "Never"
 _RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"

@@ -110,8 +110,7 @@ def custom_kind(group: str, version: str, kind: str, plural: str, namespaced: bo
     """Return a custom kind without its definition. Raises InvalidError if there can be none with these
     names."""
     if sum(map(len, (group, version, kind, plural))) > _MAX_CUSTOM_NAMES_LENGTH:
-        error = InvalidError("unknown kind: its group, version and names are too long")
-        raise Details(Fault.UNKNOWN_KIND).on(error)
+        raise unknown_kind_error("", "unknown kind: its group, version and names are too long")
     if not is_custom_group(group) or not kind or "/" in kind:
         raise unknown_kind_error(f"{kind}.{group}" if group else kind)
     return CustomKind(group, version, kind, plural or kind.lower(), kind.lower(), (), namespaced)
@@ -131,8 +130,8 @@ def kind_by_message_name(full_name: str) -> Kind:
     try:
         return _BY_MESSAGE_NAME[full_name]
     except KeyError:
-        error = InvalidError(f"{full_name!r} is not a kind of object")
-        raise Details(Fault.UNKNOWN_MESSAGE, value=full_name).on(error) from None
+        details = Details(Fault.UNKNOWN_MESSAGE, value=full_name)
+        raise details.on(InvalidError(f"{full_name!r} is not a kind of object")) from None
 
 
 def find_kind(name: str) -> Kind:

@@ -32,6 +32,8 @@ class Loaded(NamedTuple):
     written: dict[str, Any]
     #: What was read otherwise than it is written: `web.yaml:1: apps/v1beta1 Deployment is ...`.
     warnings: tuple[str, ...] = ()
+    #: The same, each with its line and its path as fields.
+    deviations: tuple[ReadError, ...] = ()
 
 
 class UnknownKind(NamedTuple):
@@ -43,6 +45,8 @@ class UnknownKind(NamedTuple):
     place: str
     api_version: str = ""
     kind: str = ""
+    #: The line in `place`, or 0.
+    line: int = 0
 
 
 def load_manifests(text: str, *, source: str = "", custom: Sequence[Kind] = ()) -> list[ApiObject]:
@@ -185,16 +189,19 @@ class _Reading:
                     found.kind,
                     found.plural,
                 )
-            warnings = (each._replace(path=prefix + each.path if each.path else "") for each in dropped)
+            deviations = tuple(
+                each._replace(path=prefix + each.path if each.path else "") for each in dropped
+            )
             if not field_errors:
-                texts = tuple(_text(each, self._source) for each in warnings)
-                self.objects.append(Loaded(message, written, texts))
+                texts = tuple(_text(each, self._source) for each in deviations)
+                self.objects.append(Loaded(message, written, texts, deviations))
         elif self._unknown is not None and _is_foreign(written):
             title = f"{written['kind']} ({written['apiVersion']})"
             if reason := absence_of(f"{written['kind']}.{written['apiVersion'].partition('/')[0]}"):
                 title = f"{title[:-1]}; {reason})"
+            place = location(self._source, found.line)
             self._unknown.append(
-                UnknownKind(title, location(self._source, found.line), written["apiVersion"], written["kind"])
+                UnknownKind(title, place, written["apiVersion"], written["kind"], found.line)
             )
             return
         else:

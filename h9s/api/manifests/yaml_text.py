@@ -56,19 +56,29 @@ def documents(text: str, *, source: str = "", max_alias_bytes: int | None = None
     if text.lstrip()[:1] in ("{", "[") and (value := _json(text)) is not None:
         yield value
         return
-    if stray := stray_problem(text, source):
-        raise InvalidError(stray)
+    if stray := _stray(text):
+        raise _error_at(source, *stray)
     yield from built_documents(text, _document, source=source, max_alias_bytes=max_alias_bytes)
 
 
 def stray_problem(text: str, source: str) -> str:
     """Return the message about a character that was probably pasted by mistake; "" if there is none."""
+    stray = _stray(text)
+    return _error_at(source, *stray).message if stray else ""
+
+
+def _stray(text: str) -> tuple[int, str] | None:
+    """Return the line of a character that was probably pasted by mistake, and what is wrong with it."""
     try:
-        stray = stray_character(text, _Loader)
+        return stray_character(text, _Loader)
     except (yaml.YAMLError, UnicodeEncodeError):
         # It is no text at all, which the parser will say.
-        return ""
-    return location(source, stray[0]) + stray[1] if stray else ""
+        return None
+
+
+def _error_at(source: str, line: int, problem: str) -> InvalidError:
+    """Return the error for a problem on a line. Its details have the two apart, for an editor."""
+    return InvalidError(location(source, line) + problem).with_details(line=str(line), problem=problem)
 
 
 def built_documents(
@@ -93,7 +103,7 @@ def built_documents(
             _refuse_duplicate_keys(node, checked)
             yield build(loader, node)
     except yaml.YAMLError as error:
-        raise InvalidError(_explained(error, text, source)) from error
+        raise _explained(error, text, source) from error
     except UnicodeEncodeError as error:
         raise InvalidError(location(source, 0) + "not UTF-8 text") from error
     except RecursionError as error:
@@ -295,11 +305,11 @@ def _unique(pairs: Sequence[tuple[str, Any]]) -> dict[str, Any]:
     return mapping
 
 
-def _explained(error: yaml.YAMLError, text: str, source: str) -> str:
+def _explained(error: yaml.YAMLError, text: str, source: str) -> InvalidError:
     mark = getattr(error, "problem_mark", None) or getattr(error, "context_mark", None)
     line = mark.line + 1 if mark else 0
     problem = getattr(error, "problem", None) or getattr(error, "reason", None) or str(error)
     lines = text.splitlines()
     if 0 < line <= len(lines) and "\t" in lines[line - 1]:
         problem += " (YAML is indented with spaces, not with tabs)"
-    return f"{location(source, line)}malformed YAML: {problem}"
+    return _error_at(source, line, f"malformed YAML: {problem}")

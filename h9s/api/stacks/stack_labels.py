@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from h9s._pb import core_pb2, meta_pb2, services_pb2
+from h9s.api.conditions import details_of
 
 #: The label of a stack's objects that has its name.
 STACK_LABEL = "h9s.io/stack"
@@ -40,7 +41,7 @@ HOST_GATEWAY = "h9s.io/host-gateway"
 DNS = "h9s.io/dns"
 #: On a pod: `on-failure` lets a container stay ended if it exits with 0 although nobody has told it to stop.
 RESTART, ON_FAILURE = "h9s.io/restart", "on-failure"
-#: The condition of a ReplicaSet and its Deployment whose message names such pods. They count as replicas.
+#: The condition of a ReplicaSet and its Deployment whose details name such pods. They count as replicas.
 ENDED = "Ended"
 #: On a pod: the container is ready only while its image's HEALTHCHECK succeeds. The value is `image`, and
 #: then what differs from the image: `image,interval=5,timeout=2,start_period=60,retries=3`, in seconds.
@@ -91,7 +92,7 @@ def may_end(pod: core_pb2.Pod, container: str) -> bool:
 def ended_pods(conditions: Iterable[meta_pb2.Condition]) -> list[str]:
     """Return the names of a workload's pods that have ended for good, also of those that were deleted
     since."""
-    return [name for each in conditions if each.type == ENDED for name in each.message.split()]
+    return [name for each in conditions if each.type == ENDED for name in details_of(each).ended_pods]
 
 
 def health_check(pod: core_pb2.Pod, container: str) -> dict[str, int] | None:

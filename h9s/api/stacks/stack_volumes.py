@@ -22,7 +22,8 @@ from h9s.syntax.image_names import SANDBOX_REPOSITORY
 IMAGE_VOLUMES = "h9s.io/image-volumes"
 #: On a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
 VOLUMES_FROM = "h9s.io/volumes-from"
-#: Why a container waits whose image has VOLUMEs while its pod lacks the claim. The message names them.
+#: Why a container waits whose image has VOLUMEs while its pod lacks the claim. Controllers of 0.4.0 read the
+#: paths from the message, so it stays this beginning and a list.
 NEEDS_CLAIM, NEEDS_CLAIM_FOR = "WaitingForVolume", "it gets a volume for the data in "
 #: On a claim for VOLUMEs: the folders that it was made for, one per line.
 UNNAMED = "h9s.io/unnamed-volumes"

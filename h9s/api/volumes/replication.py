@@ -31,6 +31,7 @@ NODE_OFFER = "h9s.io/replication"
 #: The condition of a claim that repeats the phase and the message of its volume's record.
 CONDITION = "Replicated"
 #: In that message, if a node has no room for a larger copy.
+#: Howbelets and clients of 0.4.0 look for this text in the messages of a volume and of its claim.
 CANNOT_GROW = "it cannot grow"
 #: The reason of the event about a claim whose volume had no room left.
 RAN_FULL = "VolumeFull"

@@ -47,6 +47,7 @@ from h9s.errors import RefusedError
 #: After a restore the epoch continues this much higher, beyond what a node that is away can remember.
 _EPOCH_GAP = 10**6
 #: The failure of a copy that is set aside instead of removed: a person may have wanted its old content.
+#: Records store this value, and howbelets of all versions compare it as a whole. So it never changes.
 ROLLED_BACK = "its machine was rolled back"
 #: With a node's name, the Lease in which it keeps the counter of its disk (`kubelet.replication.rollbacks`).
 DISK_LEASE_PREFIX = "h9s-disk-"

@@ -12,7 +12,7 @@ from h9s.api.access.certificate_requests import APPROVED, CLIENT_SIGNER, DENIED,
 from h9s.api.kinds import kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.apiserver import errors
-from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError, forbidden
+from h9s.apiserver.auth.attributes import Attributes, MissingPermissionError, forbidden_error
 from h9s.apiserver.auth.user_info import user_info
 from h9s.apiserver.commit.context import Context
 from h9s.errors import FieldCode, FieldError, ForbiddenError, InvalidError
@@ -33,7 +33,7 @@ def admit_new(new: CertificateSigningRequest, context: Context) -> None:
         try:
             certificate_requests.requested_user(new)
         except InvalidError as error:
-            raise ForbiddenError(_forbidden(new, error.message)) from error
+            raise _forbidden(new, error.message) from error
 
 
 def without_effect(request: CertificateSigningRequest) -> list[IgnoredField]:
@@ -102,7 +102,8 @@ def _require_permission(context: Context, verb: str, request: CertificateSigning
     if not context.authorizer.allows(context.caller, for_domain) and (
         denial := context.authorizer.denial(context.caller, wanted)
     ):
-        raise MissingPermissionError(_forbidden(request, denial), wanted)
+        refusal = _forbidden(request, denial)
+        raise MissingPermissionError(refusal.message, wanted).with_details(**refusal.details)
 
 
 def _forbidden_changes(
@@ -126,5 +127,5 @@ def _forbidden_changes(
         )
 
 
-def _forbidden(request: CertificateSigningRequest, reason: str) -> str:
-    return forbidden(Attributes.of_kind("", _KIND, "", request.metadata.name), reason)
+def _forbidden(request: CertificateSigningRequest, reason: str) -> ForbiddenError:
+    return forbidden_error(Attributes.of_kind("", _KIND, "", request.metadata.name), reason)

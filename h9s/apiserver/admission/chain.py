@@ -19,13 +19,14 @@ from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.cluster import cluster_settings
 from h9s.api.custom_resources.custom_kinds import CustomKinds
-from h9s.api.details import Details
+from h9s.api.details import Details, Fault
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import controller_of, decode, encode
 from h9s.api.scheduling.quotas import count_resource, counted_custom_kinds, counted_kinds
 from h9s.api.volumes import storage
 from h9s.api.workloads import resize
+from h9s.apiserver import errors
 from h9s.apiserver.admission import (
     host_folders,
     image_volumes,
@@ -80,9 +81,13 @@ class Admission:
             if name in SYSTEM_NAMESPACES:
                 # They are never deleted: the cluster is so new that its leader has not created them yet.
                 raise UnavailableError(f'namespace "{name}" is not created yet: try again')
-            raise NotFoundError(f'namespace "{name}" not found: create it first')
+            details = Details(Fault.NAMESPACE_NOT_FOUND, "Namespace", name)
+            raise details.on(NotFoundError(f'namespace "{name}" not found: create it first'))
         if _is_terminating(value):
-            raise ForbiddenError(f'namespace "{name}" is being deleted: nothing can be created in it')
+            details = Details(Fault.NAMESPACE_TERMINATING, "Namespace", name)
+            raise details.on(
+                ForbiddenError(f'namespace "{name}" is being deleted: nothing can be created in it')
+            )
 
     # Mutate
 
@@ -220,7 +225,8 @@ class Admission:
                     if changed.metadata.generate_name:
                         # Its name would differ with each attempt.
                         raise
-                    named = quotas.QuotaExceededError(_forbidden(changed, error.message).message)
+                    refusal = _forbidden(changed, error.message)
+                    named = quotas.QuotaExceededError(refusal.message).with_details(**refusal.details)
                     raise Details.of_error(error).on(named) from None
 
     def _charge(self, key: TrackedKey, change: ResourceList, *, enforce: bool) -> None:
@@ -307,4 +313,4 @@ def _is_resize(new: ApiObject, old: core_pb2.Pod) -> bool:
 
 
 def _forbidden(message: ApiObject, reason: str) -> ForbiddenError:
-    return ForbiddenError(f'{kind_of(message).kind} "{message.metadata.name}" is forbidden: {reason}')
+    return errors.forbidden(f'{kind_of(message).kind} "{message.metadata.name}"', reason)

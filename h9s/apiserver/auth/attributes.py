@@ -80,9 +80,20 @@ def refusal(user: str, attributes: Attributes) -> str:
 
 def forbidden(attributes: Attributes, reason: str) -> str:
     """Return the message of a refusal, such as `deployments.apps "web" is forbidden: <reason>`."""
+    return f"{subject_of(attributes)} is forbidden: {reason}"
+
+
+def forbidden_error(attributes: Attributes, reason: str) -> ForbiddenError:
+    """Return the refusal with the message of `forbidden`. The detail `subject` tells a gateway that the
+    message names the object already."""
+    return ForbiddenError(forbidden(attributes, reason)).with_details(subject=subject_of(attributes))
+
+
+def subject_of(attributes: Attributes) -> str:
+    """Return the resource and the object as a refusal names them, such as `deployments.apps "web"`."""
     resource = f"{attributes.resource}.{attributes.group}" if attributes.group else attributes.resource
     name = f" {quoted(attributes.name)}" if attributes.name else ""
-    return f"{resource}{name} is forbidden: {reason}"
+    return f"{resource}{name}"
 
 
 def quoted(text: str) -> str:

@@ -217,8 +217,9 @@ class Authenticator:
         real = user.impersonator
         if real is not None and real.role != ROLE_ADMIN:
             for permission in user.impersonation:
-                if denial := self._authorizer.denial(real, Attributes(*permission)):
-                    raise ForbiddenError(denial)
+                needed = Attributes(*permission)
+                if denial := self._authorizer.denial(real, needed):
+                    raise ForbiddenError(denial).with_details(**self._authorizer.denial_details(real, needed))
 
 
 async def verify_token(

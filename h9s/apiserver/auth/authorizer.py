@@ -41,8 +41,9 @@ from h9s.apiserver.auth.attributes import (
     OWN_GROUP,
     Attributes,
     MissingPermissionError,
-    forbidden,
+    forbidden_error,
     refusal,
+    subject_of,
 )
 from h9s.apiserver.auth.authorization import is_through_gateway
 from h9s.apiserver.auth.component_permissions import is_notifier
@@ -103,8 +104,22 @@ class Authorizer:
             return access_review.denial_of(caller, attributes, self._store.view(), self.definitions)
         if self.allows(caller, attributes):
             return ""
-        missing = self.grants(caller, attributes.namespace).missing_roles[:_MAX_MISSING_ROLES]
-        return refusal(caller.name, attributes) + (f": RBAC: {', '.join(missing)}" if missing else "")
+        message = refusal(caller.name, attributes)
+        if missing := self.missing_roles(caller, attributes.namespace):
+            message += f": {missing}"
+        return message
+
+    def denial_details(self, caller: Identity, attributes: Attributes) -> dict[str, str]:
+        """Return the details for an error whose message is the denial. Only a user's denial of a resource
+        begins with its subject."""
+        if caller.role != ROLE_USER or attributes.path:
+            return {}
+        return {"subject": subject_of(attributes)}
+
+    def missing_roles(self, user: Identity, namespace: str) -> str:
+        """Return the words for the roles that are bound to the user but do not exist, or ""."""
+        missing = self.grants(user, namespace).missing_roles[:_MAX_MISSING_ROLES]
+        return f"RBAC: {', '.join(missing)}" if missing else ""
 
     def grants(self, user: Identity, namespace: str) -> Grants:
         """Return the rules of a user in a namespace, or for the whole cluster if `namespace` is ""."""
@@ -266,7 +281,7 @@ class Authorizer:
         if operation.verb == _Op.CHECK:
             return
         if kind is _ALLOCATION:
-            raise ForbiddenError(forbidden(wanted, "only the apiservers write allocations"))
+            raise forbidden_error(wanted, "only the apiservers write allocations")
         if namespace == NAMESPACE and controls_upgrades(kind, name) and operation.verb != _Op.DELETE:
             self._require(user, _UPGRADES)
         if (kind.group, kind.kind, namespace, name) == ("", "Secret", oidc.NAMESPACE, oidc.SECRET_NAME):
@@ -279,7 +294,7 @@ class Authorizer:
         wildcard, as those of operators do, is not enough."""
         if not self.allows(user, Attributes(ANY, ANY, ANY)):
             reason = f"only administrators may {action}: that needs all permissions of the role cluster-admin"
-            raise ForbiddenError(forbidden(wanted, reason))
+            raise forbidden_error(wanted, reason)
 
     def authorize_change(
         self,
@@ -400,7 +415,8 @@ class Authorizer:
 
     def _require(self, user: Identity, attributes: Attributes) -> None:
         if not self.allows(user, attributes):
-            raise MissingPermissionError(self.denial(user, attributes), attributes)
+            details = self.denial_details(user, attributes)
+            raise MissingPermissionError(self.denial(user, attributes), attributes).with_details(**details)
 
     def _read(self, kind: Kind, namespace: str, name: str) -> ApiObject | None:
         return find(self._store.view(), kind, namespace, name)

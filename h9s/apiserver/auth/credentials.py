@@ -160,7 +160,8 @@ class Credentials:
                 access_pb2.UserInfo(username=attributes.name, groups=user.spec.groups)
             ):
                 if denial := self._authorizer.denial(caller, needed):
-                    raise ForbiddenError(denial)
+                    details = self._authorizer.denial_details(caller, needed)
+                    raise ForbiddenError(denial).with_details(**details)
         return user
 
     def _authorize(self, caller: Identity, attributes: Attributes) -> None:

@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from h9s._pb import access_pb2, rbac_pb2
 from h9s.api.kinds import ApiObject, Kind, kind_of
-from h9s.apiserver.auth.attributes import ANY, Attributes, forbidden, quoted, refusal
+from h9s.apiserver.auth.attributes import ANY, Attributes, forbidden_error, quoted, refusal
 from h9s.apiserver.auth.role_index import CLUSTER_ROLE, ROLE, missing_role
 from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.auth.user_info import user_info
@@ -55,14 +55,14 @@ def refuse_escalation(
             role = read(kind, written.namespace if kind.namespaced else "", name)
             if not isinstance(role, _ROLES):
                 reason = f"{missing_role(kind.kind, name)}: create it first, or get the permission to bind it"
-                raise ForbiddenError(forbidden(written, reason))
+                raise forbidden_error(written, reason)
             _require_held(user, held, role.rules, written)
     elif isinstance(new, access_pb2.User):
         # A group has permissions, and the user's certificates get them.
         for group in sorted({*new.spec.groups} - {*(old.spec.groups if isinstance(old, type(new)) else ())}):
             needed = Attributes("impersonate", resource="groups", name=group)
             if not held.allows(needed):
-                raise ForbiddenError(forbidden(written, refusal(user.name, needed)))
+                raise forbidden_error(written, refusal(user.name, needed))
 
 
 def has_same_effect(new: ApiObject, old: ApiObject) -> bool:
@@ -95,7 +95,7 @@ def _require_held(
             f"user {quoted(user.name)} (groups={_list(user_info(user).groups)}) is attempting to grant RBAC "
             "permissions not currently held:"
         )
-        raise ForbiddenError(forbidden(written, "\n".join((reason, *missing))))
+        raise forbidden_error(written, "\n".join((reason, *missing)))
 
 
 def _too_large(user: Identity, limit: int, written: Attributes) -> ForbiddenError:
@@ -103,7 +103,7 @@ def _too_large(user: Identity, limit: int, written: Attributes) -> ForbiddenErro
         f"the role has more than {limit} combinations of verbs, resources and names to compare with the "
         f"permissions of user {quoted(user.name)}: split it, or get the permission to escalate or bind it"
     )
-    return ForbiddenError(forbidden(written, reason))
+    return forbidden_error(written, reason)
 
 
 def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:

@@ -18,7 +18,7 @@ from h9s._pb.batch_pb2 import Job
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Container, Namespace, Node, Pod
 from h9s._pb.docker_view_pb2 import DockerContainer, DockerService, DockerViewPart, ServiceDescription
-from h9s._pb.meta_pb2 import ObjectMeta
+from h9s._pb.meta_pb2 import ContainerImageDetails, ObjectMeta
 from h9s._pb.services_pb2 import Service
 from h9s.api import conditions
 from h9s.api.access.confinement import is_confined
@@ -170,9 +170,7 @@ def _docker_labels(metadata: ObjectMeta) -> dict[str, str]:
 
 def _containers(pod: Pod, container: Container) -> Iterator[DockerContainer]:
     """Yield the pod's container of that name, once its node has reported it."""
-    reported = conditions.get(pod.status.conditions, docker_view.IMAGE_CONDITION)
-    lines = (line.split() for line in reported.message.splitlines()) if reported else ()
-    details = next((words[1:] for words in lines if words[:1] == [container.name]), [])
+    details = _image_details(pod, container.name)
     for status in (each for each in pods.container_statuses(pod.status) if each.name == container.name):
         found = DockerContainer(
             pod_uid=pod.metadata.uid,
@@ -185,16 +183,26 @@ def _containers(pod: Pod, container: Container) -> Iterator[DockerContainer]:
         if status.state.HasField("running") and not pods.is_terminal(pod):
             found.state, found.address = "running", pod.status.pod_ip
             found.started_at = status.state.running.started_at.seconds
-            found.exposed_ports.extend(filter(_PORT.fullmatch, details))
+            found.exposed_ports.extend(filter(_PORT.fullmatch, details.exposed_ports))
             has_probe = container.HasField("startup_probe") or container.HasField("readiness_probe")
             if not status.ready:
-                has_failed = "unhealthy" in details or (has_probe and status.started)
+                has_failed = details.health == "unhealthy" or (has_probe and status.started)
                 found.health = "unhealthy" if has_failed else "starting"
-            elif has_probe or "healthy" in details:
+            elif has_probe or details.health == "healthy":
                 found.health = "healthy"
         elif ended.HasField("terminated"):
             found.state, found.exit_code = "exited", ended.terminated.exit_code
         yield found
+
+
+def _image_details(pod: Pod, container: str) -> ContainerImageDetails:
+    """Return what the pod's node has reported about a container's image. That may be nothing."""
+    reported = conditions.get(pod.status.conditions, docker_view.IMAGE_CONDITION)
+    if reported is not None:
+        for details in conditions.details_of(reported).containers:
+            if details.name == container:
+                return details
+    return ContainerImageDetails()
 
 
 def _nodes(nodes: Sequence[Node]) -> DockerViewPart:

@@ -156,8 +156,12 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
             user = user_of(request.user)
         if user.role == ROLE_USER:
             await self.store.read_barrier(timeout=self.timeout(context))
-        denial = self.authorizer.denial(user, Attributes.of_request(request.access))
-        return access_pb2.ReviewAccessResponse(allowed=not denial, reason=denial)
+        attributes = Attributes.of_request(request.access)
+        denial = self.authorizer.denial(user, attributes)
+        answer = access_pb2.ReviewAccessResponse(allowed=not denial, reason=denial, short_reason=denial)
+        if denial and user.role == ROLE_USER:
+            answer.short_reason = self.authorizer.missing_roles(user, attributes.namespace)
+        return answer
 
     @grpc_method
     async def ReviewRules(

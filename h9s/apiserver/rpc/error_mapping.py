@@ -34,6 +34,7 @@ def detail_of(error: H9sError) -> api_pb2.ErrorDetail:
     """Return what travels beside the status."""
     detail = api_pb2.ErrorDetail(reason=error.reason, message=error.message, operation=error.operation)
     detail.details.update(error.details)
+    detail.details_are_complete = True
     if isinstance(error, InvalidError | AdmissionError):
         detail.field_errors.extend(
             api_pb2.FieldError(path=problem.path, message=problem.message, code=problem.code)

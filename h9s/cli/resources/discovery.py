@@ -16,7 +16,7 @@ from h9s.api.kinds import (
     Kind,
     find_kind,
     kind_of,
-    unknown_kind,
+    unknown_kind_error,
 )
 from h9s.api.kinds.absent import absence_of
 from h9s.cli.errors import print_warning
@@ -80,15 +80,16 @@ class Discovery:
         if kind is not None:
             return kind
         if service := self._api_service_of(name.lower().partition(".")[2]):
-            raise InvalidError(
+            raise unknown_kind_error(
+                name,
                 f"unknown kind {name!r}: the APIService {service.metadata.name} serves the group "
-                f"{service.spec.group}, which kubectl can reach but howbectl cannot"
+                f"{service.spec.group}, which kubectl can reach but howbectl cannot",
             )
         if reason := absence_of(name):
             raise InvalidError(f"there are no objects of the kind {name!r}, because {reason}")
         names = [text for each in self.custom_kinds() for text in each.names]
         hint = suggestion(name.partition(".")[0], names)
-        raise InvalidError(f"unknown kind {name!r}{hint}" if hint else unknown_kind(name))
+        raise unknown_kind_error(name, f"unknown kind {name!r}{hint}" if hint else "")
 
     def expand(self, name: str) -> list[Kind]:
         """Return the kinds of a category such as `all`, or the one kind of another name."""

@@ -142,10 +142,10 @@ def _load(
                     f"{source} is encrypted with sops: decrypt it first, or deploy it with `howbectl sync`"
                 ) from error
             raise
-        for message, written, warnings in loaded:
-            document = with_explicit_zeros(to_dict(message), written)
+        for each in loaded:
+            document = with_explicit_zeros(to_dict(each.message), each.written)
             kind = by_name.get((document["apiVersion"], document["kind"]))
-            manifests.append(Manifest(message, source, document, warnings, kind))
+            manifests.append(Manifest(each.message, source, document, each.warnings, kind))
     return manifests, unknown
 
 

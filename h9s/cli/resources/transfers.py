@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb.core_pb2 import Pod, PodSpec
+from h9s._pb.meta_pb2 import Condition
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api import conditions
 from h9s.api.stacks import stack_volumes
@@ -103,18 +104,11 @@ class Transfer:
             is_known.set()
 
         async def feed_when_known(call: Call) -> None:
-            # The refusal of an older node would get lost while the files are sent.
+            # A refusal of the node would get lost while the files are sent.
             await is_known.wait()
             await feed(call)
 
-        try:
-            await far.send((ARCHIVE, REPLACE), feed_when_known, take)
-        except RefusedError as error:
-            if stack_volumes.NOT_FOR_TRANSFER not in error.message:
-                raise
-            raise CommandError(
-                f"the node of claim {self.claim} does not support --replace yet: upgrade it"
-            ) from error
+        await far.send((ARCHIVE, REPLACE), feed_when_known, take)
 
     async def pull(self, path: Path, *, is_file: bool) -> None:
         """Write the claim's content into a folder, or its single file to `path`."""
@@ -195,10 +189,10 @@ class Transfer:
             size, limit = _capacity(claim), claim.spec.resources.limits.get("storage")
             if size >= needed or (limit and size >= byte_count(limit)):
                 return size, "increase its limit"
-            said = "".join(c.message for c in claim.status.conditions if c.type == replication.CONDITION)
+            state = conditions.get(claim.status.conditions, replication.CONDITION) or Condition()
             is_late = self.timeout and self.client.clock.monotonic() - began >= self.timeout
-            if is_late or replication.CANNOT_GROW in said:
-                return size, said or "it did not grow in time"
+            if is_late or conditions.details_of(state).cannot_grow:
+                return size, state.message or "it did not grow in time"
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _delete(self, pod: Pod) -> None:

@@ -53,13 +53,6 @@ _BROKEN_CALL = "Internal error from Core"
 _UNKNOWN_METHOD = "Method not found!"
 #: A server that does not accept a client's certificate only ends the connection during the handshake.
 _MAYBE_NOT_ACCEPTED = (Fault.CONNECTION_CLOSED, Fault.HANDSHAKE_FAILED)
-#: What an apiserver of an earlier version says to a gateway. During an upgrade, another one may serve it.
-_GATEWAYS_UNKNOWN = "organization is 'h9s:gateway'"
-#: What one says that knows no users, to a gateway and to others.
-_USERS_UNKNOWN = (
-    "gateways ask only for people and their programs (h9s:admin)",
-    "ask for others: only gateways may",
-)
 
 _BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
     grpc.StatusCode.UNAVAILABLE: UnavailableError,
@@ -110,10 +103,6 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
     for key, value in error.trailing_metadata() or ():
         if key == TRAILER and isinstance(value, bytes):
             raised = to_error(api_pb2.ErrorDetail.FromString(value))
-            if isinstance(raised, UnauthenticatedError) and _GATEWAYS_UNKNOWN in raised.message:
-                return NotConnectedError(f"{server} is too old for gateways: upgrade it")
-            if isinstance(raised, ForbiddenError) and raised.message.endswith(_USERS_UNKNOWN):
-                return NotConnectedError(f"{server} is too old for users and tokens: upgrade it")
             if isinstance(raised, UnavailableError) and raised.fault in RESTORE_FAULTS:
                 untrusted = UntrustedServerError(f"{server}: {raised.message}")
                 return untrusted.with_details(fault=raised.fault, servers=server)

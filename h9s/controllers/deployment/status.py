@@ -135,24 +135,22 @@ def _progressing(
         return _condition("Unknown", RESUMED, "Deployment is resumed")
     if new is None:
         return None
-    name = f'"{new.metadata.name}"'
+    name = new.metadata.name
     if is_complete(deployment, status):
-        return _condition(
-            "True", NEW_REPLICA_SET_AVAILABLE, f"ReplicaSet {name} has successfully progressed."
-        )
-    if current is None or (name not in current.message and reason != RESUMED):
+        message = f'ReplicaSet "{name}" has successfully progressed.'
+        return _condition("True", NEW_REPLICA_SET_AVAILABLE, message, name)
+    if current is None or (conditions.details_of(current).replica_set != name and reason != RESUMED):
         if is_reused:
-            return _condition("True", "FoundNewReplicaSet", f"Found new replica set {name}")
-        return _condition("True", "NewReplicaSetCreated", f"Created new replica set {name}")
+            return _condition("True", "FoundNewReplicaSet", f'Found new replica set "{name}"', name)
+        return _condition("True", "NewReplicaSetCreated", f'Created new replica set "{name}"', name)
     if reason == NEW_REPLICA_SET_AVAILABLE and status.replicas == status.updated_replicas:
         # The rollout is complete. Scaling, or a pod that fails later, does not start a new one.
         return None
     if _has_progressed(deployment.status, status):
-        return _condition("True", "ReplicaSetUpdated", f"ReplicaSet {name} is progressing.")
+        return _condition("True", "ReplicaSetUpdated", f'ReplicaSet "{name}" is progressing.', name)
     if _has_timed_out(deployment, current, now):
-        return _condition(
-            "False", PROGRESS_DEADLINE_EXCEEDED, f"ReplicaSet {name} has timed out progressing."
-        )
+        message = f'ReplicaSet "{name}" has timed out progressing.'
+        return _condition("False", PROGRESS_DEADLINE_EXCEEDED, message, name)
     return None
 
 
@@ -178,8 +176,13 @@ def _deadline_seconds(deployment: apps_pb2.Deployment) -> int | None:
     return seconds if given and seconds != NO_DEADLINE else None
 
 
-def _condition(status: str, reason: str, message: str) -> meta_pb2.Condition:
-    return meta_pb2.Condition(type=PROGRESSING, status=status, reason=reason, message=message)
+def _condition(status: str, reason: str, message: str, replica_set: str = "") -> meta_pb2.Condition:
+    """Return a condition Progressing. Controllers of 0.4.0 look for `replica_set`, quoted, in its
+    message."""
+    details = meta_pb2.ConditionDetails(replica_set=replica_set)
+    return meta_pb2.Condition(
+        type=PROGRESSING, status=status, reason=reason, message=message, details=details
+    )
 
 
 def _put(status: apps_pb2.DeploymentStatus, condition: meta_pb2.Condition, now: Timestamp) -> None:
@@ -195,8 +198,11 @@ def _put(status: apps_pb2.DeploymentStatus, condition: meta_pb2.Condition, now: 
 
 
 def _same(current: meta_pb2.Condition | None, condition: meta_pb2.Condition) -> bool:
-    return current is not None and (current.status, current.reason, current.message) == (
-        condition.status,
-        condition.reason,
-        condition.message,
+    return (
+        current is not None
+        and current.status == condition.status
+        and current.reason == condition.reason
+        and current.message == condition.message
+        # A condition of 0.4.0 that says the same stays, and so keeps its time.
+        and conditions.details_of(current) == conditions.details_of(condition)
     )

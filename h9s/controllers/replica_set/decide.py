@@ -66,9 +66,11 @@ def with_observed_status(
     )
     status.observed_generation = replica_set.metadata.generation
     if ended:
+        # Controllers and clients of 0.4.0 read the names from the message.
         condition = meta_pb2.Condition(
             type=stack_labels.ENDED, status="True", reason="PodsCompleted", message=" ".join(ended)
         )
+        condition.details.ended_pods.extend(ended)
         conditions.set_condition(status.conditions, condition, Timestamp(seconds=int(now)))
     else:
         conditions.remove(status.conditions, stack_labels.ENDED)

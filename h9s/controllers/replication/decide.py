@@ -20,7 +20,7 @@ from h9s.client import operations
 from h9s.controllers.decision import Decision, EventNote, first_batch
 from h9s.controllers.replication import copies, placement, sizes
 from h9s.controllers.replication.observed import ObservedVolume
-from h9s.controllers.replication.summary import seconds_until_advice, summary
+from h9s.controllers.replication.summary import growth_obstacle, seconds_until_advice, summary
 from h9s.controllers.volumes import new_replicated_volumes
 from h9s.controllers.volumes.changes import operations_to, without_finalizer
 from h9s.placement.volume_matching import capacity
@@ -45,6 +45,7 @@ def decide(observed: ObservedVolume) -> Decision:
     # All the rest follows from the new record, and is written in the same commit.
     after = replace(observed, record=record)
     record.status.phase, record.status.message = summary(after)
+    record.status.cannot_grow = bool(growth_obstacle(after, record.status.phase))
     changes, notes = list(_volume_changes(after)), []
     # A record from a backup does not know where the volume is, so it evicts no pod.
     if not record.status.restored:
@@ -154,6 +155,7 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
             status=str(status.phase == replication.REPLICATED),
             reason=status.phase,
             message=status.message,
+            details=meta_pb2.ConditionDetails(cannot_grow=status.cannot_grow),
         )
         conditions.set_condition(claim.status.conditions, condition, observed.now)
         yield from operations_to(observed.claim, claim)

@@ -36,13 +36,20 @@ def summary(observed: ObservedVolume) -> tuple[str, str]:
                 remarks.append(f"the copy on {each.node_name} has been abandoned: {each.failure}")
             elif each.report.problem and observed.is_ready(each.node_name):
                 remarks.append(f"node {each.node_name}: {each.report.problem}")
-        remarks.append(sizes.next_size(observed).obstacle)
+        remarks.append(growth_obstacle(observed, phase))
         if differing := status.comparison.differing_bytes:
             remarks.append(
                 f"the copies differ in {format_bytes(differing)}: find the bad disk, then run "
                 f"{_command(observed, 'discard', ' --node NODE')}"
             )
     return phase, "; ".join(filter(None, remarks))
+
+
+def growth_obstacle(observed: ObservedVolume, phase: str) -> str:
+    """Return why a volume in this phase cannot grow although it should, or ""."""
+    if observed.record.status.restored or phase == DELETING:
+        return ""
+    return sizes.next_size(observed).obstacle
 
 
 def seconds_until_advice(observed: ObservedVolume) -> int:

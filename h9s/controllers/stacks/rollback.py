@@ -32,7 +32,10 @@ def decide(
     new = revisions.find_new(deployment, replica_sets)
     old = [each for each in replica_sets if each is not new]
     progress = conditions.get(deployment.status.conditions, status.PROGRESSING)
-    if new is None or not old or progress is None or f'"{new.metadata.name}"' not in progress.message:
+    if new is None or not old or progress is None:
+        return NOTHING_TO_DO
+    if conditions.details_of(progress).replica_set != new.metadata.name:
+        # The condition is still about the rollout before.
         return NOTHING_TO_DO
     if progress.reason == status.NEW_REPLICA_SET_AVAILABLE:
         return NOTHING_TO_DO

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import core_pb2, meta_pb2
+from h9s.api import previous_release
 from h9s.api.objects import controller_of
 from h9s.api.stacks import stack_volumes
 from h9s.api.stacks.stack_labels import STACK_LABEL
@@ -47,7 +48,7 @@ def _wanted(pod: core_pb2.Pod) -> list[str]:
         stack_volumes.folder_in_claim(status.name, path)
         for status in pods.container_statuses(pod.status)
         if status.state.waiting.reason == stack_volumes.NEEDS_CLAIM
-        for path in status.state.waiting.message.removeprefix(stack_volumes.NEEDS_CLAIM_FOR).split(", ")
+        for path in status.state.waiting.volume_paths or previous_release.volume_paths(status.state.waiting)
     ]
 
 

@@ -56,6 +56,7 @@ interface Health {
   /** False for a ConfigMap, say. */
   hasState: boolean;
   nextStep?: string;
+  suggestsLog?: boolean;
   evidence?: string[];
   chain?: { kind: string; namespace: string; name: string }[];
   nodes?: { name: string; fails: string[] }[];

@@ -14,7 +14,7 @@ from typing import NamedTuple, NoReturn
 
 from h9s._pb import config_pb2, core_pb2
 from h9s._pb.acme_pb2 import AcmeState
-from h9s.api.ingress.acme import ACME_LABEL, DNS_SECRET, NAMESPACE, ORDER_LEASE
+from h9s.api.ingress.acme import DNS_SECRET, NAMESPACE, ORDER_LEASE
 from h9s.api.ingress.acme_dns import DnsSettings, settings_in
 from h9s.api.ingress.routing.rules import Key, Problem, served_ingresses
 from h9s.client import Client
@@ -299,6 +299,4 @@ def _log(errors: BaseExceptionGroup[H9sError]) -> None:
     if isinstance(error, BaseExceptionGroup):
         _log(error)
     else:
-        is_unexplained = isinstance(error, ForbiddenError) and ACME_LABEL not in error.message
-        hint = " (all apiservers must have this version)" if is_unexplained else ""
-        logger.warning("cannot order certificates now: %s%s", error.message, hint)
+        logger.warning("cannot order certificates now: %s", error.message)

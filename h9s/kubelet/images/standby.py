@@ -10,6 +10,7 @@ from typing import NoReturn
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.image_pins_pb2 import PinnedImage, StandbyImage, StandbyImageSet, StandbyImageSetStatus
+from h9s.api.details import Details, Fault
 from h9s.api.images import image_pins
 from h9s.api.objects import Key
 from h9s.client.caches.object_watches import ObjectWatches
@@ -39,6 +40,8 @@ class _Entry:
     checked_at: float = float("-inf")
     pull: asyncio.Task[None] | None = None
     problem: str = ""
+    #: The code of the problem, if it has one.
+    fault: str = ""
     failures: int = 0
     retry_at: float = float("-inf")
 
@@ -112,7 +115,8 @@ class StandbyImages:
                 entry.checked_at = now
                 if found:
                     entry.problem = ""
-            status.images.add(key=key, state=entry.state, message=entry.problem)
+            fault = entry.fault if entry.problem else ""
+            status.images.add(key=key, state=entry.state, message=entry.problem, fault=fault)
         # The status is written first, because only a node that reports an image as missing may read its pull
         # secrets.
         if status != stored.status:
@@ -136,15 +140,15 @@ class StandbyImages:
             image = await self._images.find(wanted.image)
             if image is None:
                 if not wanted.image.loaded and not await self._make_room(wanted.image.size_bytes):
-                    raise RefusedError(image_pins.NO_ROOM)
+                    raise Details(Fault.NO_ROOM).on(RefusedError(image_pins.NO_ROOM))
                 image = await self._images.provide(wanted.image, await self._logins(wanted))
         except H9sError as error:
             if not entry.problem:
                 message = f"{wanted.image.image} is not ready for a failover: {error.message}"
                 self._context.recorder.record(self._context.node, "Warning", "StandbyImageMissing", message)
             # A failed pull is worded anew each time, with another port for example.
-            if not entry.problem or image_pins.NO_ROOM in (entry.problem, error.message):
-                entry.problem = error.message[:500]
+            if not entry.problem or Fault.NO_ROOM in (entry.fault, error.fault):
+                entry.problem, entry.fault = error.message[:500], error.fault
             entry.failures += 1
             entry.retry_at = self._clock.monotonic() + self._context.settings.worker.pull.delay(
                 entry.failures

@@ -232,10 +232,11 @@ class ActionExecutor:
         except RuntimeFailureError as error:
             failed_at, reason, message = self._context.clock.wall(), error.waiting_reason, error.message
             text = f"{reason}: {message}" if error.event_reason == "Failed" else message
-            is_planned = isinstance(error, stack_volume_mounts.NeedsClaimError)
+            volume_paths = error.paths if isinstance(error, stack_volume_mounts.NeedsClaimError) else ()
             self._recorder.record(
                 pod,
-                "Normal" if is_planned else "Warning",
+                # Waiting for the claim is a planned step.
+                "Normal" if volume_paths else "Warning",
                 error.event_reason,
                 text,
                 _details(error, action.name),
@@ -247,6 +248,7 @@ class ActionExecutor:
                 failed_at,
                 reason=reason,
                 message=message,
+                volume_paths=volume_paths,
                 spec_hash=spec_hash(container),
             )
         started_at = self._context.clock.wall()

@@ -99,6 +99,8 @@ class Waiting:
 
     reason: str
     message: str = ""
+    #: The VOLUMEs of the image, if the container waits until its pod has a claim for them.
+    volume_paths: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -34,7 +34,7 @@ from h9s.kubelet.pods.actions import (
 )
 from h9s.kubelet.pods.restart_policy import deadline, is_finished, is_outdated, may_restart, restart_policy
 from h9s.kubelet.pods.stopping import hook_address, stop, stop_all, teardown
-from h9s.kubelet.pods.sync_state import EVICTED, PodSyncState
+from h9s.kubelet.pods.sync_state import EVICTED, Failure, PodSyncState
 from h9s.kubelet.runtime.observed import CANNOT_RUN, ObservedContainer, ObservedPod, ObservedSandbox, State
 from h9s.kubelet.settings.backoff import BackoffPolicy, retry_at
 
@@ -386,7 +386,7 @@ class _ActionComputer:
         mine, wanted = self.sync_state.of(container.name), spec_hash(container)
         failure = mine.failure
         if failure is not None and failure.spec_hash == wanted and failure.retry_at > self.now:
-            return failure.retry_at, _failure_waiting(failure.reason, failure.message, failure.count)
+            return failure.retry_at, _failure_waiting(failure)
         if last is None or self.sync_state.is_no_crash(last) or is_outdated(container, last):
             return None, creating(self.pod)
         ended_at = last.finished_at if last.finished_at is not None else last.created_at
@@ -496,9 +496,9 @@ class _ActionComputer:
         return PodActions(tuple(actions))
 
 
-def _failure_waiting(reason: str, message: str, count: int) -> Waiting:
+def _failure_waiting(failure: Failure) -> Waiting:
     """Return what the status says after a failed start. As in Kubernetes, ErrImagePull becomes
     ImagePullBackOff when it repeats."""
-    if reason == "ErrImagePull" and count > 1:
-        return Waiting("ImagePullBackOff", f"back-off after {count} attempts: {message}")
-    return Waiting(reason, message)
+    if failure.reason == "ErrImagePull" and failure.count > 1:
+        return Waiting("ImagePullBackOff", f"back-off after {failure.count} attempts: {failure.message}")
+    return Waiting(failure.reason, failure.message, failure.volume_paths)

@@ -74,6 +74,8 @@ class Failure:
     retry_at: float
     #: The hash of the container's spec that failed; another spec is tried at once.
     spec_hash: str = ""
+    #: The VOLUMEs of the image, if the container cannot start until its pod has a claim for them.
+    volume_paths: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -263,12 +265,13 @@ def after_failure(
     reason: str,
     message: str,
     spec_hash: str,
+    volume_paths: tuple[str, ...] = (),
 ) -> PodSyncState:
     """Return the sync state after the container could not be started."""
     known = sync_state.of(name)
     before = known.failure
     count = before.count + 1 if before is not None and before.spec_hash == spec_hash else 1
-    failure = Failure(reason, message, count, now + policy.delay(count), spec_hash)
+    failure = Failure(reason, message, count, now + policy.delay(count), spec_hash, volume_paths)
     return sync_state.with_container(name, replace(known, failure=failure))
 
 

@@ -11,7 +11,8 @@ from typing import NoReturn
 
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.volumes.replication import CANNOT_GROW, RAN_FULL
+from h9s.api import previous_release
+from h9s.api.volumes.replication import RAN_FULL
 from h9s.client.events import EventRecorder
 from h9s.clock import Clock
 from h9s.kubelet.replication import filling
@@ -95,7 +96,8 @@ class FillingWatch:
             gauge, grows = watched.gauge, record.spec.auto_grow
             if usage.is_full:
                 self._tell(watched)
-            watched.brake(is_on=grows and gauge.should_brake and CANNOT_GROW not in record.status.message)
+            cannot_grow = previous_release.cannot_grow(record.status)
+            watched.brake(is_on=grows and gauge.should_brake and not cannot_grow)
             full_at_bytes = record.status.size_bytes if grows and gauge.should_grow else 0
             has_changed |= full_at_bytes != worker.full_at_bytes
             worker.full_at_bytes = full_at_bytes

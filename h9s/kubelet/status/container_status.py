@@ -111,7 +111,9 @@ class StatusSource:
 
 
 def _waiting(why: Waiting) -> core_pb2.ContainerStateWaiting:
-    return core_pb2.ContainerStateWaiting(reason=why.reason, message=why.message)
+    return core_pb2.ContainerStateWaiting(
+        reason=why.reason, message=why.message, volume_paths=why.volume_paths
+    )
 
 
 def has_run(status: core_pb2.ContainerStatus) -> bool:

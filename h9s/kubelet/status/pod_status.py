@@ -177,12 +177,15 @@ def _resize_conditions(
 
 def _image_details(pod: core_pb2.Pod, observed: ObservedPod) -> Iterable[meta_pb2.Condition]:
     runs = observed.running if stack_labels.STACK_LABEL in pod.metadata.labels else ()
-    if lines := sorted(
-        " ".join((it.name, *it.exposed_ports, it.health)).strip()
-        for it in runs
-        if it.exposed_ports or it.health
-    ):
-        yield meta_pb2.Condition(type=docker_view.IMAGE_CONDITION, status="True", message="\n".join(lines))
+    details, lines = meta_pb2.ConditionDetails(), []
+    for run in sorted(runs, key=lambda run: run.name):
+        if run.exposed_ports or run.health:
+            details.containers.add(name=run.name, exposed_ports=run.exposed_ports, health=run.health)
+            lines.append(" ".join((run.name, *run.exposed_ports, run.health)).strip())
+    if lines:
+        yield meta_pb2.Condition(
+            type=docker_view.IMAGE_CONDITION, status="True", message="\n".join(lines), details=details
+        )
 
 
 def _initialized(

@@ -20,6 +20,10 @@ class NeedsClaimError(RuntimeFailureError):
 
     waiting_reason = event_reason = stack_volumes.NEEDS_CLAIM
 
+    def __init__(self, paths: Sequence[str]) -> None:
+        super().__init__(stack_volumes.NEEDS_CLAIM_FOR + ", ".join(paths))
+        self.paths = tuple(paths)
+
 
 def without_volume(container: core_pb2.Container, image_volumes: Sequence[str]) -> list[str]:
     """Return the VOLUMEs of its image for which the container has no mount."""
@@ -37,7 +41,7 @@ def with_image_volumes(
     if not (claim and paths) or container_roles.is_ephemeral(pod, container.name):
         return pod, container
     if not (volume := stack_volumes.volume_of_claim(pod.spec, claim)):
-        raise NeedsClaimError(stack_volumes.NEEDS_CLAIM_FOR + ", ".join(paths))
+        raise NeedsClaimError(paths)
     pod = copy.deepcopy(pod)
     container = next(each for each in pods.all_containers(pod) if each.name == container.name)
     for path in paths:

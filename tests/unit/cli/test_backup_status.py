@@ -6,14 +6,15 @@ import random
 import pytest
 
 from h9s._pb.cluster_backups_pb2 import BackupTarget
+from h9s.api.kinds import unknown_kind_error
 from h9s.client.client import Client
 from h9s.config import ClientConfig
-from h9s.errors import ForbiddenError, InvalidError, UnavailableError
+from h9s.errors import ForbiddenError, UnavailableError
 from h9s.notifier.observer import Observer
 from tests.builders.machines import server_status
 from tests.waiting import TIMEOUT_SECONDS
 
-TOO_OLD = InvalidError("unknown kind 'BackupTarget.h9s.io'")
+TOO_OLD = unknown_kind_error("BackupTarget.h9s.io")
 
 
 @pytest.fixture(autouse=True)

@@ -87,8 +87,8 @@ def test_the_contract_has_no_field_of_its_own_but_in_conditions():
         for each in manifest_fields(descriptor)
     }
     assert own & shown == set()
-    # The apiserver records this for h9s' own programs, and no client of Kubernetes sees it.
-    assert own - shown == {"Pod.createdWithNode"}
+    # These are for h9s' own programs, and no client of Kubernetes sees them.
+    assert own - shown == {"ContainerStateWaiting.volumePaths", "Pod.createdWithNode"}
 
 
 def test_all_kinds_are_listed_and_every_field_has_its_result():

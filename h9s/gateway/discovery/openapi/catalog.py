@@ -17,7 +17,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from h9s._pb import meta_pb2
 from h9s.api.facts import exceptions
-from h9s.api.facts.table import LIST, MAP, Field, json_fields, parse_field, type_of, types
+from h9s.api.facts.table import LIST, MAP, Field, json_fields, manifest_fields, parse_field, type_of, types
 from h9s.api.kinds import KINDS, kinds_named
 from h9s.api.kinds.absent import ABSENT_KINDS
 from h9s.api.manifests import merge_rules
@@ -172,5 +172,6 @@ def _own_messages() -> dict[str, Descriptor]:
         message = pending.pop()
         if message.name not in found:
             found[message.name] = message
-            pending += filter(None, ((map_value(field) or field).message_type for field in message.fields))
+            types = ((map_value(field) or field).message_type for field in manifest_fields(message))
+            pending += filter(None, types)
     return found

@@ -27,6 +27,7 @@ Diagnosis:
   state: [string, "A word or two, such as Crashing. Missing if the object has no state."]
   cause: [string, "The first cause, in one sentence for people."]
   nextStep: [string, "What to do. For a pod that finds no node: the smallest change that would place it."]
+  suggestsLog: [bool, "Whether the next step includes reading a container's log."]
   evidence: ["[]string", "The numbers, states and events that show the cause."]
   chain: ["[]DiagnosisSubject", "The objects that lead from the subject to the cause."]
   nodes: ["[]DiagnosisNode", "If a pod finds no node: each node; in a list, the first 10."]

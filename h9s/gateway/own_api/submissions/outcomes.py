@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields import ApplyConflictError, record_update
+from h9s.api.managed_fields.conflicts import Conflict
 from h9s.api.managed_fields.custom_objects import declared_content
 from h9s.api.managed_fields.ownership import SERVER_METADATA, ApplyOptions, apply_document
 from h9s.api.manifests.codec import from_dict, to_dict
@@ -49,13 +49,12 @@ def apply(manifest: Manifest, current: ApiObject | None, *, now: float, force: b
     try:
         return WantedObject(applied(force=force), problems)
     except ApplyConflictError as error:
-        problems += manifest.problems(CONFLICT, list(map(_reworded, error.field_errors)))
+        problems += manifest.problems(CONFLICT, list(map(_conflict_error, error.conflicts)))
     return WantedObject(applied(force=True), problems)
 
 
-def _reworded(conflict: FieldError) -> FieldError:
-    manager = re.sub(r"^conflict with | using \S+$", "", conflict.message)
-    return FieldError(conflict.path, f"another value was set by {manager}")
+def _conflict_error(conflict: Conflict) -> FieldError:
+    return FieldError(conflict.path, f"another value was set by {conflict.manager}")
 
 
 def create(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> WantedObject:

@@ -7,7 +7,7 @@ import re
 from typing import Any, NamedTuple
 
 from h9s.api.manifests.source_positions import MarkedDict, location
-from h9s.errors import FieldError
+from h9s.errors import FieldError, InvalidError
 
 ERROR = "Error"
 #: Somebody else has written the field. `force` overrules that.
@@ -17,7 +17,6 @@ WARNING = "Warning"
 #: How many an answer shows, by line.
 MAX_PROBLEMS = 100
 _MAX_LENGTH = 1000
-_LINE = re.compile(r"line ([0-9]+): (.*)", re.DOTALL)
 _ITEM = re.compile(r"\[([^]]*)]")
 
 
@@ -31,10 +30,10 @@ class Problem(NamedTuple):
     message: str
 
     @classmethod
-    def of_text(cls, severity: str, text: str) -> Problem:
-        """Return the problem in a message of the manifests' reader, which may begin with its line."""
-        found = _LINE.fullmatch(text)
-        return cls(severity, int(found[1]), "", found[2]) if found else cls(severity, 0, "", text)
+    def of_error(cls, error: InvalidError) -> Problem:
+        """Return the problem for an error of the YAML reader, which may know its line."""
+        line = int(error.details.get("line", 0))
+        return cls(ERROR, line, "", error.details.get("problem", error.message))
 
     def document(self) -> dict[str, Any]:
         """Return the problem's fields that have a value, for the answer."""

@@ -90,20 +90,23 @@ def read(text: str, namespace: str, custom: Sequence[Kind]) -> Reading:
     try:
         documents = _documents(text.removeprefix("\ufeff"))
     except InvalidError as error:
-        return Reading(problems=[Problem.of_text(ERROR, error.message)])
+        return Reading(problems=[Problem.of_error(error)])
     objects, field_errors = codec.read_documents(documents, unknown=unknown, custom=custom)
     if len(objects) > MAX_OBJECTS:
         message = f"there are more than {MAX_OBJECTS} objects; `howbectl apply -f` takes more"
         return Reading(problems=[Problem(ERROR, 0, "", message)])
     reading.problems += (Problem(ERROR, each.line, each.path, each.message) for each in field_errors)
     for each in unknown:
-        reading.problems.append(Problem.of_text(ERROR, each.place + _unknown_kind(each, custom)))
+        reading.problems.append(Problem(ERROR, each.line, "", _unknown_kind(each, custom)))
         if is_custom_group(group := each.api_version.rpartition("/")[0]):
             reading.custom_groups.add(group)
     by_name = {(kind.api_version, kind.kind): kind for kind in reversed(custom)}
     seen = set()
     for loaded in objects:
-        reading.problems += (Problem.of_text(WARNING, each) for each in loaded.warnings)
+        reading.problems += (
+            Problem(WARNING, each.line, "", str(FieldError(each.path, each.message)))
+            for each in loaded.deviations
+        )
         manifest = _manifest(loaded, namespace, by_name)
         if not manifest.message.metadata.name:
             message = "required: apply finds an object by its name"

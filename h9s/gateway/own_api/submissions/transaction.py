@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from h9s._pb import api_pb2
+from h9s.api.details import Fault
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND
 from h9s.api.objects import from_object
@@ -45,7 +46,8 @@ class _Step:
 
     def refuse(self, error: H9sError) -> None:
         field_errors = [(each.path, each.message) for each in getattr(error, "field_errors", ())]
-        path = "metadata.namespace" if error.message.startswith("namespace ") else ""
+        is_about_namespace = error.fault in (Fault.NAMESPACE_NOT_FOUND, Fault.NAMESPACE_TERMINATING)
+        path = "metadata.namespace" if is_about_namespace else ""
         self.problems += (
             self.manifest.problem(ERROR, *each) for each in field_errors or [(path, error.message)]
         )

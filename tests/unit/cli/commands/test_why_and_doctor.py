@@ -111,7 +111,8 @@ def test_a_user_who_may_not_see_the_servers_is_told_so(cluster, howbectl):
 def test_why_names_a_majority_that_is_lost_while_it_asks(cluster, howbectl, monkeypatch, lost):
     async def fail(*_, **__):
         cluster.statuses = dict.fromkeys(cluster.servers, answer("m1", behind=lost))
-        raise UnavailableError(f"no answer to List from {', '.join(cluster.servers)}")
+        servers = ", ".join(cluster.servers)
+        raise UnavailableError(f"no answer to List from {servers}").with_details(servers=servers)
 
     cluster.statuses = dict.fromkeys(cluster.servers, answer("m1"))
     monkeypatch.setattr(Client, "list", fail)

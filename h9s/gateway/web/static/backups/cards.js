@@ -10,7 +10,7 @@ import { scheduleText } from "../lists/wording.js";
 import { sentence } from "../storage/forms.js";
 import { isClaim, isForeign, storedParts, totalBytes } from "./parts.js";
 import { askRestore, mayRestore, scopeOf, stepList } from "./restore.js";
-import { stepsOf } from "./steps.js";
+import { stepsOf } from "./previous-release.js";
 
 const moment = (time) => time && [age(time, " ago"), h("p", { class: "muted small" }, dateTime(time))];
 

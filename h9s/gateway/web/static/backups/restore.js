@@ -13,7 +13,7 @@ import { navigate, route } from "../core/router.js";
 import { Target } from "../object/actions/target.js";
 import { create, sentence } from "../storage/forms.js";
 import { isClaim, storedParts } from "./parts.js";
-import { stepsOf } from "./steps.js";
+import { stepsOf, wouldReplace } from "./previous-release.js";
 
 await useStyles(new URL("../styles/backups.css", import.meta.url));
 
@@ -31,8 +31,7 @@ const IF_IT_EXISTS = [
 ];
 // The types of the steps that a plan shows first, in this order.
 const GRAVE_STEPS = ["ReplaceData", "Delete", "Warning", "Replace"];
-// The cluster's advice names the options of howbectl.
-const FLAGS = /Choose whether to replace what exists .*\(--as NAMESPACE\)/;
+// In place of the cluster's advice, which names the options of howbectl.
 const CHOICES = "Select “Change the choices”, and then replace what exists, keep it, or restore a copy";
 
 export const mayRestore = (backup) =>
@@ -108,7 +107,9 @@ function showPlan(created, goBack) {
   function content() {
     if (!current()) return notice("warning", "The page does not see this restore. It may have been deleted.");
     const { level, cause } = healthOf(current());
-    if (level === "error") return notice("error", sentence(cause.replace(FLAGS, CHOICES)));
+    const conflict = wouldReplace(current().status);
+    if (conflict) return notice("error", sentence(`${conflict}. ${CHOICES}. Nothing was restored.`));
+    if (level === "error") return notice("error", sentence(cause));
     if (!isPlanned()) return notice("busy", "The cluster is reading the backup to make a plan.");
     const steps = stepsOf(current().status);
     return [

@@ -55,11 +55,10 @@ const problemError = (reason) => new ApiError(503, PROBLEMS[reason] ?? reason, {
 
 /** Why the gateway is not ready; null if it is, or does not say. Anybody may ask, so this needs no leader. */
 async function askReadiness() {
-  const answer = await fetch("/readyz", { signal: AbortSignal.timeout(SILENCE_MS), cache: "no-store" })
-    .then((response) => response.text())
-    .catch(() => "");
-  if (answer.includes("there is no leader")) return problemError("NoLeader");
-  return answer.includes("no apiserver answers") ? problemError("NoApiserver") : null;
+  const fault = await fetch("/readyz", { signal: AbortSignal.timeout(SILENCE_MS), cache: "no-store" })
+    .then((response) => response.headers.get("H9s-Fault"))
+    .catch(() => null);
+  return fault === "NoLeader" || fault === "NoApiserver" ? problemError(fault) : null;
 }
 
 // Lets the browser draw a frame. Unlike a timer, a message is not delayed in a hidden tab.

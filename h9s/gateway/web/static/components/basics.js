@@ -190,7 +190,7 @@ export const withCode = (message) =>
 export function nextStep(health, logsHref = "") {
   if (!health.nextStep) return null;
   const label = h("span", { class: "strong" }, "Next step: ");
-  const isLog = logsHref && health.nextStep.includes("`howbectl logs ");
+  const isLog = logsHref && health.suggestsLog;
   const link = isLog && [" ", h("a", { href: logsHref }, "Read the logs")];
   return h("p", { class: "next-step" }, label, withCode(health.nextStep), link);
 }

@@ -62,12 +62,21 @@ export class Target {
     return this.#request({ method: "DELETE", body });
   }
 
+  /** Whether another object has its name by now. If that cannot be read, the answer is no. */
+  #isReplaced() {
+    const { namespace, uid } = this.object.metadata;
+    return request(apiPath(this.resource, namespace, this.name)).then(
+      (current) => current.metadata.uid !== uid,
+      () => false,
+    );
+  }
+
   async #request(options, subresource) {
     try {
       const path = apiPath(this.resource, this.object.metadata.namespace, this.name, subresource);
       return await request(path, { ...options, read: showingWarnings });
     } catch (error) {
-      if (![409, 422].includes(error.code) || !/\buid\b/i.test(error.message)) throw error;
+      if (![409, 422].includes(error.code) || !(await this.#isReplaced())) throw error;
       throw new Error(`${this.title} has been replaced by another of that name, so nothing was done.`, {
         cause: error,
       });
