@@ -6,7 +6,8 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
-from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2
+from h9s._pb import api_pb2, apps_pb2, core_pb2, meta_pb2, rbac_pb2
+from h9s.api.kinds import find_kind
 from h9s.client import operations
 from h9s.client.caches.cache import Cache
 from h9s.client.informer import Index
@@ -20,9 +21,9 @@ def replica_set(name: str) -> apps_pb2.ReplicaSet:
 
 
 @contextlib.asynccontextmanager
-async def cached(api: FakeApi) -> AsyncIterator[Cache]:
+async def cached(api: FakeApi, kinds=(core_pb2.Pod, apps_pb2.ReplicaSet)) -> AsyncIterator[Cache]:
     async with new_client(api) as client:
-        cache = Cache(client, (core_pb2.Pod, apps_pb2.ReplicaSet))
+        cache = Cache(client, kinds)
         running = asyncio.create_task(cache.run())
         try:
             await cache.synced.wait()
@@ -230,3 +231,20 @@ async def test_other_tasks_run_between_many_changes():
         await cache.wait_for(before + 200)
     assert max(revision for _, revision in seen) >= 150
     assert max(revision - ran for ran, revision in seen) <= 50
+
+
+@virtual
+async def test_a_kind_that_the_apiserver_does_not_know_yet_has_no_objects():
+    """Roles stand for a kind that an upgrade brings."""
+    api = FakeApi()
+    put(api, pod("a"))
+
+    def refuse_roles(_server, _method, request) -> None:
+        if isinstance(request, api_pb2.ListRequest) and request.key.kind == "Role":
+            # This raises what an apiserver raises for a kind that it lacks.
+            find_kind("NoSuchKind")
+
+    api.intercept = refuse_roles
+    async with cached(api, (rbac_pb2.Role, core_pb2.Pod)) as cache:
+        assert not cache.of(rbac_pb2.Role).items()
+        assert cache.of(core_pb2.Pod).get("default", "a") is not None
