@@ -25,6 +25,8 @@ from h9s.raft.settings import RaftSettings
 
 #: The first byte of a command with a configuration; PySyncObj does not apply such entries.
 _CONFIGURATION_TYPE = 2
+#: PySyncObj's number for the role of a follower.
+_FOLLOWER_STATE = 0
 
 
 class RaftCore:
@@ -121,9 +123,9 @@ class RaftCore:
     def discount_stall(self, seconds: float) -> None:
         """Do not count the `seconds` in which this process did not run as silence of the followers."""
         now = self.monotonic()
-        answers = self._object._SyncObj__lastResponseTime
-        for follower, at in answers.items():
-            answers[follower] = min(at + seconds, now)
+        answered_at = self._object._SyncObj__lastResponseTime
+        for follower, at in answered_at.items():
+            answered_at[follower] = min(at + seconds, now)
 
     def set_election_deadline(self, at: float) -> None:
         """Set the time at which an election begins, unless a leader is heard from before."""
@@ -138,7 +140,7 @@ class RaftCore:
         if term > self.term:
             self._object._SyncObj__setCurrentTerm(term, None)
             self.forget_leader()
-            self._object._SyncObj__setState(0)
+            self._object._SyncObj__setState(_FOLLOWER_STATE)
 
     def install_snapshot(self, index: int, term: int) -> None:
         """Continue after a snapshot that has replaced the state. It must be newer than the last applied
@@ -165,15 +167,16 @@ class RaftCore:
         self.others = self._other_nodes(voters)
         learner_nodes = self._other_nodes(learners)
         self.followers = [*self.others, *learner_nodes]
-        known = self._object._SyncObj__raftMatchIndex
-        next_indexes, answers = self._object._SyncObj__raftNextIndex, self._object._SyncObj__lastResponseTime
+        match_indexes = self._object._SyncObj__raftMatchIndex
+        next_indexes = self._object._SyncObj__raftNextIndex
+        answered_at = self._object._SyncObj__lastResponseTime
         for follower in self.followers:
-            if follower not in known or follower.id in reset_progress:
-                known[follower] = 0
-                answers[follower] = self.monotonic()
+            if follower not in match_indexes or follower.id in reset_progress:
+                match_indexes[follower] = 0
+                answered_at[follower] = self.monotonic()
                 self.resend_from(follower.id, self.last_index + 1)
-        for gone in set(known) - set(self.followers):
-            for table in (known, next_indexes, answers):
+        for gone in set(match_indexes) - set(self.followers):
+            for table in (match_indexes, next_indexes, answered_at):
                 table.pop(gone, None)
             self._resent_from.pop(gone.id, None)
         self._object._SyncObj__otherNodes = set(self.others)
@@ -296,16 +299,17 @@ class RaftCore:
         """Send the entries that the follower lacks, as many as may be in flight. If there are none, send a
         heartbeat if wanted."""
         if self.next_index(name) <= self.journal[0].index:
+            # The follower needs entries that the log has dropped.
             self._send_snapshot(name)
             if heartbeat:
                 self._send(name, [], previous=self.journal[0].index)
             return
-        sent = heartbeat
+        needs_heartbeat = heartbeat
         while entries := self._next_entries(name):
             self._send(name, entries)
             self.set_next_index(name, entries[-1].index + 1)
-            sent = False
-        if sent:
+            needs_heartbeat = False
+        if needs_heartbeat:
             self._send(name, [])
 
     def _next_entries(self, name: str) -> list[Entry]:
@@ -341,6 +345,8 @@ class RaftCore:
     def _send(
         self, name: str, entries: list[Entry], *, is_commit_only: bool = False, previous: int = 0
     ) -> None:
+        """Send an AppendEntries. `previous` is the index of the entry before `entries`; 0 stands for the one
+        before the follower's next index. With `is_commit_only`, the follower does not answer."""
         previous = previous or max(self.next_index(name) - 1, self.journal[0].index)
         term = self.journal.term_at(previous)
         if term is None:

@@ -26,7 +26,8 @@ RunOffLoop = Callable[[Callable[[], object]], Awaitable[object]]
 @dataclass(frozen=True, kw_only=True)
 class ReplicaIdentity:
     """Who a replica is, and where it finds the others. `addresses` come from the settings and include the
-    replica's own. `incarnation` is 0 for a founding member."""
+    replica's own. `incarnation` tells this replica's disk from earlier ones with the same id (see
+    `members.configuration`). It is 0 for a founding member."""
 
     cluster_id: str
     replica_id: str

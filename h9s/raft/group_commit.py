@@ -97,8 +97,9 @@ class _BatchWait:
 
 
 class GroupCommit:
-    """Collects the transactions of one proposer into entries. `refusal` returns why nothing may be proposed
-    now, or None."""
+    """Collects the transactions of one proposer into entries. `proposer` is a random number that is written
+    into each entry, so that this process recognizes its own entries when they are applied. `refusal` returns
+    why nothing may be proposed now, or None."""
 
     def __init__(
         self,
@@ -123,7 +124,7 @@ class GroupCommit:
         self._batch_wait = _BatchWait()
         #: By sequence number: the transactions of an entry, and when it was proposed.
         self._in_flight: dict[int, tuple[Sequence[Proposal], float]] = {}
-        #: From proposing an entry to applying it.
+        #: The time from proposing an entry to applying it.
         self.latency = RecentLatency(clock)
         self._sequence = 0
 
@@ -135,7 +136,8 @@ class GroupCommit:
         refusal = self._refusal()
         if refusal is not None:
             raise refusal
-        size, limit = transaction.ByteSize(), self._limits.max_transaction_bytes
+        size = transaction.ByteSize()
+        limit = self._limits.max_transaction_bytes
         if size > limit:
             raise TooLargeError(f"the transaction has {size} bytes; at most {limit} are allowed")
         limits = self._limits
@@ -194,7 +196,7 @@ class GroupCommit:
     def _schedule_flush(self) -> None:
         if not self._flush_is_scheduled:
             self._flush_is_scheduled = True
-            # After everything else that arrives in this turn of the loop.
+            # Flush after this turn of the loop, so that all writes that arrive in it share the entry.
             self._loop.call_soon(self._scheduled_flush)
 
     def _scheduled_flush(self) -> None:
@@ -237,13 +239,15 @@ class GroupCommit:
         return in_flight == 0 or (is_full and in_flight < self._limits.max_entries_in_flight)
 
     def _next_group(self) -> list[Proposal]:
+        """Take as many waiting transactions as fit into one entry, and at least one."""
         size = count = 0
         for pending in self._pending[: self._limits.max_group]:
             size += pending.size
             if count and size > self._limits.max_transaction_bytes:
                 break
             count += 1
-        group, self._pending = self._pending[:count], self._pending[count:]
+        group = self._pending[:count]
+        self._pending = self._pending[count:]
         self.pending_bytes -= sum(pending.size for pending in group)
         return group
 

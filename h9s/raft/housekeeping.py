@@ -33,8 +33,10 @@ class Housekeeping:
         self._machine = machine
         self._groups = groups
         self._settings = settings
-        self._snapshots, self.disk = storage.snapshots, storage.space
-        self._loop, off_loop = node.environment.loop, node.environment.run_off_loop
+        self._snapshots = storage.snapshots
+        self.disk = storage.space
+        self._loop = node.environment.loop
+        off_loop = node.environment.run_off_loop
         self.archiver = HistoryArchiver(
             machine=machine,
             open_archive=storage.open_archive,
@@ -66,7 +68,9 @@ class Housekeeping:
         """Tell the other replicas if this disk is nearly full, and transfer the leadership then."""
         if self.disk is not None:
             self.disk.look()
-            self._node.eligibility.own = "its disk is nearly full" if self.disk.is_short else ""
+            self._node.eligibility.own_reason_against = (
+                "its disk is nearly full" if self.disk.is_short else ""
+            )
             if self._node.role.ready:
                 self._full_disk_transfer.consider()
 
@@ -105,9 +109,11 @@ class Housekeeping:
 
     def _schedule_archiving(self) -> None:
         wait = until_next(self._settings.history.interval, now=self._loop.time())
-        self._archive = self._loop.call_later(wait, self._move_history)
+        self._archive = self._loop.call_later(wait, self._check_and_archive)
 
-    def _move_history(self) -> None:
+    def _check_and_archive(self) -> None:
+        """Check the disk, and move old revisions to the archive. The leader also raises the cluster's feature
+        level once all members have a higher one."""
         self.check_disk_space()
         level = self._node.cluster_level()
         if level > self._machine.feature_level and self._node.host.refusal() is None:

@@ -36,7 +36,7 @@ class RecentLatency:
         now = int(self._clock.wall())
         with self._lock:
             seconds = self._seconds
-            # The clock was set back.
+            # If the clock was set back, forget the seconds that now lie in the future.
             while seconds and seconds[-1].wall_second > now:
                 seconds.pop()
             if not seconds or seconds[-1].wall_second < now:

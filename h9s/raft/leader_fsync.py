@@ -32,6 +32,7 @@ class LeaderFsync:
         self._loop = loop
         self._run = run
         self._is_scheduled = False
+        #: The log's last index at the previous call of `mark_synced_if_idle`.
         self._last_index_at_mark = 0
 
     def schedule(self) -> None:
@@ -56,15 +57,19 @@ class LeaderFsync:
     def _continue_after_write(self) -> None:
         """Come back when the current write has ended, if an entry waits for it."""
         core, journal = self._core, self._journal
-        matters = journal.has_unwritten or not core.others or core.waits_for_own_sync > journal.synced_index
-        if journal.is_writing and matters and self._disk_worker is not None:
+        # The write is awaited by the next write, or by a commit that needs this replica's own copy.
+        is_awaited = (
+            journal.has_unwritten or not core.others or core.waits_for_own_sync > journal.synced_index
+        )
+        if journal.is_writing and is_awaited and self._disk_worker is not None:
             self._disk_worker.notify(self._start)
 
-    def mark(self) -> None:
+    def mark_synced_if_idle(self) -> None:
         """Write into an idle journal that all of it was synced, so that later damage to its end is
         recognized. The mark also has the commit index, which a follower may learn a little later than the
         entry."""
         last_index = self._core.last_index
+        # The journal is idle if all entries are committed, or if none was added since the previous call.
         if last_index in (self._core.commit_index, self._last_index_at_mark):
             self._journal.mark_synced()
         self._last_index_at_mark = last_index

@@ -130,4 +130,5 @@ class _PerReplica:
             self._gauge.labels(replica_id).set(value)
 
 
-_CONNECTED, _LAG = _PerReplica(PEER_CONNECTED), _PerReplica(PEER_LAG)
+_CONNECTED = _PerReplica(PEER_CONNECTED)
+_LAG = _PerReplica(PEER_LAG)

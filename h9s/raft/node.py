@@ -1,8 +1,17 @@
 """One Raft replica: its `RaftCore`, and the parts around it.
 
+Proposals, messages and changes of the connections come in here. Each is passed to the part that handles it,
+and then the `Ticker` is asked for a tick. A tick (`_tick`) is one pass in which the core, and each part with
+an `advance` method, does what is due.
+
 Two steps of a write never wait for the next turn of the event loop: sending a proposal, and applying an entry
-that a majority has. Everything runs on the loop's thread. Any exception stops the replica (invariant 1): it
-is reported once through `on_fatal`, and nothing is done or acknowledged after it."""
+that a majority has. They use `Ticker.tick_now`. All else uses `Ticker.tick_soon`, so that several events
+share one tick.
+
+Everything runs on the loop's thread. Any exception stops the replica (invariant 1 in `docs/architecture.md`):
+it is reported once through `on_fatal`, and nothing is done or acknowledged after it. So whatever may change
+the core runs through `Ticker.run_or_stop`.
+"""
 
 from __future__ import annotations
 
@@ -85,7 +94,8 @@ class NodeHost(Protocol):
 
 
 class RaftNode:
-    """One replica. It is complete when it is built; `start` connects it with the others."""
+    """One replica. It is complete when it is built; `start` connects it with the others. Its `peer_*` methods
+    implement `transport.protocol.PeerHandler`."""
 
     def __init__(
         self,
@@ -109,7 +119,8 @@ class RaftNode:
         self.peers = Peers(membership=membership, connections=environment.connections, seeds=seeds)
         self._build_core(settings, applied_index)
         self._build_leadership(storage.worker)
-        self._build_changes(storage.snapshots, addresses.get(self.replica_id, ReplicaAddress("", "")))
+        self._build_snapshot_installer(storage.snapshots)
+        self._build_member_changes(addresses.get(self.replica_id, ReplicaAddress("", "")))
         self.role = Role("follower", "", self.core.term, ready=False)
         membership.on_change = self._members_changed
         self._members_changed()
@@ -149,23 +160,22 @@ class RaftNode:
         """Build the parts that win the leadership, do a leader's work, and make way for another leader."""
         core, loop = self.core, self.environment.loop
         self._pre_vote = PreVote(core, self.send, self.is_connected)
-        self._leader_sync = LeaderFsync(core, worker, loop, self.ticker.run_and_continue)
+        self._leader_sync = LeaderFsync(core, worker, loop, self.ticker.run_then_tick_if_needed)
         self._read_index = ReadIndex(core, self._transport, self.send, loop)
         self._applied = AppliedIndexWaiters(core)
         self.eligibility = LeaderEligibility(
             core=core, is_connected=self.is_connected, level_of=self.feature_levels.of
         )
         self.leadership_transfer = LeadershipTransfer(
-            core, self.send, self.eligibility.successors, self.ticker.wake
+            core, self.send, self.eligibility.successors, self.ticker.tick_soon
         )
         self._slow_disk_transfer = SlowDiskLeadershipTransfer(core, self.host.begin_transfer)
         self.failovers = FailoverLog(
             replica_id=self.replica_id, clock=self.environment.clock, settings=core.settings
         )
 
-    def _build_changes(self, snapshots: SnapshotFiles, own: ReplicaAddress) -> None:
-        """Build the parts that change the members, and that send a snapshot to a member whom the log cannot
-        bring up to date."""
+    def _build_snapshot_installer(self, snapshots: SnapshotFiles) -> None:
+        """Build the part that sends and receives snapshots, for members that are far behind."""
         self.installer = SnapshotInstaller(
             self.core,
             snapshots,
@@ -174,6 +184,9 @@ class RaftNode:
             restore=self.host.restore,
             spawn=self.background.spawn,
         )
+
+    def _build_member_changes(self, own: ReplicaAddress) -> None:
+        """Build the parts that change the members, and that notice if this replica's disk was rolled back."""
         self._rollbacks = Rollbacks(self.core, self.send, self.connected)
         self.reconfiguration = Reconfiguration(
             self.core,
@@ -204,12 +217,13 @@ class RaftNode:
         """Append an entry and send it to the followers, if this replica leads. `host.apply` gets it once a
         majority has it. An entry of a leader that lost its term may still be applied later, or never."""
         self.core.propose(command)
-        self.ticker.advance()
+        self.ticker.tick_now()
 
     def propose_configuration(self, encoded: bytes) -> None:
-        """Append an entry with a configuration, as `propose` does."""
+        """Append an entry with a configuration, as `propose` does, but at the next turn of the event loop.
+        Unlike writes, changes of the members are rare and need not be fast."""
         self.core.propose_configuration(encoded)
-        self.ticker.wake()
+        self.ticker.tick_soon()
 
     @property
     def connected(self) -> Collection[str]:
@@ -225,6 +239,8 @@ class RaftNode:
         membership = self.membership
         voters = set(membership.effective.voters)
         if not membership.is_voter:
+            # The configuration may still list this id as a voter, but mean the disk that this replica has
+            # lost.
             voters.discard(self.replica_id)
         self.core.configure(
             voters=voters,
@@ -240,7 +256,7 @@ class RaftNode:
         leader did not confirm in time.
         """
         waiter = self._read_index.request()
-        self.ticker.wake()
+        self.ticker.tick_soon()
         try:
             async with time_limit(timeout):
                 await self._applied.wait_for(await waiter)
@@ -258,25 +274,29 @@ class RaftNode:
     # --- connections -------------------------------------------------------------------------------
 
     def peer_rejection(self, replica_id: str, hello: PeerHello) -> str:
+        """Return why the replica may not connect: its version is too old, or it may be a clone of one that is
+        connected. Return "" if it may."""
         too_old = self.feature_levels.incompatibility(replica_id, hello.feature_level)
         return too_old or self.peers.duplicate(replica_id, hello)
 
     def peer_connected(self, replica_id: str, hello: PeerHello) -> None:
+        """Record what the replica says about itself, and tell the parts that it can be reached."""
         self.feature_levels.update(replica_id, hello.feature_level)
         self.peers.connected(replica_id, hello)
         self.failovers.connected(replica_id)
-        if self.ticker.run(lambda: self._connected(replica_id)):
-            self.ticker.wake()
+        if self.ticker.run_or_stop(lambda: self._connected(replica_id)):
+            self.ticker.tick_soon()
 
     def _connected(self, replica_id: str) -> None:
         self._rollbacks.connected(replica_id)
         self._transport.connected(replica_id)
 
     def peer_disconnected(self, replica_id: str) -> None:
+        """Tell the parts that the replica cannot be reached. If it was the leader, a pre-vote follows."""
         self.peers.disconnected(replica_id)
         self.failovers.disconnected(replica_id, last_heard=self._pre_vote.last_heard)
-        if self.ticker.run(lambda: self._disconnected(replica_id)):
-            self.ticker.wake()
+        if self.ticker.run_or_stop(lambda: self._disconnected(replica_id)):
+            self.ticker.tick_soon()
 
     def _disconnected(self, replica_id: str) -> None:
         self._transport.disconnected(replica_id)
@@ -284,32 +304,51 @@ class RaftNode:
         self._pre_vote.lost_connection(replica_id)
 
     def peer_sent(self, replica_id: str, data: bytes) -> None:
-        message = log_pb2.PeerMessage()
-        if not self.ticker.run(lambda: self._receive(replica_id, message, data)):
+        """Handle a message, and ask for a tick if the message may have made something due."""
+        if self.ticker.is_stopped:
+            return
+        try:
+            message = log_pb2.PeerMessage.FromString(data)
+        except Exception as error:  # noqa: BLE001 - as in `run_or_stop`, the replica must not go on
+            self.ticker.fail(error)
+            return
+        if not self.ticker.run_or_stop(lambda: self._receive(replica_id, message)):
             return
         if self.core.has_uncommitted:
-            self.ticker.advance()
+            # The message may be the acknowledgement that completes a majority, and a writer waits for that.
+            self.ticker.tick_now()
         elif message.WhichOneof("body") not in _REPLICATION or not self._is_settled():
-            self.ticker.wake()
+            self.ticker.tick_soon()
 
-    def _receive(self, replica_id: str, message: log_pb2.PeerMessage, data: bytes) -> None:
-        """Decode `data` into `message`, and handle it. An exception means that this replica must stop."""
+    def _receive(self, replica_id: str, message: log_pb2.PeerMessage) -> None:
+        """Pass a message to the part that handles it. An exception means that this replica must stop."""
         self.ticker.detect_stall()
-        message.MergeFromString(data)
         if not self._rollbacks.may_receive(replica_id, message):
             return
+        # Every message says why its sender should not lead, or has "" there.
         self.eligibility.update(replica_id, message.sender_unfit)
         kind = message.WhichOneof("body")
+
+        # Three kinds bypass the transport, because it drops messages of an older term. The two of ReadIndex
+        # carry no term at all, and the notice that this replica was removed holds in any term.
         if kind == "read_index_request":
             self._read_index.receive_request(replica_id, message.read_index_request.request)
-        elif kind == "read_index_response":
+            return
+        if kind == "read_index_response":
             response = message.read_index_response
             self._read_index.receive_response(replica_id, response.request, response.read_index)
-        elif kind == "not_member":
-            self.reconfiguration.receive_not_member(replica_id, message.not_member)
-        elif not self._transport.receive(replica_id, message):
             return
-        elif kind == "append_entries":
+        if kind == "not_member":
+            self.reconfiguration.receive_not_member(replica_id, message.not_member)
+            return
+
+        # The transport checks all other kinds, and hands entries, acknowledgements and votes to the core.
+        is_accepted = self._transport.receive(replica_id, message)
+        if not is_accepted:
+            return
+
+        # The rest is the business of the parts around the core.
+        if kind == "append_entries":
             self._pre_vote.heard_from_leader()
         elif kind in ("install_snapshot", "install_ack"):
             self._receive_install(replica_id, message)
@@ -321,6 +360,7 @@ class RaftNode:
             self._pre_vote.campaign_now()
 
     def _receive_install(self, replica_id: str, message: log_pb2.PeerMessage) -> None:
+        """Handle a part of a snapshot on a follower, or its acknowledgement on the leader."""
         self.core.observe_term(message.term)
         if self.core.is_leader:
             self.installer.receive_ack(replica_id, message.install_ack)
@@ -348,14 +388,18 @@ class RaftNode:
             return False
         if self.journal.hard_state_is_dirty:
             self.journal.sync()
+        # An incarnation is a number that changes when a replica loses its disk (see `members.configuration`).
+        # With both numbers, the recipient can drop what comes from a lost disk or is meant for one.
         message.sender_incarnation = self.membership.incarnation
-        message.sender_unfit = self.eligibility.own
+        # Why this replica should not lead, such as a full disk; "" if it may.
+        message.sender_unfit = self.eligibility.own_reason_against
         message.recipient_incarnation = self.membership.incarnation_of(replica_id)
         return self.environment.connections.send(replica_id, message.SerializeToString())
 
     # --- ticking -----------------------------------------------------------------------------
 
     def _tick(self) -> None:
+        """Let the core and each part do what is due."""
         self.ticker.detect_stall()
         self.journal.finish_write()
         self._rollbacks.advance()
@@ -372,20 +416,22 @@ class RaftNode:
         self.reconfiguration.advance()
 
     def _on_timer(self) -> None:
-        self._leader_sync.mark()
+        self._leader_sync.mark_synced_if_idle()
 
     def _stalled(self, seconds: float) -> None:
+        """Take note that this process did not run for `seconds`. That time is not silence of the others."""
         self.stalls.observe(seconds)
         self._pre_vote.discount_stall(seconds)
         self.core.discount_stall(seconds)
 
     def _send_commit_index(self) -> None:
-        self.ticker.run(self.core.send_commit_index)
+        self.ticker.run_or_stop(self.core.send_commit_index)
 
     def _observe_role(self) -> None:
+        """Tell the host and the log of failovers if the role, the leader or the term has changed."""
         core = self.core
-        opened = core.term_start_index
-        ready = core.is_leader and opened is not None and core.applied_index >= opened
+        term_start = core.term_start_index
+        ready = core.is_leader and term_start is not None and core.applied_index >= term_start
         role = Role(core.role, core.leader_id, core.term, ready)
         if role != self.role:
             self.role = role

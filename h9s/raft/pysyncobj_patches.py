@@ -44,12 +44,14 @@ from h9s.raft.settings import RaftSettings
 
 KNOWN_VERSION = "0.3.17"
 
+# Undo what importing PySyncObj has done.
 socket.inet_ntop = _socket.inet_ntop
 
 #: Entries, and bytes in them, that one tick applies.
 _APPLIED_AT_ONCE = 64
 _APPLIED_BYTES_AT_ONCE = 256 << 10
-_MAX_BATCH = 1 << 40  # never reached: PySyncObj must not split entries
+#: A size that is never reached, because PySyncObj must not split entries.
+_MAX_BATCH = 1 << 40
 
 
 class LibraryNode(Node):  # type: ignore[misc]
@@ -109,6 +111,7 @@ def patched_class(
 
         def _SyncObj__applyLogEntries(self) -> bool:
             base._SyncObj__applyLogEntries(self)
+            # True would make the library send the commit index to the followers at once.
             return False
 
         def _SyncObj__getEntries(self, first: int, count: int | None = None, size: int | None = None) -> Any:

@@ -58,12 +58,13 @@ class ReplicatedStore:
         self.cluster_id, self.replica_id = identity.cluster_id, identity.replica_id
         self._on_removed = on_removed
         self._is_transferring = False
-        #: Wakes those who wait for it at every change.
+        #: Wakes all its waiters whenever an entry is applied or a snapshot is installed.
         self._changed = asyncio.Event()
         self._callbacks: list[Callable[[Leadership], None]] = []
         self._disk_worker = storage.worker or DiskThread(environment.loop)
         settings = settings or StoreSettings()
 
+        # A replica with an incarnation joins an existing cluster, and learns the members from the leader.
         initial = Configuration() if identity.incarnation else initial_configuration(identity.addresses)
         self.membership = Membership(
             replica_id=self.replica_id, incarnation=identity.incarnation, initial=initial
@@ -109,6 +110,7 @@ class ReplicatedStore:
         is_orderly = transfer_leadership and not self.node.is_stopped
         if is_orderly and self.node.role.ready and self.node.connected:
             await self._transfer_leadership("", until_known=False)
+            # Go on refusing writes, also if nobody has taken over.
             self._is_transferring = True
         # An error may have stopped the node meanwhile. Then the journal must not be touched any more.
         is_orderly = is_orderly and not self.node.is_stopped
@@ -124,8 +126,8 @@ class ReplicatedStore:
         self._housekeeping.archiver.close()
 
     async def _transfer_leadership(self, successor: str, *, until_known: bool = True) -> bool:
-        """Transfer the leadership after the entries in flight are committed. Return whether that
-        succeeded."""
+        """Transfer the leadership to `successor`, or to any voter if that is "", after the entries in flight
+        are committed. Return whether that succeeded. See `LeadershipTransfer.run` for `until_known`."""
         self._is_transferring = True
         self._reject_pending()
         try:
@@ -180,8 +182,8 @@ class ReplicatedStore:
         return self.machine.capture()
 
     def require_current(self) -> None:
-        has_nothing = self.membership.incarnation and not self.revision
-        if has_nothing or self.node.installer.is_receiving:
+        has_just_joined = self.membership.incarnation and not self.revision
+        if has_just_joined or self.node.installer.is_receiving:
             raise UnavailableError(f"replica {self.replica_id} is still getting the cluster's state")
 
     async def wait_for_change(self, after_revision: int) -> None:
@@ -228,6 +230,7 @@ class ReplicatedStore:
             return
         self._housekeeping.check_disk_space()
         if self._is_transferring:
+            # The writer is told to ask the next leader instead, whose disk may have room.
             return
         request_id = transaction.request_id
         if self.machine.requests.recall(request_id.nonce, request_id.issued_at_ms) is None:

@@ -1,6 +1,8 @@
 """Decides when a replica ticks its Raft core, and stops the replica at the first exception.
 
-A tick is due when a message arrived, when something was proposed, and when the core's next deadline passes.
+The core does nothing by itself. A tick is one pass in which it does what is due: it begins an election,
+appends proposals, commits and applies entries, and sends heartbeats. A tick is due when a message arrived,
+when something was proposed, and when the core's next deadline passes.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ log = logging.getLogger(__name__)
 
 class Ticker:
     """Ticks the core of one replica, on its event loop. Everything that may change the core runs through
-    `run`."""
+    `run_or_stop`."""
 
     def __init__(
         self,
@@ -39,7 +41,7 @@ class Ticker:
         self._do_on_timer = on_timer
         self._on_stall = on_stall
         self._tick_is_scheduled = False
-        #: Something changes the core, which must not be ticked meanwhile.
+        #: Whether `run_or_stop` is running a function. It may be changing the core, so no tick may begin.
         self._is_running = False
         self._timer: asyncio.TimerHandle | None = None
         #: When this process should have run at the latest.
@@ -48,11 +50,11 @@ class Ticker:
         self._has_failed = False
 
     def start(self) -> None:
-        """Tick at every deadline from now on."""
+        """Set the timer for the next tick. Each time that it fires, it is set again."""
         now = self._core.monotonic()
         longest = self._core.settings.idle_heartbeat_interval
         if not self._core.is_leader:
-            # The other timers of this process wake it then anyway.
+            # Fire together with the other periodic timers of this process, so that it wakes only once.
             longest = until_beat(longest, now=now)
         # A timer may fire a little too early; then this sets it again.
         wait = max(min(self._core.next_deadline() - now, longest), 0.001)
@@ -74,7 +76,7 @@ class Ticker:
             self._has_failed = True
             self._environment.on_fatal(error)
 
-    def run(self, act: Callable[[], None]) -> bool:
+    def run_or_stop(self, act: Callable[[], None]) -> bool:
         """Call `act`, unless this replica has stopped, and return whether it succeeded. An exception stops
         the replica."""
         if self.is_stopped:
@@ -89,24 +91,24 @@ class Ticker:
             self._is_running = outer
         return True
 
-    def advance(self) -> None:
-        """Tick now. If called from within `run`, tick at the next turn of the event loop."""
+    def tick_now(self) -> None:
+        """Tick now. If called from within `run_or_stop`, tick at the next turn of the event loop instead."""
         if self._is_running:
-            self.wake()
+            self.tick_soon()
         else:
             self._tick()
 
-    def wake(self) -> None:
-        """Tick at the next turn of the event loop."""
+    def tick_soon(self) -> None:
+        """Tick at the next turn of the event loop. All calls until then share that tick."""
         if not self._tick_is_scheduled and not self.is_stopped:
             self._tick_is_scheduled = True
             self._environment.loop.call_soon(self._scheduled_tick)
 
-    def run_and_continue(self, act: Callable[[], None]) -> None:
-        """Call `act` as `run` does, and tick at the next turn if something can be applied or committed
-        afterwards."""
-        if self.run(act) and self._has_work_left():
-            self.wake()
+    def run_then_tick_if_needed(self, act: Callable[[], None]) -> None:
+        """Call `act` as `run_or_stop` does, and tick at the next turn if something can be applied or
+        committed afterwards."""
+        if self.run_or_stop(act) and self._has_work_left():
+            self.tick_soon()
 
     def detect_stall(self) -> None:
         """Report the time in which this process did not run to `on_stall`. Call this before anything is
@@ -126,11 +128,12 @@ class Ticker:
         self._tick()
 
     def _tick(self) -> None:
-        if not self.run(self._do_tick):
+        if not self.run_or_stop(self._do_tick):
             return
         self._after_tick()
         if self._has_work_left():
-            self.wake()
+            self.tick_soon()
+        # If the tick has moved the core's deadline to before the timer, the timer is set anew.
         if not self.is_stopped and self._core.next_deadline() < self._expected:
             self.start()
 
@@ -143,12 +146,15 @@ class Ticker:
         if not core.is_leader:
             return False
         is_alone = not core.others and synced >= (core.term_start_index or 0)
-        return (is_alone and core.applied_index < synced) or 0 < core.waits_for_own_sync <= synced
+        if is_alone and core.applied_index < synced:
+            return True
+        # The entry that lacked a majority at the last tick has reached this disk since.
+        return 0 < core.waits_for_own_sync <= synced
 
     def _on_timer(self) -> None:
         if self.is_stopped:
             return
         self._tick()
-        self.run(self._do_on_timer)
+        self.run_or_stop(self._do_on_timer)
         if not self.is_stopped:
             self.start()

@@ -15,16 +15,16 @@ from typing import NamedTuple
 from h9s.store.old_formats import TWO_CLOCKS_LEVEL
 from h9s.store.requests import MAX_AHEAD_MS
 
-#: If more time passes between two entries, it was rather a clock that was set.
+#: A longer time between two entries more likely means that a clock was set, so only this much of it counts.
 _LONGEST_PAUSE_MS = 60_000
-#: While `ids_ms` is ahead, it loses one part in so many. A client may be ahead by as much as that takes 80
-#: s.
+#: While `ids_ms` is ahead, it runs slower than time by one part in so many. So it takes 80 s to lose
+#: `MAX_AHEAD_MS`, the time by which a client's clock may be ahead.
 _LAG = 8
 
 
 class Clocks(NamedTuple):
-    """The two clocks of the state machine, in milliseconds since 1970. `time_ms` is 0 until there are two
-    clocks."""
+    """The two clocks of the state machine, in milliseconds since 1970. `time_ms` is 0 below the feature level
+    `TWO_CLOCKS_LEVEL`."""
 
     ids_ms: int = 0
     time_ms: int = 0
@@ -38,6 +38,7 @@ class Clocks(NamedTuple):
         return Clocks(max(self.ids_ms + passed - passed // _LAG, time_ms), time_ms)
 
     def above(self, floor_ms: int) -> Clocks:
-        """Return clocks at which new ids are not refused because of the floor. If they would be, the clock of
-        the ids moves ahead of every id that has been accepted."""
+        """Return clocks at which new ids are not refused. Ids at or below `floor_ms` are refused (see
+        `requests`), and clients take their ids from `ids_ms`. So if that clock is not above the floor, it
+        moves ahead of every id that has been accepted."""
         return self if self.ids_ms > floor_ms else self._replace(ids_ms=floor_ms + MAX_AHEAD_MS + 1)

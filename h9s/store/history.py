@@ -5,6 +5,8 @@
 are read from an archive (see `store.history_view`).
 
 There are no gaps between revisions, so the position of a revision in the list is known.
+
+The floor of the history is another name for `compact_revision`.
 """
 
 from __future__ import annotations
@@ -109,7 +111,8 @@ def size_of(record: RevisionRecord) -> int:
 def revisions_until(records: Sequence[RevisionRecord], time_ms: int) -> int:
     """Return how many of the ascending records there are up to the last one that is not later than `time_ms`.
 
-    A clock that was ahead is set back. A time that is later than that of a following record is ignored.
+    The times need not ascend, because a leader's clock may have been ahead and then set back. So the search
+    goes backwards, and ignores the times of all earlier records.
     """
     for position in range(len(records) - 1, -1, -1):
         if records[position].time_ms <= time_ms:

@@ -65,7 +65,11 @@ class Difference(NamedTuple):
 
 
 class OldRevisionView:
-    """The keys of one range at an old revision. It implements `protocol.View` for them."""
+    """The keys of one range at an old revision. It implements `protocol.View` for them.
+
+    `live` has the current values. `before` has the old value of each key that has changed since, or None if
+    the key did not exist then.
+    """
 
     def __init__(self, live: KeyspaceView, before: dict[str, KeyValue | None], *, revision: int) -> None:
         self._live = live
@@ -86,7 +90,8 @@ class OldRevisionView:
         while True:
             page = self._live.scan(prefix, after=after, limit=limit)
             start = bisect_right(self._old_keys, after) if after else 0
-            # Read both lists up to the same key.
+            # Both lists may go on beyond this page. Merge them only up to the key at which the first one is
+            # cut off.
             ends = [page[-1].key] if limit and len(page) == limit else []
             if limit and start + limit <= len(self._old_keys):
                 ends.append(self._old_keys[start + limit - 1])
@@ -127,8 +132,8 @@ class HistoryView:
         self._oldest_recent_revision = history.oldest_recent_revision
         self._recent = history.after(history.oldest_recent_revision)
         # An archive with a gap to the revisions in memory cannot be used.
-        reaches = archive is not None and archive.last_revision >= history.oldest_recent_revision
-        self._archive = archive if reaches else None
+        has_no_gap = archive is not None and archive.last_revision >= history.oldest_recent_revision
+        self._archive = archive if has_no_gap else None
 
     @property
     def revision(self) -> int:
@@ -156,7 +161,8 @@ class HistoryView:
         before: dict[str, KeyValue | None] = {}
         if revision < self._oldest_recent_revision:
             before = self._archived().values_before(keys, after=revision, up_to=self._oldest_recent_revision)
-        recent = [] if keys.is_single and before else self._recent_after(revision)
+        is_complete = keys.is_single and before
+        recent = [] if is_complete else self._recent_after(revision)
         for record in recent:
             for change in record.changes:
                 if keys.covers(change.key) and change.key not in before:
@@ -172,25 +178,29 @@ class HistoryView:
         self.require(after)
         up_to = min(up_to or self.revision, self.revision)
         sources = [self._old_records, self._recent_records]
+        if newest_first:
+            sources.reverse()
         found: list[RevisionRecord] = []
-        for source in reversed(sources) if newest_first else sources:
+        for source in sources:
+            if limit and len(found) == limit:
+                break
             room = limit - len(found) if limit else 0
-            if room or not limit:
-                found += source(keys, after, up_to, room, newest_first)
+            found += source(keys, after, up_to, room, newest_first)
         return found
 
     def differences(self, keys: KeyRange, *, after: int, up_to: int = 0) -> dict[str, Difference]:
         """Return the keys whose values differ between the revisions `after` and `up_to` (0: the latest),
         sorted. Raises the errors of `view`."""
         up_to = min(up_to or self.revision, self.revision)
-        old, new = self.view(after, keys), self.view(up_to, keys)
+        old = self.view(after, keys)
+        new = self.view(up_to, keys)
         changed = [key for key in old.changed if _value(old.get(key)) != _value(new.get(key))]
         deleted = self._deletions({key for key in changed if new.get(key) is None}, after, up_to)
         found = {}
         for key in sorted_in_runs(changed):
-            behind = new.get(key)
-            revision = deleted[key] if behind is None else behind.mod_revision
-            found[key] = Difference(old.get(key), behind, revision)
+            new_value = new.get(key)
+            revision = deleted[key] if new_value is None else new_value.mod_revision
+            found[key] = Difference(old.get(key), new_value, revision)
         return found
 
     def _deletions(self, keys: set[str], after: int, up_to: int) -> dict[str, int]:
@@ -223,6 +233,8 @@ class HistoryView:
         found = first = self._oldest_recent_revision
         if self._archive is not None:
             found, first = min(self._archive.revision_at(time_ms), found), self._archive.first_revision
+        # A result of `first` means that every revision held here is later, so the moment lies before the
+        # history. Only revision 0 is right even then, because nothing came before it.
         if found > first or not found:
             self.require(found)
             return found
@@ -263,8 +275,9 @@ class HistoryView:
         self, keys: KeyRange, after: int, up_to: int, limit: int, newest_first: bool
     ) -> list[RevisionRecord]:
         records = self._recent_after(after)[: max(0, up_to - max(after, self._oldest_recent_revision))]
+        ordered = reversed(records) if newest_first else records
         found: list[RevisionRecord] = []
-        for record in reversed(records) if newest_first else records:
+        for record in ordered:
             changes = covered(record.changes, keys)
             if changes:
                 found.append(record._replace(changes=changes))

@@ -29,7 +29,8 @@ class PlainMapMutation(Generic[K, V]):
     def __init__(self, parts: list[dict[K, V]], count: int) -> None:
         self._parts = list(parts)
         self._count = count
-        #: The places of dictionaries that no version has yet.
+        #: The positions of the dictionaries that this mutation has copied. No finished version shares them,
+        #: so they may be changed in place.
         self._own: set[int] = set()
 
     def get(self, key: K, default: D | None = None) -> V | D | None:
@@ -65,6 +66,7 @@ class PlainMapMutation(Generic[K, V]):
         return self._parts[place]
 
     def _split(self) -> None:
+        """Spread the keys over twice as many dictionaries."""
         size = len(self._parts)
         parts: list[dict[K, V]] = [{} for _ in range(2 * size)]
         for part in self._parts:

@@ -112,15 +112,13 @@ class KeyspaceView:
         return sum(len(group) for group in self._groups.values())
 
     def _groups_under(self, prefix: str, after: str) -> list[tuple[str, Group]]:
+        """Return the groups that may have keys which begin with `prefix` and sort after `after`, in order. If
+        the prefix is the name of a group, that is only this group."""
         exact = self._groups.get(prefix)
         if exact is not None:
             return [(prefix, exact)]
+        matching = [name for name in self._groups if name.startswith(prefix) or prefix.startswith(name)]
+        # A later page does not need the groups of earlier ones.
         last = group_of(after)
-        names = sorted(
-            name
-            for name in self._groups
-            # A later page does not need the groups of earlier ones.
-            if (name.startswith(prefix) or prefix.startswith(name))
-            and (name >= last or last.startswith(name))
-        )
+        names = sorted(name for name in matching if name >= last or last.startswith(name))
         return [(name, self._groups[name]) for name in names]

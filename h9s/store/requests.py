@@ -37,8 +37,8 @@ class RequestTable:
 
     def __init__(self, *, max_remembered: int = MAX_REMEMBERED, max_age_ms: int = MAX_AGE_MS) -> None:
         self._by_nonce: dict[bytes, ExecutedRequest] = {}
-        #: Oldest first. The dictionary has the same order, but needs longer and longer to find its first
-        #: key.
+        #: The nonces, oldest first. The dictionary has the same order, but the more keys are deleted from its
+        #: front, the longer it needs to find its first key.
         self._order: deque[bytes] = deque()
         self._max_remembered = max_remembered
         self._max_age_ms = max_age_ms
@@ -61,7 +61,8 @@ class RequestTable:
         An id that is ahead of the clock may be executed later."""
         oldest = max(self.floor_ms, now_ms - self._max_age_ms)
         if issued_at_ms <= oldest:
-            age_ms, remembered_ms = now_ms - issued_at_ms, now_ms - oldest
+            age_ms = now_ms - issued_at_ms
+            remembered_ms = now_ms - oldest
             return f"the request id is {age_ms} ms old; ids are remembered for {remembered_ms} ms"
         if issued_at_ms > now_ms + MAX_AHEAD_MS:
             return f"the request id is {issued_at_ms - now_ms} ms ahead of the cluster's clock"

@@ -44,6 +44,8 @@ class StateSnapshot(NamedTuple):
 
 def encode(snapshot: StateSnapshot) -> Iterator[bytes]:
     """Yield the parts of the serialized snapshot. Each is made without a noticeable pause."""
+    # The header's `compact_revision` is older than archives. It says where the history in this snapshot
+    # begins, and `history_floor` says up to where the cluster has compacted.
     header = log_pb2.SnapshotHeader(
         format_version=FORMAT_VERSION,
         revision=snapshot.revision,

@@ -30,7 +30,9 @@ def sorted_in_runs(keys: Iterable[str]) -> Iterator[str]:
     and so stop the event loop."""
     unsorted = list(keys)
     runs = [sorted(unsorted[start : start + _RUN]) for start in range(0, len(unsorted), _RUN)]
-    return heapq.merge(*runs) if len(runs) > 1 else iter(runs[0] if runs else [])
+    if len(runs) > 1:
+        return heapq.merge(*runs)
+    return iter(runs[0] if runs else [])
 
 
 def group_of(key: str) -> str:
@@ -52,15 +54,16 @@ class _Followed:
     def note(self, change: Change) -> None:
         """Follow one more change of the group."""
         if change.previous is None:
-            _move(change.key, self.deleted, self.created)
+            _note_key(change.key, self.deleted, self.created)
         elif change.current is None:
-            _move(change.key, self.created, self.deleted)
+            _note_key(change.key, self.created, self.deleted)
 
     def catch_up(self) -> list[str]:
         """Return the sorted keys of the latest version. Lists that were returned before do not change."""
         if self.created or self.deleted:
             self.keys = _merged(self.keys, self.created, self.deleted)
-            self.created, self.deleted = set(), set()
+            self.created = set()
+            self.deleted = set()
         return self.keys
 
 
@@ -68,8 +71,9 @@ class SortedKeys:
     """The sorted keys of the groups that were scanned last."""
 
     def __init__(self) -> None:
-        #: By the id of a version.
+        #: The versions of groups that were scanned last, with their sorted keys, by the `id` of the version.
         self._known: OrderedDict[int, tuple[Group, list[str]]] = OrderedDict()
+        #: By name: the groups whose created and deleted keys are tracked, so that they need no new sort.
         self._followed: OrderedDict[str, _Followed] = OrderedDict()
         self._latest: Groups = Map()
 
@@ -114,8 +118,8 @@ class SortedKeys:
                 self._followed[name].group = group
 
 
-def _move(key: str, opposite: set[str], same: set[str]) -> None:
-    """Add the key to the changes of the `same` sort, unless it cancels one of the `opposite` sort."""
+def _note_key(key: str, opposite: set[str], same: set[str]) -> None:
+    """Add the key to the set `same`, unless it is in `opposite`: a creation and a deletion cancel out."""
     if key in opposite:
         opposite.remove(key)
     else:

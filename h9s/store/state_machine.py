@@ -85,7 +85,8 @@ class StateMachine:
         """Apply an entry, and return one outcome for each transaction, in order."""
         self.feature_level = max(self.feature_level, entry.feature_level)
         self._advance_clocks(entry.time_ms)
-        first_new, self._shared_keys = self.revision + 1, None
+        first_new = self.revision + 1
+        self._shared_keys = None
         editor = KeyspaceEditor(self._groups)
         outcomes = [self._apply_once(transaction, editor) for transaction in entry.transactions]
         if self.revision >= first_new:
@@ -170,12 +171,15 @@ class StateMachine:
         if refusal:
             return Outcome(self.revision, Failure(FailureKind.EXPIRED, message=refusal, now_ms=now_ms))
         outcome = self._execute(transaction, editor)
-        # If a guard of the proposer failed, it decides again and proposes the same id.
+        # A guard is the client's own precondition, or was added by the proposing apiserver for what it had
+        # read. In the second case the apiserver decides again and proposes the same id, so that failure must
+        # not be remembered.
         if outcome.failure is None or outcome.failure.client:
             self.requests.remember(nonce, issued_at_ms, outcome)
         return outcome
 
     def _execute(self, transaction: log_pb2.Transaction, editor: KeyspaceEditor) -> Outcome:
+        """Check the transaction's guards, and if they hold, apply its mutations at one revision."""
         for guard in transaction.guards:
             found = editor.get(guard.key)
             actual = 0 if found is None else found.mod_revision
@@ -186,6 +190,8 @@ class StateMachine:
         malformed = _malformed(mutations)
         if malformed is not None:
             return Outcome(self.revision, malformed)
+        # Renewals may share a revision. `keys` are the keys of such a transaction. `joined` are all keys of
+        # the latest revision if the transaction joins it, and None if it gets a new revision.
         keys, joined = None, None
         if transaction.shares_revision and self.feature_level >= RENEWALS_LEVEL:
             keys = {mutation.key for mutation in mutations}
@@ -201,18 +207,23 @@ class StateMachine:
         if not changes:
             return Outcome(self.revision)
         self._shared_keys = joined or keys
-        add = self.history.extend_last if joined else self.history.append
-        add(RevisionRecord(revision, self.time_ms, tuple(changes), transaction.author))
+        record = RevisionRecord(revision, self.time_ms, tuple(changes), transaction.author)
+        if joined:
+            self.history.extend_last(record)
+        else:
+            self.history.append(record)
         return Outcome(revision)
 
     def _mutate(self, mutation: log_pb2.Mutation, revision: int, editor: KeyspaceEditor) -> Change | None:
+        """Set or delete one key, and return the change. Deleting an absent key is no change."""
         key = mutation.key
         previous = editor.get(key)
         if mutation.HasField("value"):
             created = revision if previous is None else previous.create_revision
             current = KeyValue(key, mutation.value, created, revision)
             editor.set(key, current)
-            self._objects += previous is None
+            if previous is None:
+                self._objects += 1
             return Change(key, revision, current, previous)
         if previous is None:
             return None

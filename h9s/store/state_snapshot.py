@@ -99,6 +99,7 @@ def decode(records: Iterable[backup_pb2.BackupRecord]) -> StateSnapshot:
     if not trailer.sha256:
         raise DamagedError("the state snapshot has no end")
     begun = with_revision_gap(snapshot, seed=trailer.sha256)
+    # A new cluster begins at feature level 1, which has only one clock. Its leader raises the level.
     return begun._replace(feature_level=1, clocks=Clocks(snapshot.clocks.ids_ms))
 
 

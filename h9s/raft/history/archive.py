@@ -36,6 +36,8 @@ from h9s.store.model import KeyRange, KeyValue, RevisionRecord
 
 log = logging.getLogger(__name__)
 
+#: `prune` waits until it can drop one part in so many of the revisions.
+_LEAST_PRUNED_PART = 16
 _INSERT_BLOCK = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?)"
 #: Inserts the keys from a JSON list of "revision key".
 _INSERT_KEYS = """
@@ -158,8 +160,9 @@ class SqliteArchive:
 
     def prune(self, revision: int) -> None:
         """Drop the whole blocks up to `revision`, but only if there is much to drop."""
-        held, pruned = self.last_revision - self.first_revision, revision - self.first_revision
-        if pruned <= 0 or pruned * 16 < held:
+        held = self.last_revision - self.first_revision
+        pruned = revision - self.first_revision
+        if pruned <= 0 or pruned * _LEAST_PRUNED_PART < held:
             return
         with translated(), self._transaction():
             (first,) = self._writer.execute(
@@ -174,12 +177,14 @@ class SqliteArchive:
         self._measure()
 
     def _clear(self, revision: int) -> None:
+        """Drop everything, and let the archive begin after `revision`."""
         self._writer.execute("DELETE FROM blocks")
         self._writer.execute("DELETE FROM keys")
         self._writer.execute("UPDATE about SET first_revision = ?", (revision,))
         self.first_revision = self.last_revision = revision
 
     def _part_of_block_up_to(self, revision: int) -> list[RevisionRecord]:
+        """Return the revisions up to `revision` in the block that a cut after it would divide, if any."""
         found = self._writer.execute(
             "SELECT data, checksum FROM blocks WHERE first <= ? AND last > ?", (revision, revision)
         ).fetchone()
@@ -198,6 +203,7 @@ class SqliteArchive:
                 with transaction(self._writer):
                     yield
             except BaseException:
+                # The block may have changed the bounds in memory, and the file was rolled back.
                 self._read_bounds()
                 raise
 

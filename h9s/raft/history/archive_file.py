@@ -14,7 +14,8 @@ from h9s.raft.errors import ArchiveDamagedError
 
 _FORMAT = 1
 _PAGE_BYTES = 16 << 10
-_WRITER_CACHE_KIB, _READER_CACHE_KIB = 4096, 1024
+_WRITER_CACHE_KIB = 4096
+_READER_CACHE_KIB = 1024
 _WAL_BYTES = 16 << 20
 
 _SCHEMA = """

@@ -19,7 +19,7 @@ from h9s.raft.history.blocks import records_of
 from h9s.store.history_view import covered
 from h9s.store.model import KeyRange, KeyValue, RevisionRecord
 
-#: So many revisions are read without the index.
+#: A span of up to this many revisions is read block by block, without the index of keys.
 _NEAR = 1000
 
 _BLOCK_OF_TIME = "SELECT data, checksum FROM blocks WHERE time_ms <= ? ORDER BY first DESC LIMIT 1"
@@ -38,6 +38,7 @@ WHERE key >= ? AND key < ? AND revision > ? AND revision <= ? ORDER BY revision 
 def values_before(
     connection: sqlite3.Connection, keys: KeyRange, *, after: int, up_to: int
 ) -> dict[str, KeyValue | None]:
+    """Answer `ArchiveReader.values_before`."""
     found: dict[str, KeyValue | None] = {}
     revisions = _numbers(connection, _FIRST_CHANGES, (*keys, after, up_to))
     for record in _whole(connection, revisions):
@@ -50,20 +51,26 @@ def values_before(
 def records(
     connection: sqlite3.Connection, keys: KeyRange, *, after: int, up_to: int, limit: int, newest_first: bool
 ) -> list[RevisionRecord]:
+    """Answer `ArchiveReader.records`."""
     spans = [(after, up_to)]
     if not keys.is_single and up_to - after > _NEAR:
+        # Read the nearest revisions first. If they fill the limit, the index is not needed.
         middle = up_to - _NEAR if newest_first else after + _NEAR
         spans = [(after, middle), (middle, up_to)]
+    if newest_first:
+        spans.reverse()
     found: list[RevisionRecord] = []
-    for span in reversed(spans) if newest_first else spans:
+    for span in spans:
+        if limit and len(found) == limit:
+            break
         room = limit - len(found) if limit else 0
-        if room or not limit:
-            part = _span(connection, keys, span, room, newest_first=newest_first)
-            found += reversed(part) if newest_first else part
+        part = _span(connection, keys, span, room, newest_first=newest_first)
+        found += reversed(part) if newest_first else part
     return found
 
 
 def revision_at(connection: sqlite3.Connection, time_ms: int) -> int:
+    """Answer `ArchiveReader.revision_at`."""
     # Times may go back, so a binary search is not possible. But most requests are for recent times.
     row = connection.execute(_BLOCK_OF_TIME, (time_ms,)).fetchone()
     if row is None:

@@ -1,8 +1,11 @@
 """Moves old revisions from memory to the archive, and decides how much history to keep.
 
-A revision leaves the memory when the archive has it on disk, or if there is no working archive. Then only
-this replica lacks it. A snapshot has the revisions that are in memory, and the log has those after the
-snapshot, so nothing is missing after a restart.
+Each run appends new revisions to the archive, releases old ones from memory, and prunes the archive. The
+horizon is the revision up to which the whole cluster drops its history.
+
+A revision leaves the memory when the archive has it on disk. Without a working archive it leaves the memory
+all the same, and is then missing on this replica only. A snapshot has the revisions that are in memory, and
+the log has those after the snapshot, so nothing is missing after a restart.
 """
 
 from __future__ import annotations
@@ -36,8 +39,8 @@ _RETRY_SECONDS = 60.0
 _DROPPED_PART = 8
 #: A replica shortens its own archive if it is larger than the limit by this factor.
 _MAX_EXCESS = 1.25
-#: If only the wall clocks say that a revision is too old, it is kept until this replica has had it for this
-#: part of the age.
+#: The times in the archive come from wall clocks, which may have been wrong. So a revision that is too old
+#: only by those times is kept until this process has had it for `max_age` divided by this number.
 _MIN_AGE_PART = 4
 
 
@@ -64,7 +67,7 @@ class HistoryArchiver:
         self._is_running = False
         self._is_failing = False
         self._retry_at = 0.0
-        #: What the archive was last pruned and measured for.
+        #: The circumstances at the last pruning. `_prune_if_due` prunes again when they have changed.
         self._pruned_for: tuple[object, ...] = ()
         #: What a newly opened archive has beyond this revision is archived again.
         self._cut_at: int | None = None
@@ -73,6 +76,7 @@ class HistoryArchiver:
         self.archive_bytes = self.archive.size_bytes if self.archive is not None else 0
         #: The last revision that is too old by the times in the archive. It may be from before this process.
         self._archived_horizon = 0
+        # Each of these knows the last revision that has reached one age, by this process's own clock.
         self._too_old = RevisionAge(settings.max_age)
         self._old_enough = RevisionAge(settings.max_age / _MIN_AGE_PART)
         self._too_old_unarchived = RevisionAge(min(settings.max_age, settings.unarchived_max_age))
@@ -171,6 +175,7 @@ class HistoryArchiver:
                 return
 
     def _is_due(self, archive: HistoryArchive) -> bool:
+        """Return whether the revisions that the archive lacks are large or old enough to be appended."""
         history = self._history
         start = max(archive.last_revision, history.oldest_recent_revision)
         pending = history.revision - start
@@ -180,10 +185,12 @@ class HistoryArchiver:
         return pending_bytes >= self._settings.batch_min_bytes or self._has_waited.reached > start
 
     async def _release_unarchived(self) -> None:
+        """Limit the history in memory although the archive cannot take it."""
         await self._release(_MEMORY_FACTOR * self._settings.recent_max_bytes, up_to=self._history.revision)
 
     async def _release(self, max_bytes: int, *, up_to: int) -> None:
-        """Keep only little and recent history in memory. Other tasks get a turn now and then."""
+        """Drop the oldest revisions from memory while they are too old for it or exceed `max_bytes`, but none
+        after `up_to`. Other tasks get a turn now and then."""
         history = self._history
         while history.oldest_recent_revision < up_to:
             limit = min(_RELEASED_AT_ONCE, up_to - history.oldest_recent_revision)
@@ -209,6 +216,7 @@ class HistoryArchiver:
             self._pruned_for = state
 
     def _prune(self, archive: HistoryArchive) -> None:
+        """Drop what the cluster has compacted, and more while the archive is too large and can shrink."""
         archive.prune(self._history.compact_revision)
         first = -1
         while archive.size_bytes > self._settings.max_bytes * _MAX_EXCESS and archive.first_revision > first:
@@ -218,11 +226,13 @@ class HistoryArchiver:
         self._measure(archive)
 
     def _measure(self, archive: HistoryArchive) -> None:
+        """Update the archive's size, and the last revision that is too old by the times in the archive."""
         self.archive_bytes = archive.size_bytes
         # Time counts in steps, or each compaction would find a later horizon and cause the next one.
-        now, age = wall_ms(self._clock), int(self._settings.max_age * 1000)
+        now = wall_ms(self._clock)
+        max_age_ms = int(self._settings.max_age * 1000)
         try:
-            found = archive.revision_at(now - now % max(age // _STEPS, 1) - age)
+            found = archive.revision_at(now - now % max(max_age_ms // _STEPS, 1) - max_age_ms)
         except HistoryNotHeldError as error:
             raise ArchiveDamagedError(error.message) from error
         self._archived_horizon = found if found > archive.first_revision else 0
@@ -238,7 +248,7 @@ class HistoryArchiver:
             log.warning("there is no history archive, older revisions cannot be read here: %s", error)
             self._retry_at = self._clock.monotonic() + _RETRY_SECONDS
             return None
-        # The log has what came after the snapshot that the state machine began with.
+        # The archive may be ahead of the state machine, which applies those revisions again from the log.
         self._cut_at = self._machine.revision
         return archive
 

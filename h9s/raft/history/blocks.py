@@ -42,7 +42,7 @@ def encode(records: Sequence[RevisionRecord], *, compress: bool) -> bytes:
             )  # fmt: skip
             pieces += (name, value, before)
     names = "\n".join(authors).encode()
-    body = b"".join((names, _little(array("q", numbers)).tobytes(), *pieces))
+    body = b"".join((names, _little_endian(array("q", numbers)).tobytes(), *pieces))
     header = _HEADER.pack(len(numbers) // _COLUMNS, len(names), compress)
     return header + (zlib.compress(body, 1) if compress else body)
 
@@ -57,6 +57,7 @@ def decode(block: bytes, *, revisions: Container[int] | None = None) -> Iterator
 
 
 def _rows(block: bytes, revisions: Container[int] | None) -> Iterator[tuple[Change, int, str]]:
+    """Yield each change in a block, with the time and the author of its revision."""
     try:
         count, names_bytes, is_compressed = _HEADER.unpack_from(block)
         body = block[_HEADER.size :]
@@ -68,7 +69,7 @@ def _rows(block: bytes, revisions: Container[int] | None) -> Iterator[tuple[Chan
     offset = names_bytes + count * _COLUMNS * _NUMBER_BYTES
     numbers = array("q")
     numbers.frombytes(body[names_bytes:offset])
-    _little(numbers)
+    _little_endian(numbers)
     for row in range(0, count * _COLUMNS, _COLUMNS):
         revision, time_ms, who, created, old_created, old_revision, *sizes = numbers[row : row + _COLUMNS]
         start, offset = offset, offset + sum(sizes)
@@ -84,7 +85,8 @@ def _rows(block: bytes, revisions: Container[int] | None) -> Iterator[tuple[Chan
         raise ValueError("the block is damaged: its length is wrong")
 
 
-def _little(numbers: array[int]) -> array[int]:
+def _little_endian(numbers: array[int]) -> array[int]:
+    """Convert between the machine's byte order and little-endian, in place."""
     if sys.byteorder == "big":
         numbers.byteswap()
     return numbers

@@ -14,9 +14,10 @@ from h9s.raft.core import RaftCore
 
 #: How long to wait for the next entry. A client on the same network is back after one to three milliseconds.
 _DELAY_SECONDS = 0.004
-#: After a wait without a new entry, this many commit indexes are sent at once. The number doubles after each
-#: further such wait, up to the second value.
-_MIN_AT_ONCE, _MAX_AT_ONCE = 4, 256
+#: A wait that ends without a new entry has delayed the followers for nothing. So the next commit indexes are
+#: sent at once: this many at first, and twice as many after each further such wait, up to the maximum.
+_MIN_AT_ONCE = 4
+_MAX_AT_ONCE = 256
 
 
 class CommitAnnouncement:
@@ -46,6 +47,7 @@ class CommitAnnouncement:
     def _after_delay(self, commit_index: int) -> None:
         self._is_scheduled = False
         if self._core.sent_commit_index >= commit_index:
+            # The wait has paid: another message has carried the commit index.
             self._last_at_once = 0
             self.consider()
             return

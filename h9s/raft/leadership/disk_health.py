@@ -20,8 +20,7 @@ _MAX_LAG = 1000
 
 
 class LeaderEligibility:
-    """The reason why each replica should not lead, which is empty if it may. `own` is the reason against this
-    replica."""
+    """The reason why each replica should not lead, such as a full disk. A replica without one is eligible."""
 
     def __init__(
         self, *, core: RaftCore, is_connected: Callable[[str], bool], level_of: Callable[[str], int]
@@ -30,7 +29,8 @@ class LeaderEligibility:
         self._is_connected = is_connected
         self._level_of = level_of
         self._reasons: dict[str, str] = {}
-        self.own = ""
+        #: Why this replica should not lead; empty if it may.
+        self.own_reason_against = ""
 
     def update(self, name: str, reason_against: str) -> None:
         """Record the reason that the replica `name` gives against its own leadership."""
@@ -77,10 +77,12 @@ class FullDiskLeadershipTransfer:
         """Begin a transfer if the disk is full and an eligible successor exists. Call this while the replica
         leads, as often as you like."""
         now = self._monotonic()
-        if not self._eligibility.own or now < self._next_at or not self._eligibility.has_eligible_successor():
+        if not self._eligibility.own_reason_against or now < self._next_at:
+            return
+        if not self._eligibility.has_eligible_successor():
             return
         self._next_at = now + _PAUSE
-        log.warning("transferring the leadership: %s", self._eligibility.own)
+        log.warning("transferring the leadership: %s", self._eligibility.own_reason_against)
         self._transfer_leadership()
 
 
@@ -92,6 +94,7 @@ class SlowDiskLeadershipTransfer:
         self._core = core
         self._timeout = core.settings.disk_timeout
         self._transfer_leadership = transfer_leadership
+        #: The journal's write that was running at the last tick, and when it was first seen.
         self._batch: object = None
         self._since = 0.0
 

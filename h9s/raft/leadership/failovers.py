@@ -8,6 +8,7 @@ from h9s._pb.cluster_pb2 import Failover
 from h9s.clock import Clock
 from h9s.raft.settings import RaftSettings
 
+#: How many failovers are remembered.
 KEPT = 20
 
 
@@ -17,12 +18,14 @@ class FailoverLog:
     def __init__(self, *, replica_id: str, clock: Clock, settings: RaftSettings) -> None:
         self._replica_id = replica_id
         self._clock = clock
-        #: Longer than the pause between two heartbeats, and shorter than any election timeout.
+        #: A leader that was not heard for longer counts as lost by silence. This is longer than the pause
+        #: between two heartbeats, and shorter than any election timeout.
         self._silence = settings.election_timeout_min / 2
-        #: The last ones, the oldest first.
+        #: The last failovers, the oldest first.
         self.records: deque[Failover] = deque(maxlen=KEPT)
+        #: The last leader that this replica knew, and its term.
         self._leader_id, self._term = "", 0
-        #: Whether consensus still takes it for the leader.
+        #: Whether consensus still takes that replica for the leader.
         self._is_known = False
         #: Since when that leader is missing, in monotonic seconds, and why.
         self._loss: tuple[float, Failover.Cause.ValueType] | None = None
@@ -62,9 +65,14 @@ class FailoverLog:
                 cause=cause,
             )
             self.records.append(record)
-        self._leader_id, self._term, self._loss, self._is_known = leader_id, term, None, True
+        self._leader_id = leader_id
+        self._term = term
+        self._loss = None
+        self._is_known = True
 
     def _lose(self, cause: Failover.Cause.ValueType, last_heard: float) -> None:
+        """Record since when the leader is missing, unless that is known. If it had been silent for long, that
+        silence is the cause instead of `cause`."""
         if self._loss is None:
             now = self._clock.monotonic()
             self._loss = (last_heard, Failover.SILENCE) if now - last_heard > self._silence else (now, cause)

@@ -44,14 +44,16 @@ class PreVote:
         #: Until then the leader is known to be gone, and pre-votes follow one another quickly.
         self._leader_lost_until = float("-inf")
         self._candidate_until = float("-inf")
+        #: The number of this replica's current pre-vote, and the replicas that have granted it.
         self._round = 0
         self._granted: set[str] = set()
         self._is_asking = False
         self._may_campaign = False
         #: The term in which the leader chose this replica as its successor.
         self._successor_in_term = -1
-        #: Replicas that were refused, and that were granted, a pre-vote for once; with the term.
+        #: The (replica, term) pairs whose pre-vote this replica has refused in favour of its own.
         self._refused_once: set[tuple[str, int]] = set()
+        #: The (replica, term) pairs for whose election this replica has already waited.
         self._yielded: set[tuple[str, int]] = set()
         #: Pre-vote requests that came while the leader still seemed to be there.
         self._early_requests: dict[str, log_pb2.PeerMessage] = {}
@@ -71,6 +73,7 @@ class PreVote:
             return True
         if self._may_campaign:
             self._is_asking = self._may_campaign = False
+            # A deadline in the past makes PySyncObj begin the election in this tick.
             core.set_election_deadline(now - 1.0)
             return True
         if core.next_deadline() <= now:
@@ -92,7 +95,8 @@ class PreVote:
         self._refused_once.clear()
         self._yielded.clear()
         self._is_asking = False
-        # The leader may send more messages after it has chosen a successor. They change nothing.
+        # A leader that has chosen this replica as its successor may send more messages. They must not call
+        # off that election.
         self._may_campaign = self._may_campaign and self._successor_in_term == self._core.term
 
     def discount_stall(self, seconds: float) -> None:
@@ -122,7 +126,9 @@ class PreVote:
         """Grant the pre-vote that another replica asks for, or do not answer."""
         core, request = self._core, message.pre_vote_request
         last = core.journal[-1]
-        theirs, ours = (request.last_log_term, request.last_log_index), (last.term, last.index)
+        # By Raft's rule, the log whose last entry has the greater (term, index) is more up to date.
+        theirs = (request.last_log_term, request.last_log_index)
+        ours = (last.term, last.index)
         if core.is_leader or theirs < ours:
             return
         if self._hears_leader():
@@ -176,6 +182,7 @@ class PreVote:
         self._may_campaign, self._successor_in_term = True, self._core.term
 
     def _ask(self, now: float) -> None:
+        """Begin a new pre-vote: ask all other voters, and set the time at which to ask again."""
         core = self._core
         self._round += 1
         self._granted = set()
@@ -199,5 +206,6 @@ class PreVote:
         return self._is_connected(leader) and heard_for < self._core.settings.election_timeout_min
 
     def _wait(self, heartbeats: tuple[float, float]) -> None:
+        """Set the election deadline to a random time within this range of heartbeat intervals from now."""
         wait = self._core.rng.uniform(*heartbeats) * self._core.settings.heartbeat_interval
         self._core.set_election_deadline(self._core.monotonic() + wait)

@@ -19,8 +19,9 @@ from h9s.raft.transport.core_transport import CoreTransport, SendFunction
 
 Waiter = asyncio.Future[int]
 
-#: How often a replica that does not lead any more is asked, at most, within the time of a round.
-_QUESTIONS = 10
+#: If the replica that was asked does not lead any more, it is asked again at most this many times within the
+#: timeout of a round.
+_MAX_RETRIES_PER_TIMEOUT = 10
 
 
 @dataclass
@@ -35,7 +36,7 @@ class _Round:
     request: int = 0
     #: How often the members had changed when the round began. A change makes another majority.
     configuration_changes: int = 0
-    #: By follower: the sequence that it has to acknowledge.
+    #: By follower: the sequence number of the round's heartbeat, which it has to acknowledge.
     required: dict[str, int] = field(default_factory=dict)
 
 
@@ -52,7 +53,8 @@ class ReadIndex:
         self._round_timeout = core.settings.election_timeout_max
         self._waiting: list[Waiter] = []
         self._round: _Round | None = None
-        # Random, or the response to a request from before a restart could be taken for that to a later one.
+        # The number of the last request. It begins at random, or a late response from before a restart could
+        # be taken for the response to a new request.
         self._requests = core.rng.getrandbits(62)
 
     def request(self) -> Waiter:
@@ -103,10 +105,11 @@ class ReadIndex:
             self._finish(current, read_index)
         else:
             # A new leader sends heartbeats, and is asked then. Until then the response would be the same.
-            soon = self._core.monotonic() + self._round_timeout / _QUESTIONS
+            soon = self._core.monotonic() + self._round_timeout / _MAX_RETRIES_PER_TIMEOUT
             current.expires_at = min(current.expires_at, soon)
 
     def _start(self) -> None:
+        """Begin a round for the waiting reads. If that is not possible yet, they wait for a later tick."""
         core = self._core
         leader_id = core.leader_id
         if not leader_id:
@@ -134,6 +137,7 @@ class ReadIndex:
             self._finish(current, current.read_index)
 
     def _is_lost(self, current: _Round) -> bool:
+        """Return whether the round has timed out, or the leader, the term or the members have changed."""
         core = self._core
         moved = (current.leader_id, current.term, current.configuration_changes) != (
             core.leader_id,
@@ -143,6 +147,7 @@ class ReadIndex:
         return moved or self._core.monotonic() >= current.expires_at
 
     def _is_confirmed(self, current: _Round) -> bool:
+        """Return whether a majority, this leader included, has acknowledged the round's heartbeats."""
         acknowledged = self._transport.acknowledged_sequence
         votes = 1 + sum(acknowledged(name) >= sequence for name, sequence in current.required.items())
         return is_majority(votes, of=len(current.required) + 1)

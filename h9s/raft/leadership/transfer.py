@@ -31,6 +31,7 @@ class LeadershipTransfer:
         self._successors = successors
         self._wake = wake
         self._wanted_successor = ""
+        #: Whether a successor still has to be chosen and told to begin an election.
         self._must_choose = False
         self._until_known = False
         self._taken_over: asyncio.Future[None] | None = None

@@ -64,7 +64,8 @@ class Journal:
         #: Records for the next write, and the highest index of an entry among them.
         self._unwritten: list[bytes] = []
         self._highest_unwritten = 0
-        #: How often the term or the vote were set, and how many of those are on disk.
+        #: The term and the vote together are the hard state. These count how often it was set, and how many
+        #: of those changes are on disk.
         self._hard_states = self._durable_hard_states = 0
         self._synced_index = 0
         self._worker: DiskWorker | None = None
@@ -217,6 +218,7 @@ class Journal:
 
         Later entries are kept if they continue the snapshot, and dropped if they contradict it.
         """
+        # The log's first entry stands for the snapshot. Only its index and its term are used.
         boundary = Entry(_NO_OP, index, term)
         if self._entries and self.term_at(index) == term:
             self._forget_before(index)
@@ -253,6 +255,9 @@ class Journal:
     # --- what PySyncObj uses ----------------------------------------------------------------
 
     def add(self, command: bytes, index: int, term: int) -> None:
+        """Append an entry. An entry that the log has already is ignored. One of another term replaces the
+        entry at its index and all later ones. Raises SafetyError for a gap, or if that would replace a
+        committed entry."""
         if self._entries:
             position = index - self._entries[0].index
             if position < 0 or position > len(self._entries):
@@ -289,7 +294,7 @@ class Journal:
         self._commit_index = max(self._commit_index, index)
 
     def getRaftCommitIndex(self) -> int:
-        # Asked only when PySyncObj begins. `RaftCore` sets the right value right after that.
+        # PySyncObj asks only when it is built, and `RaftCore` sets the right value right after that.
         return self._entries[0].index
 
     def setCurrentTerm(self, term: int, voted_for: str | None) -> None:

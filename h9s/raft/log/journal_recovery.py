@@ -122,6 +122,8 @@ def _is_unwritten(data: bytes, offset: int) -> bool:
 
 
 def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, is_last: bool) -> None:
+    """Add the records of one segment to `found`. Data after the last valid record is an incomplete write if
+    it is in the last segment and no mark follows it. Otherwise it is damage, and raises an error."""
     end = last_index = 0
     for record in records.decode_segment(data, identity=identity, name=f"journal segment {name}"):
         end = record.end
@@ -129,7 +131,8 @@ def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, i
             _replay_entry(found, record, name)
             last_index = max(last_index, record.index)
         elif record.kind == records.HARD_STATE:
-            found.term, found.voted_for = record.term, record.payload.decode() or None
+            found.term = record.term
+            found.voted_for = record.payload.decode() or None
         elif record.kind == records.SYNCED:
             _check_mark(found, record)
         elif record.kind == records.BASE:
@@ -151,6 +154,7 @@ def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, i
 def _check_mark(found: Replayed, mark: records.Record) -> None:
     """Take the commit index from a mark. A mark at the beginning of a segment also has the size of the
     previous segment; raise JournalCorruptError if less of it was found."""
+    # A mark keeps the commit index in the record's field `term`.
     found.commit_index = max(found.commit_index, mark.term)
     (size,) = _PREVIOUS_SIZE.unpack_from(mark.payload, len(_MARK))
     if size and found.segments and found.segments[-1].size_bytes < size:

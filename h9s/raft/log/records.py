@@ -16,19 +16,20 @@ from h9s.raft.errors import JournalCorruptError
 MAGIC = b"H9SJ"
 FORMAT_VERSION = 1
 
+#: The kinds of records follow. This one is an entry of the log, with its command as the payload.
 ENTRY = 1
 #: `term` is the current term. The payload is the id of the replica that this one voted for.
 HARD_STATE = 2
 _HEADER_KIND = 3
 #: The log begins here: a snapshot has everything up to the entry `index` of `term`.
 BASE = 4
-#: In a snapshot.
+#: In a snapshot: one part of the state, and the record that ends the file.
 PART = 5
 END = 6
 #: In a snapshot, before the parts: the members. Older versions ignore it.
 CONFIGURATION = 7
-#: In a journal: everything before this record, which is at the offset `index`, has been synced, and the
-#: entries up to `term` are committed. Older versions ignore this kind and the next one.
+#: A mark in a journal: everything before this record has been synced. The field `index` has the record's own
+#: offset, and the field `term` has the commit index. Older versions ignore this kind and the next one.
 SYNCED = 10
 #: The first record of a snapshot that got its name when it was complete. Without its end it is damaged.
 NAMED_WHEN_WHOLE = 11
@@ -37,6 +38,7 @@ NAMED_WHEN_WHOLE = 11
 _RECORD = struct.Struct("<IIBQQ")
 #: The size of a record without its payload.
 RECORD_BYTES = _RECORD.size
+#: The fields of a record that its CRC covers besides the payload, and the offset at which they begin.
 _CHECKED = struct.Struct("<BQQ")
 _CHECKED_OFFSET = 8
 

@@ -2,6 +2,9 @@
 
 Records are written in batches, one at a time. A batch is prepared and finished on the event loop. Its steps
 only touch the disk, and may run on another thread.
+
+A mark is a record which says that everything before it was synced (see `journal_recovery`). The hard state is
+Raft's term and vote.
 """
 
 from __future__ import annotations
@@ -74,7 +77,9 @@ class Segments:
         self._full = list(found[:-1])
         if found:
             last = found[-1]
-            self._number, self._size, self._last_index = segment_number(last.name), *last[1:]
+            self._number = segment_number(last.name)
+            self._size = last.size_bytes
+            self._last_index = last.last_index
             self._file = self._storage.reopen(
                 last.name, size_bytes=last.size_bytes, preallocate_bytes=self._segment_bytes
             )

@@ -98,7 +98,8 @@ class FileStorage:
 
     def reopen(self, name: str, *, size_bytes: int, preallocate_bytes: int) -> AppendFile:
         descriptor = os.open(self._folder / name, os.O_RDWR | os.O_CLOEXEC)
-        # Freed space may not be available again, and a replica has to start on a full disk too.
+        # Zero the rest instead of cutting it off. Space that is freed may not be available again, and a
+        # replica has to start on a full disk too.
         kept_bytes = max(size_bytes, min(os.fstat(descriptor).st_size, preallocate_bytes))
         os.ftruncate(descriptor, kept_bytes)
         _clear(descriptor, size_bytes, kept_bytes)

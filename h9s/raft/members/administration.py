@@ -95,8 +95,10 @@ class Administration:
             )
 
     async def _transfer_away(self) -> None:
+        """Transfer the leadership so that this replica can be removed, and raise NotLeaderError."""
         self._reconfiguration.require_leadership()
         if self._membership.effective.voters == (self._membership.replica_id,):
+            # Only the error of this call is wanted: the last voter cannot be removed.
             self._membership.effective.without(self._membership.replica_id)
         await self.transfer()
         self._reconfiguration.require_leadership()

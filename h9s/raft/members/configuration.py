@@ -32,7 +32,8 @@ class Member:
     The fields are those of a member in `log_pb2.Configuration`."""
 
     id: str
-    #: 0: an initial member, or one that was added and has not connected yet.
+    #: A number that stands for the replica's disk. It is 0 for an initial member, and for one that was added
+    #: and has not connected yet.
     incarnation: int = 0
     voter: bool = True
     api_address: str = ""
@@ -110,8 +111,9 @@ class Configuration:
         incarnation: int = 0,
         promote: bool = False,
     ) -> Configuration:
-        """Add a learner; with `promote` it becomes a voter once it has caught up. Nothing changes for a
-        member; raises AlreadyExistsError if something else has its id or address."""
+        """Add a learner; with `promote` it becomes a voter once it has caught up. The call may be repeated
+        with the same addresses. Raises AlreadyExistsError if the id is a member at other addresses, or if
+        another member has one of the addresses."""
         self._refuse_retired(replica_id, incarnation)
         existing = self.get(replica_id)
         if existing is None:
@@ -127,7 +129,9 @@ class Configuration:
                 )
             )
         if (existing.api_address, existing.peer_address) == (api_address, peer_address):
-            return self if existing.voter or not promote else self._with(replace(existing, promote=True))
+            if promote and not existing.voter:
+                return self._with(replace(existing, promote=True))
+            return self
         raise AlreadyExistsError(
             f"replica {replica_id} is already a member, at {existing.api_address} (API) and "
             f"{existing.peer_address} (peers); it announces new addresses automatically when it is started "
@@ -198,7 +202,10 @@ class Configuration:
     def _with_retired(self, replica_id: str) -> tuple[MemberIncarnation, ...]:
         """Return the former members, with this one if it ever connected."""
         member = self.get(replica_id)
-        if member is None or not (member.incarnation or member.voter):
+        if member is None:
+            return self.retired
+        has_never_connected = not member.voter and not member.incarnation
+        if has_never_connected:
             return self.retired
         return (*self.retired, MemberIncarnation(member.id, member.incarnation))[-_MAX_RETIRED:]
 

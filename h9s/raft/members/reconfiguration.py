@@ -26,8 +26,10 @@ from h9s.raft.transport.core_transport import SendFunction
 log = logging.getLogger(__name__)
 
 
-#: How many checks there are for each warning, and for each message to a removed replica.
+#: The members are checked at most once a heartbeat interval. A refused change is logged, and removed replicas
+#: are told to stop, once in so many checks.
 _CHECKS_PER_WARNING = 10
+#: A replica that is not a member yet logs that once in so many checks.
 _CHECKS_PER_REMINDER = 300
 
 
@@ -61,7 +63,7 @@ class Reconfiguration:
         #: log.
         self._queued_after: int | None = None
         self._lock = asyncio.Lock()
-        #: Wakes those who wait for it at every tick.
+        #: Wakes all its waiters at every tick.
         self._ticked = asyncio.Event()
 
     # --- asked for ---------------------------------------------------------------------------
@@ -112,8 +114,8 @@ class Reconfiguration:
         raise RefusedError(f"replica {replica_id} has not caught up yet: it is {lag} log entries behind")
 
     async def _wait_until_committed(self, wanted: Configuration | None) -> None:
-        """Wait until the configuration in effect is committed. Raises UnavailableError if the leadership is
-        lost."""
+        """Wait until the configuration in effect is committed. `wanted` is the configuration that the caller
+        has proposed, if any. With it, raises UnavailableError if the leadership is lost."""
         while not self._is_committed:
             if wanted is not None and self._refusal() is not None:
                 raise UnavailableError(
@@ -168,6 +170,7 @@ class Reconfiguration:
     def _propose_due_change(self) -> None:
         before = self._membership.effective
         after = self._next_change(before)
+        # An index of 0 means that the log does not have the members yet. Then they are written unchanged.
         if after == before and self._membership.index:
             return
         try:
@@ -237,11 +240,10 @@ class Reconfiguration:
 
 
 def _has_moved(member: Member, hello: PeerHello) -> bool:
-    api, peer = hello.api_address, hello.peer_address
-    return (api or member.api_address, peer or member.peer_address) != (
-        member.api_address,
-        member.peer_address,
-    )
+    """Return whether the member announces a new address. An empty address announces nothing."""
+    has_new_api_address = hello.api_address not in ("", member.api_address)
+    has_new_peer_address = hello.peer_address not in ("", member.peer_address)
+    return has_new_api_address or has_new_peer_address
 
 
 def describe(configuration: Configuration) -> str:

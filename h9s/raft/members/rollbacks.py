@@ -2,8 +2,9 @@
 
 A replica's term and its committed entries only grow. Each replica remembers how far it has seen the others
 get, and says so in every message. One that has less than it is told has forgotten votes or acknowledgements.
-It falls silent, and asks for a read index. If it gets one, the others are a majority without it, so it stops
-and comes back like a replica that lost its disk.
+It falls silent, and only asks for a read index. A leader answers that only after a majority has confirmed it.
+So an answer proves that the others are a majority without this replica, which then stops and comes back like
+a replica that lost its disk.
 
 Otherwise it is needed, and keeps its data. It goes on in a term in which it was never seen, and helps to
 elect only a replica that has the entries which it has lost.
@@ -44,10 +45,11 @@ class Rollbacks:
     def __init__(self, core: RaftCore, send: SendFunction, connected: Collection[str]) -> None:
         self._core, self._send, self._connected = core, send, connected
         self._others: dict[str, _Progress] = {}
-        #: What this replica was told of itself when it had less.
+        #: How far the others say that this replica had got, if that is further than its disk shows.
         self._lost = _Progress()
-        #: While it is silent: the number of its request for a read index, and monotonic times.
+        #: The number of its request for a read index while this replica is silent, and otherwise 0.
         self._request = 0
+        #: When to repeat that request, and when to go on without an answer, in monotonic seconds.
         self._ask_at = self._give_up_at = 0.0
 
     def connected(self, name: str) -> None:
@@ -65,21 +67,23 @@ class Rollbacks:
             known.index = max(known.index, min(core.match_index(name), core.commit_index))
         message.sender_index = min(core.commit_index, core.journal.synced_index)
         message.recipient_term, message.recipient_index = known.term, known.index
-        return not self._would_elect_too_little(message)
+        return not self._seeks_vote_for_short_log(message)
 
     def may_receive(self, name: str, message: log_pb2.PeerMessage) -> bool:
         """Return whether the replica may act on a message. Raises RolledBackError."""
         core, lost, known = self._core, self._lost, self._progress(name)
         if message.sender_incarnation == known.incarnation:
-            known.term, known.index = max(known.term, message.term), max(known.index, message.sender_index)
+            known.term = max(known.term, message.term)
+            known.index = max(known.index, message.sender_index)
         term, index = message.recipient_term, message.recipient_index
-        is_news = term > max(core.term, lost.term) or index > max(core.last_index, lost.index)
-        if is_news and message.recipient_incarnation == core.membership.incarnation:
-            lost.term, lost.index = max(lost.term, term), max(lost.index, index)
+        has_lost_more = term > max(core.term, lost.term) or index > max(core.last_index, lost.index)
+        if has_lost_more and message.recipient_incarnation == core.membership.incarnation:
+            lost.term = max(lost.term, term)
+            lost.index = max(lost.index, index)
             self._request = self._request or core.rng.getrandbits(62) + 1
             self._give_up_at = core.monotonic() + _ELECTIONS * core.settings.election_timeout_max
         if not self._request:
-            return not self._would_elect_too_little(message)
+            return not self._seeks_vote_for_short_log(message)
         lost.term = max(lost.term, message.term)
         if message.read_index_response.request == self._request and message.read_index_response.read_index:
             raise RolledBackError(self._describe())
@@ -105,12 +109,13 @@ class Rollbacks:
                 self._send(name, log_pb2.PeerMessage(read_index_request=question))
 
     def _progress(self, name: str) -> _Progress:
-        known, incarnation = self._others.get(name), self._core.membership.incarnation_of(name)
+        known = self._others.get(name)
+        incarnation = self._core.membership.incarnation_of(name)
         if known is None or known.incarnation != incarnation:
             known = self._others[name] = _Progress(incarnation)
         return known
 
-    def _would_elect_too_little(self, message: log_pb2.PeerMessage) -> bool:
+    def _seeks_vote_for_short_log(self, message: log_pb2.PeerMessage) -> bool:
         """Return whether the message asks for a vote for a log that lacks what this replica has lost."""
         kind = message.WhichOneof("body") if self._lost.index else None
         if kind is None or kind not in ("request_vote", "pre_vote_request"):

@@ -66,7 +66,7 @@ class SnapshotFiles:
             if _was_cut_short(content):
                 storage.remove(info.name)
             else:
-                # Make sure that the file is on disk: the log is going to rely on it.
+                # Reopening syncs the file. It has to be on disk, because the log is going to rely on it.
                 storage.reopen(info.name, size_bytes=len(content), preallocate_bytes=0).close()
 
     def verify(self, *, but: SnapshotInfo | None = None) -> None:

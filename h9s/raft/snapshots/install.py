@@ -117,6 +117,7 @@ class SnapshotInstaller:
             self._send_part(name, ack.next_offset, length=_PART_BYTES)
 
     def _send_part(self, name: str, offset: int, *, length: int) -> None:
+        """Send `length` bytes of the snapshot. An empty part asks the follower where to continue."""
         outgoing = self._outgoing[name]
         outgoing.sent_at, outgoing.offset = self._core.monotonic(), offset
         message = log_pb2.PeerMessage(term=self._core.term)

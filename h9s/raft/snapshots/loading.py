@@ -57,8 +57,8 @@ def _restore_snapshot(
     configuration = Configuration.decode(encoded) if encoded else None
     if not had_log:
         membership.reset_to_snapshot(latest.last_index, configuration, ())
-        # The log may be empty because the snapshot has everything. Then the journal's term is not an older
-        # one.
+        # The log may be empty because the snapshot has everything. But then the journal still has a term that
+        # is at least the snapshot's. An older term means that the journal was lost, and with it the votes.
         if membership.self_member is not None and journal.getCurrentTerm() < latest.last_term:
             raise JournalCorruptError(
                 f"there is {latest.name}, and no log: what this replica had promised is not known any more"

@@ -71,7 +71,8 @@ class LogCompaction:
         term = core.journal.term_at(index)
         if term is None:
             raise SafetyError(f"the applied entry {index} is not in the log")
-        info, snapshot = SnapshotInfo(index, term), self._capture()
+        info = SnapshotInfo(index, term)
+        snapshot = self._capture()
         changed_at, configuration = core.membership.configuration_at(index)
         encoded = configuration.encode() if changed_at else b""
 

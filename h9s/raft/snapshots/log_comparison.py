@@ -59,7 +59,7 @@ class LogComparison:
         most_up_to_date = self.most_up_to_date
         if most_up_to_date is None or not replica.is_undamaged:
             return 0
-        terms = {entry[1]: entry.term for entry in most_up_to_date.report.journal.entries}
+        terms = {index: term for _, index, term in most_up_to_date.report.journal.entries}
         first = min(terms, default=0)
         entries = replica.report.journal.entries
-        return sum(terms.get(entry[1]) != entry.term for entry in entries if entry[1] >= first)
+        return sum(terms.get(index) != term for _, index, term in entries if index >= first)

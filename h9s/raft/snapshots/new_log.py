@@ -58,7 +58,9 @@ def create_log(
 
 
 def _with_restored_records(snapshot: StateSnapshot) -> StateSnapshot:
-    editor, view = KeyspaceEditor(snapshot.groups), KeyspaceView(snapshot.groups, revision=snapshot.revision)
+    """Return the state with each ReplicatedVolume converted as if it came from a backup."""
+    editor = KeyspaceEditor(snapshot.groups)
+    view = KeyspaceView(snapshot.groups, revision=snapshot.revision)
     for item in view.scan(kind_of(ReplicatedVolume).key_prefix):
         value = objects.encode(from_backup(ReplicatedVolume.FromString(item.value)))
         # A new version: caches notice it, and a write that was decided in the old cluster fails.
@@ -79,7 +81,7 @@ def create_recovered_log(
     term, index = report.last
     if not index:
         raise UsageError("there is no data to recover: neither log nor snapshot")
-    # If they come back, they are told to stop instead of continuing the old cluster.
+    # If the former members come back, they are told to stop instead of continuing the old cluster.
     removed = [MemberIncarnation(other.id, other.incarnation) for other in former.members]
     snapshot = with_revision_gap(report.machine.capture(), seed=report.machine.history_hash)
     snapshot = snapshot._replace(feature_level=FEATURE_LEVEL)

@@ -36,12 +36,14 @@ SERVER_NAME = "h9s-apiserver"
 
 _LENGTH = struct.Struct("<I")
 _MAX_MESSAGE_BYTES = 16 << 20
-#: A peer that accepts nothing until this much waits is disconnected.
+#: A peer is disconnected if more than this waits in the buffer to be sent to it.
 _MAX_WAITING_BYTES = 32 << 20
 _CONNECT_TIMEOUT = 1.0
 #: A connection is dead if data is not acknowledged for so many milliseconds.
 _TCP_USER_TIMEOUT_MS = 2000
-_RETRY_MIN, _RETRY_MAX = 0.02, 0.5
+#: The pause between two attempts to connect doubles from the first of these to the second, in seconds.
+_RETRY_MIN = 0.02
+_RETRY_MAX = 0.5
 #: The replica whose id sorts last waits at least this long before it dials, in seconds.
 _SECOND_DIAL_DELAY = 1.0
 _SHUTTING_DOWN = "this replica is shutting down"
@@ -123,6 +125,7 @@ class TlsPeerConnections:
             self._contexts[purpose] = self._tls.context(purpose)
 
     def _choose_context(self, connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
+        """Give a new connection the certificates that were read last. The listening socket keeps its own."""
         connection.context = self._contexts[ssl.Purpose.CLIENT_AUTH]
 
     def start(self, handler: PeerHandler) -> None:
@@ -159,6 +162,7 @@ class TlsPeerConnections:
 
     async def _dial(self, name: str) -> None:
         """Keep a connection to the replica `name` for as long as it is a peer."""
+        # `attempt` chooses the address, and grows by one at the end of each turn of the loop.
         wait, attempt = _RETRY_MIN, 0
         await self._wait_until_should_dial(name)
         while places := self._peers.get(name):
@@ -176,7 +180,8 @@ class TlsPeerConnections:
                     )
                 began = self._loop.time()
                 await connection.lost
-                # A peer that refuses this replica closes the connection right after its Hello.
+                # After a connection that worked, dial the same address again soon. A short one does not
+                # count: a peer that refuses this replica closes the connection right after its Hello.
                 if connection.was_established and self._loop.time() - began > _RETRY_MAX:
                     wait, attempt = _RETRY_MIN, attempt - 1
             except ssl.SSLCertVerificationError as error:
@@ -185,9 +190,11 @@ class TlsPeerConnections:
             except (OSError, TimeoutError) as error:
                 log.debug("replica %s at %s cannot be reached: %s", name, address, error)
             if self._peers.get(name) != places:
+                # The addresses have changed, so begin again with the first one.
                 wait, attempt = _RETRY_MIN, -1
             await asyncio.sleep(wait * self._rng.uniform(0.5, 1.0))
-            wait, attempt = min(2 * wait, _RETRY_MAX), attempt + 1
+            wait = min(2 * wait, _RETRY_MAX)
+            attempt = attempt + 1
             await self._wait_until_should_dial(name)
 
     async def _wait_until_should_dial(self, name: str) -> None:
@@ -246,11 +253,14 @@ class _Connection(asyncio.Protocol):
 
     def __init__(self, owner: TlsPeerConnections, *, expected: str | None) -> None:
         self._owner = owner
+        #: The replica that was dialled; None if the other side has dialled.
         self._expected = expected
+        #: The replica at the other end, once its Hello is accepted.
         self._name = ""
         self._buffer = bytearray()
         self._transport: asyncio.Transport | None = None
-        self._sent, self._received = SENT_BYTES.labels("?"), RECEIVED_BYTES.labels("?")
+        self._sent = SENT_BYTES.labels("?")
+        self._received = RECEIVED_BYTES.labels("?")
         self.was_established = False
         self.lost: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
@@ -313,6 +323,7 @@ class _Connection(asyncio.Protocol):
         self._gone()
 
     def _take(self, message: bytes) -> bool:
+        """Handle one message, of which the first is the Hello. Return False if the connection is refused."""
         if self._name:
             self._received.inc(len(message))
             self._owner.received(self._name, message)
@@ -348,7 +359,8 @@ class _Connection(asyncio.Protocol):
         if self._expected is not None and name != self._expected:
             return f"at the address of {self._expected} there is {name}"
         self._name = name
-        self._sent, self._received = SENT_BYTES.labels(name), RECEIVED_BYTES.labels(name)
+        self._sent = SENT_BYTES.labels(name)
+        self._received = RECEIVED_BYTES.labels(name)
         said = PeerHello(
             max(1, hello.feature_level), hello.api_address, hello.peer_address, hello.incarnation
         )

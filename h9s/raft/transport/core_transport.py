@@ -32,6 +32,8 @@ from h9s.raft.pysyncobj_patches import library_node
 #: Sends a message to a replica; False if there is no connection.
 SendFunction = Callable[[str, log_pb2.PeerMessage], bool]
 
+#: Every replica begins with entry 1, so it is never sent.
+_FIRST_SENT_INDEX = 2
 #: Messages that ask this replica to do or to promise something.
 _REQUESTS = frozenset(
     {"append_entries", "request_vote", "pre_vote_request", "install_snapshot", "timeout_now"}
@@ -47,10 +49,16 @@ class CoreTransport(Transport):  # type: ignore[misc]
         super().__init__(None, None, [])
         self._send = send
         self._core: RaftCore
+        #: By follower: the sequence of the last AppendEntries to it. The leader numbers these messages.
         self._sequence: dict[str, int] = {}
+        #: By follower: the sequence of the last probe, which is the first AppendEntries after a rejection.
+        #: Rejections of earlier messages are out of date.
         self._probe: dict[str, int] = {}
+        #: By follower: the highest sequence that it has answered.
         self._acknowledged: dict[str, int] = {}
+        #: The replicas whose vote was counted in the current election.
         self._voters: set[str] = set()
+        #: On a follower: the sequence of the AppendEntries that it is handling. 0 asks for no answer.
         self._answering = 0
 
     def attach(self, core: RaftCore) -> None:
@@ -120,6 +128,7 @@ class CoreTransport(Transport):  # type: ignore[misc]
             append.entries.add(index=index, term=term, command=command)
 
     def _fill_ack(self, message: dict[str, Any], out: log_pb2.PeerMessage) -> None:
+        """Translate PySyncObj's answer to an AppendEntries. Its flag `reset` means a rejection."""
         ack = out.append_ack
         ack.sequence = self._answering
         ack.reset = message["reset"]
@@ -129,7 +138,7 @@ class CoreTransport(Transport):  # type: ignore[misc]
         if ack.reset and journal.term_at(ack.next_index) is not None:
             # Committed entries never conflict, so there is no need to look below them.
             first = journal.first_index_of_term_at(ack.next_index)
-            ack.next_index = max(first, journal.commit_index + 1, 2)
+            ack.next_index = max(first, journal.commit_index + 1, _FIRST_SENT_INDEX)
 
     # --- from the network --------------------------------------------------------------------
 
@@ -173,6 +182,7 @@ class CoreTransport(Transport):  # type: ignore[misc]
         return True
 
     def _counts(self, name: str, kind: str, message: log_pb2.PeerMessage) -> bool:
+        """Return whether a request is meant for this incarnation, or an answer comes from a member."""
         membership = self._core.membership
         if kind in _REQUESTS:
             return message.recipient_incarnation == membership.incarnation
@@ -212,7 +222,9 @@ class CoreTransport(Transport):  # type: ignore[misc]
             if ack.sequence < self._probe.get(name, 0):
                 return
             self._probe[name] = self._sequence.get(name, 0) + 1
-            next_index = max(core.match_index(name) + 1, min(next_index, core.last_index + 1), 2)
+            next_index = max(
+                core.match_index(name) + 1, min(next_index, core.last_index + 1), _FIRST_SENT_INDEX
+            )
         sent_up_to = core.next_index(name)
         self._deliver(
             name,

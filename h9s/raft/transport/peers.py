@@ -57,7 +57,8 @@ class Peers:
         """Return a replica's announced address if it is newer than the one in the configuration, or else
         ""."""
         announced, configured_then = self._announced.get(name, ("", ""))
-        return announced if announced != configured_then == self._configured(name) else ""
+        is_newer = announced != configured_then and configured_then == self._configured(name)
+        return announced if is_newer else ""
 
     def disconnected(self, name: str) -> None:
         """Record that a replica has disconnected."""

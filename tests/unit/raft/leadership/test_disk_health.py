@@ -59,7 +59,7 @@ def test_a_failed_transfer_is_tried_again_later():
         eligibility=eligibility, transfer_leadership=lambda: begun.append(now[0]), monotonic=lambda: now[0]
     )
     full_disk_transfer.consider()
-    eligibility.own = "its disk is nearly full"
+    eligibility.own_reason_against = "its disk is nearly full"
     for _ in range(25):
         full_disk_transfer.consider()
         now[0] += 1
