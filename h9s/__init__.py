@@ -2,8 +2,8 @@
 
 import os
 
-# gRPC's core writes lines of its own to stderr about every failed handshake. All of that reaches
-# callers as exceptions, and it has to be said before anything imports gRPC.
+# gRPC's core writes its own lines to stderr about every failed handshake, although callers get the same as
+# exceptions. This turns them off, and has to happen before anything imports gRPC.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
 __version__: str

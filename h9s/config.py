@@ -22,9 +22,10 @@ from h9s.files.yaml_files import read_yaml, write_yaml
 class Context:
     """The cluster and the namespace in which commands work."""
 
-    #: The configuration file of that cluster, relative to the one that names it; "": that one itself.
+    #: The configuration file of that cluster, relative to the file that has this context. "" means that same
+    #: file.
     config: str = ""
-    #: "": the one that the cluster's file has.
+    #: "" means the namespace that the cluster's file has.
     namespace: str = ""
 
 
@@ -92,7 +93,8 @@ def _without_empty(context: Context) -> dict[str, str]:
     return {name: value for name, value in vars(context).items() if value}
 
 
-_FIELDS = ("servers", "namespace", "ca", "certificate", "key", "currentContext", "contexts", "login")
+_TEXT_FIELDS = ("namespace", "ca", "certificate", "key", "currentContext")
+_FIELDS = ("servers", *_TEXT_FIELDS, "contexts", "login")
 _CONTEXT_FIELDS = ("config", "namespace")
 
 
@@ -111,7 +113,7 @@ def _parse(document: Any, source: str) -> ClientConfig:
     login = document.get("login", [])
     if not isinstance(login, list) or not all(isinstance(each, str) and is_address(each) for each in login):
         raise UsageError(f"{source}: login: expected a list of addresses, as host:port")
-    text = {name: _text(document, name, source) for name in _FIELDS[1:-2]}
+    text = {name: _text(document, name, source) for name in _TEXT_FIELDS}
     given = [name for name in ("ca", "certificate", "key") if text[name]]
     if given and len(given) < 3:
         missing = next(name for name in ("ca", "certificate", "key") if not text[name])

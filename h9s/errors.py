@@ -1,8 +1,8 @@
-"""Every error that crosses a seam, and the one table from exception to gRPC code to exit code.
+"""Every error that passes from one component to another, with its gRPC code and its exit code.
 
-A message says what was wrong, where, and what to do about it. Code that can do something about an
-error catches its class; everything else lets it pass. This module maps; it does no I/O and knows
-no transport: `grpc_code` is the name of a `grpc.StatusCode`.
+A message says what was wrong, where, and what to do about it. Code that can do something about an error
+catches its class; everything else lets it pass. This module does no I/O and does not import gRPC: `grpc_code`
+is the name of a `grpc.StatusCode`.
 """
 
 from __future__ import annotations
@@ -46,7 +46,8 @@ class FieldError:
         return f"{self.path}: {self.message}" if self.path else self.message
 
 
-#: Its name in 0.2, like `faults` below.
+#: The name of FieldError in h9s 0.2. It stays for programs of that release, as does `faults` for
+#: `field_errors` below.
 FieldFault = FieldError
 
 
@@ -122,14 +123,14 @@ class ConflictError(H9sError):
 
 
 class RefusedError(H9sError):
-    """Understood and allowed, but not in the state that things are in; nothing was done."""
+    """The request is valid and allowed, but not possible in the present state. Nothing was done."""
 
     reason = "Refused"
     grpc_code = "FAILED_PRECONDITION"
 
 
 class TooManyDisruptionsError(H9sError):
-    """A PodDisruptionBudget is against it now; it may not be later. Nothing was done."""
+    """A PodDisruptionBudget forbids the eviction now, but may allow it later. Nothing was done."""
 
     reason = "TooManyDisruptions"
     grpc_code = "RESOURCE_EXHAUSTED"
@@ -143,8 +144,9 @@ class UnauthenticatedError(H9sError):
 
 
 class TooManyFailuresError(UnauthenticatedError):
-    """The same, too often from one address. It travels as its base class, which older clients know, with
-    the fault TooManyFailedSignIns. Its message begins with `PREFIX`, which gateways of 0.4.0 look for."""
+    """Sign-ins from one address have failed too often. It travels as its base class, which older clients
+    know, with the fault TooManyFailedSignIns. Its message begins with `PREFIX`, which gateways of 0.4.0 look
+    for."""
 
     PREFIX: ClassVar[str] = "too many failed sign-ins from this address: "
 
@@ -195,11 +197,11 @@ class NotLeaderError(H9sError):
 
 
 class UnavailableError(H9sError):
-    """No leader, leadership lost in the middle, or no connection. The fate of a write is open
-    until its request id has been tried again.
+    """There is no leader or no connection, or the leadership was lost during the call. The outcome of a write
+    is unknown until its request id has been tried again.
 
-    `retry_after`: nothing was done, since there is too much to do; in so many seconds there will be room.
-    0: there is another reason.
+    If `retry_after` is above 0, the server is overloaded, has done nothing, and expects to have room in so
+    many seconds.
     """
 
     reason = "Unavailable"
@@ -296,7 +298,7 @@ class DamagedError(H9sError):
 
 
 class UnsupportedError(H9sError):
-    """Understood, but this component cannot do it."""
+    """The request is valid, but this component cannot carry it out."""
 
     reason = "Unsupported"
     grpc_code = "UNIMPLEMENTED"

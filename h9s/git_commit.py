@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import NamedTuple
 
-#: In the package's folder, wherever that is not in a checkout.
+#: The file in the package's folder that names the commit, if the package is not in a checkout.
 RECORD = "git_commit.txt"
 
 
@@ -30,7 +30,8 @@ def commit_of(package: Path) -> GitCommit:
     root = package.resolve().parent
     if not (root / ".git").exists():
         return GitCommit()
-    # Whoever runs a checkout's code trusts it, also if it is another user's; but writes nothing there.
+    # git refuses another user's checkout, but whoever runs its code trusts it already: hence
+    # `safe.directory`. `--no-optional-locks` keeps git from writing there.
     git = ("git", "-c", f"safe.directory={root}", "--no-optional-locks", "-C", str(root))
     try:
         status = subprocess.run(
@@ -45,9 +46,12 @@ def commit_of(package: Path) -> GitCommit:
     first, *others = status.stdout.decode(errors="replace").splitlines()
     commit = first.removeprefix("# branch.oid ")
     is_clean = all(line.startswith("#") for line in others)
-    return GitCommit(commit, "clean" if is_clean else "dirty") if commit.isalnum() else GitCommit()
+    if not commit.isalnum():
+        # A repository without commits says "(initial)".
+        return GitCommit()
+    return GitCommit(commit, "clean" if is_clean else "dirty")
 
 
 def record(package: Path, copy: Path) -> None:
-    """Let a copy of the package's folder know its commit."""
+    """Write the commit of `package` into `copy`, which is a copy of that folder outside the checkout."""
     (copy / RECORD).write_text(str(commit_of(package)))

@@ -41,7 +41,7 @@ ROLE_USER = "h9s:user"
 ROLE_FRONT_PROXY = "h9s:front-proxy"
 FRONT_PROXY_NAME = "system:front-proxy"
 
-#: Under these, every gateway is reached from its own machine and from pods.
+#: The names and addresses under which every gateway is reached from its own machine and from pods.
 _GATEWAY_HOSTS = (
     *("localhost", "127.0.0.1", "::1"),
     *("kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"),
@@ -60,6 +60,7 @@ UNREADABLE = (
     *(x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
 )
 
+_USER_CURVES = ("secp256r1", "secp384r1", "secp521r1")
 _PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey
 
 
@@ -86,6 +87,7 @@ class Credential:
         """Read both files. Raises UsageError with the path of a file that cannot be read."""
         next_key = _next_key_path(key_path)
         if next_key.exists():
+            # `save` was interrupted. If it has replaced the certificate already, finish its work.
             certificate = read_pem(certificate_path)
             try:
                 if is_pair(certificate, next_key.read_bytes()):
@@ -102,8 +104,9 @@ class Validity:
 
     #: In seconds since 1970.
     expires_at: float
-    #: The objects that must exist: (kind, namespace, name, uid). The first is the User or ServiceAccount;
-    #: an administrator has none, a provider's user its setting. The last one of a session is its Lease.
+    #: The credential holds only while these objects exist, each given as (kind, namespace, name, uid). The
+    #: first is the User or ServiceAccount. An administrator has no such object, and for a user of an OpenID
+    #: Connect provider it is that provider's setting. For a session, the last one is its Lease.
     objects: tuple[tuple[str, str, str, str], ...]
     #: For how long after `expires_at` calls that have begun go on.
     grace_seconds: float = 0.0
@@ -213,7 +216,7 @@ def issue(
 def issue_gateway(
     ca: Credential, name: str, *, hosts: Sequence[str] = (), days: int = 365, clock: Clock = _SYSTEM_CLOCK
 ) -> Credential:
-    """Return the key and certificate of a gateway that is reached under the usual names, and under `hosts`
+    """Return the key and certificate of a gateway that is reached under `_GATEWAY_HOSTS` and under `hosts`
     (names and IP addresses). Raises InvalidError for a name with which it could pose as another server."""
     names = dict.fromkeys(host.lower() for host in (*_GATEWAY_HOSTS, *hosts))
     for reserved in (APISERVER_NAME, HOWBELET_NAME):
@@ -238,8 +241,9 @@ def is_pair(certificate: bytes, key: bytes) -> bool:
     """
     try:
         first = x509.load_pem_x509_certificates(certificate)[0]
-        # Callers go on to read the dates.
-        certified, _, _ = first.public_key(), first.not_valid_before_utc, first.not_valid_after_utc
+        certified = first.public_key()
+        # The dates are parsed on first use. Callers go on to read them, so damaged ones must fail here.
+        _ = first.not_valid_before_utc, first.not_valid_after_utc
         own = serialization.load_pem_private_key(key, password=None).public_key()
         form = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
         return certified.public_bytes(*form) == own.public_bytes(*form)
@@ -308,7 +312,8 @@ def sign_csr(
         uses.append(ExtendedKeyUsageOID.CLIENT_AUTH)
     if server:
         uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
-    # A user's certificate begins now, so that it tells its own lifetime.
+    # A user's certificate begins now instead of with its CA, so that `renew_csr` can read its lifetime from
+    # its dates.
     authority = None if uid else ca_certificate
     builder = (
         _builder(subject, ca_certificate.subject, public_key, days=days, clock=clock, authority=authority)
@@ -417,14 +422,11 @@ def read_csr(request_pem: bytes) -> x509.CertificateSigningRequest:
 def require_user_key(request: x509.CertificateSigningRequest) -> _PublicKey:
     """Return the request's key, if the gateways' TLS takes it. Raises InvalidError."""
     key = request.public_key()
-    if (
-        isinstance(key, ed25519.Ed25519PublicKey)
-        or (isinstance(key, rsa.RSAPublicKey) and 2048 <= key.key_size <= 8192)
-        or (
-            isinstance(key, ec.EllipticCurvePublicKey)
-            and key.curve.name in ("secp256r1", "secp384r1", "secp521r1")
-        )
-    ):
+    if isinstance(key, ed25519.Ed25519PublicKey):
+        return key
+    if isinstance(key, rsa.RSAPublicKey) and 2048 <= key.key_size <= 8192:
+        return key
+    if isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in _USER_CURVES:
         return key
     raise InvalidError("the key must be RSA with 2048 to 8192 bits, ECDSA P-256, P-384 or P-521, or Ed25519")
 

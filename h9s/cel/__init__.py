@@ -1,7 +1,8 @@
 """The Common Expression Language (CEL) as Kubernetes has it, on plain JSON values.
 
-`syntax` parses an expression, `checker` checks its names and types, and `program` turns it into closures.
-`library` has the functions. An evaluation is pure, and ends when its `Budget` is used up.
+`syntax` parses an expression, `checker` checks its names and types, and `compiler` turns it into closures.
+`program` does all three. `library` has the functions. An evaluation is pure, and ends when its `Budget` is
+used up.
 
 CEL is h9s' own code, because no library has all that Kubernetes' rules use. cel-python 0.5.0 and
 common-expression-language 0.10.0 lack optional values, and the second also string functions. cel-expr-python

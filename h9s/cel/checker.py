@@ -52,10 +52,12 @@ class StaticType:
         return TYPE_NAMES.get(self.kind, "dyn")
 
 
-DYN, BOOL = StaticType(object), StaticType(bool)
+DYN = StaticType(object)
+BOOL = StaticType(bool)
 
 
 def type_of_schema(schema: Schema) -> StaticType:
+    """Return the type of the values that an OpenAPI schema describes."""
     name = schema.get("type")
     if schema.get("x-kubernetes-int-or-string"):
         return DYN
@@ -100,6 +102,7 @@ class Checker:
             raise self._error(node, f"must evaluate to {StaticType(kind)}, not to {found}")
 
     def check(self, node: Node, scope: Mapping[str, StaticType]) -> StaticType:
+        """Return the node's type. `scope` has the types of the variables. Raises CompileError."""
         if named_type(node, scope):
             return StaticType(Type)
         match node:
@@ -145,6 +148,7 @@ class Checker:
         return operand.element or DYN
 
     def _call(self, node: Call, scope: Mapping[str, StaticType]) -> StaticType:
+        """Return the type of a call's result. Raises CompileError if no overload can take its arguments."""
         name = node.function
         if name in ("&&", "||"):
             for argument in node.arguments:
@@ -157,9 +161,13 @@ class Checker:
         types = [self.check(argument, scope) for argument in node.arguments]
         kinds = [found.kind for found in types]
         if name in ("==", "!="):
-            if len({*kinds} - {object, type(None)}) > 1 and not {*kinds}.issubset(NUMBERS):
+            # Anything can be compared with dyn and with null, and numbers also across their types.
+            definite_kinds = {*kinds} - {object, type(None)}
+            if len(definite_kinds) > 1 and not {*kinds}.issubset(NUMBERS):
                 raise self._no_overload(node, name, types)
             return BOOL
+        # The name of a method begins with a dot. A function that is called as a method, or the reverse, is
+        # not reported as undeclared here, but below as a call without a matching overload.
         if name not in FUNCTIONS:
             if name.startswith(".") and name[1:] not in FUNCTIONS:
                 raise self._undeclared(node, name[1:], [one[1:] for one in FUNCTIONS if one[0] == "."])
@@ -180,7 +188,8 @@ class Checker:
             if node.function in ("matches", ".matches", ".find", ".findAll") and isinstance(texts[1], str):
                 compile_pattern(texts[1])
             elif node.function in ("duration", "timestamp") and isinstance(texts[0], str):
-                (Duration if node.function == "duration" else Timestamp).parse(texts[0])
+                kind = Duration if node.function == "duration" else Timestamp
+                kind.parse(texts[0])
         except (PatternError, EvaluationError) as error:
             raise self._error(node, f"invalid argument of {node.function.lstrip('.')}: {error}") from None
 
@@ -190,6 +199,8 @@ class Checker:
         if operand.kind not in ((Optional, object) if on_optional else (list, dict, object)):
             raise self._error(node, f"{node.name}() cannot be applied to {operand}")
         element = operand.element or DYN
+        # Two variables are the index or key, and the element. A single one is a map's key, or else the
+        # element.
         if len(node.variables) == 2:
             values = [StaticType(int) if operand.kind is list else DYN, element]
         else:
@@ -238,4 +249,7 @@ class Checker:
 
 
 def _unwrapped(found: StaticType) -> StaticType:
-    return (found.element or DYN) if found.kind is Optional else found
+    """Return the type inside an optional. Any other type is returned as it is."""
+    if found.kind is not Optional:
+        return found
+    return found.element or DYN

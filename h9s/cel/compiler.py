@@ -29,8 +29,10 @@ from h9s.cel.syntax import (
 )
 from h9s.cel.values import NONE, NUMBERS, LazyFields, Optional, UInt, equal, no_overload, type_name
 
+#: So many nodes of the syntax tree cost one unit of the Budget.
 _NODES_PER_UNIT = 3
 _ABSENT = object()
+#: The types that the key of a map may have.
 _KEYS = (str, int, UInt, bool)
 
 
@@ -79,6 +81,7 @@ class Compiler:
     def _macro(self, node: Macro, scope: Mapping[str, int]) -> Code:
         operand = self.compile(node.operand, scope)
         slots = {name: self._new_slot() for name in node.variables}
+        # The nodes of the bodies are counted apart from the others, because they are charged for each turn.
         outside, self._nodes = self._nodes, 0
         bodies = [self.compile(body, {**scope, **slots}) for body in node.bodies]
         cost, self._nodes = self.cost(), outside
@@ -128,7 +131,8 @@ def _has(operand: Code, field: str) -> Code:
 
 def _index(operand: Code, key_code: Code, optional: bool) -> Code:
     def index(frame: Frame) -> Any:
-        value, key = operand(frame), key_code(frame)
+        value = operand(frame)
+        key = key_code(frame)
         if value is NONE:
             return NONE
         wrapped = type(value) is Optional
@@ -236,7 +240,8 @@ def _map(keys: list[Code], values: list[tuple[Code, bool]]) -> Code:
     def make(frame: Frame) -> dict[Any, Any]:
         made = {}
         for key_code, (code, optional) in zip(keys, values, strict=True):
-            key, value = key_code(frame), _entry_value(code(frame), optional)
+            key = key_code(frame)
+            value = _entry_value(code(frame), optional)
             if type(key) not in _KEYS:
                 raise EvaluationError(f"the key of a map cannot be a {type_name(key)}")
             if value is not _ABSENT:

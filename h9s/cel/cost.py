@@ -21,12 +21,14 @@ class Budget:
 
     def __init__(self, units: int = REQUEST_LIMIT) -> None:
         self.left = units
-        #: The running evaluation is stopped below it.
+        #: The running evaluation is stopped when `left` falls below this. It is 0 if the whole budget ends
+        #: before the evaluation's own limit does.
         self.floor = 0
         #: The patterns whose compilation has been charged.
         self.patterns: set[str] = set()
 
     def charge(self, units: int) -> None:
+        """Take units from the budget. Raises CostError if the evaluation or the budget cannot afford them."""
         self.left -= units
         if self.left >= self.floor:
             return

@@ -5,7 +5,8 @@ class CompileError(Exception):
     """The expression is not valid. `offset` says where in `text`."""
 
     def __init__(self, cause: str, text: str, offset: int) -> None:
-        line, column = text.count("\n", 0, offset) + 1, offset - text.rfind("\n", 0, offset)
+        line = text.count("\n", 0, offset) + 1
+        column = offset - text.rfind("\n", 0, offset)
         super().__init__(f"ERROR: <input>:{line}:{column}: {cause}")
 
 

@@ -8,6 +8,7 @@ from typing import Any
 from h9s.cel.errors import CostError, EvaluationError
 from h9s.cel.values import NONE, Optional, check_comparable, no_overload, type_name
 
+#: The state of one evaluation: its Budget at position 0, and then a slot for each variable.
 Frame = list[Any]
 Code = Callable[[Frame], Any]
 #: Sets the variables for one turn after the other, and yields the first variable.
@@ -46,7 +47,10 @@ def expand(name: str, operand: Code, slots: list[int], bodies: list[Code], cost:
 
 
 def _turns(name: str, operand: Code, slots: list[int], cost: int) -> _Turns:
-    first, last = slots[0], slots[-1]
+    """Return the loop of a macro. In each turn it stores the variables in their `slots` of the frame, and
+    charges `cost`."""
+    first = slots[0]
+    last = slots[-1]
 
     def turns(frame: Frame) -> Iterator[Any]:
         over = operand(frame)
@@ -54,13 +58,17 @@ def _turns(name: str, operand: Code, slots: list[int], cost: int) -> _Turns:
             raise no_overload(name, over)
         charge = frame[0].charge
         if first == last:
-            for frame[first] in over:
+            for item in over:
+                frame[first] = item
                 charge(cost)
-                yield frame[first]
+                yield item
         else:
-            for frame[first], frame[last] in over.items() if isinstance(over, dict) else enumerate(over):
+            pairs = over.items() if isinstance(over, dict) else enumerate(over)
+            for key, item in pairs:
+                frame[first] = key
+                frame[last] = item
                 charge(cost)
-                yield frame[first]
+                yield key
 
     return turns
 

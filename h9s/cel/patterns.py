@@ -10,7 +10,8 @@ import re2
 
 #: For one compiled pattern with its automata, which grow to fill it. Only a pattern that does not fit into
 #: the first gets the second: RE2 matches bytes, so `\pL{1,256}`, which is small in Go, is large here.
-_MEMORY_BYTES = (2 * 2**20, 32 * 2**20)
+_USUAL_MEMORY_BYTES = 2 * 2**20
+_MOST_MEMORY_BYTES = 32 * 2**20
 
 
 class PatternError(ValueError):
@@ -43,11 +44,10 @@ class Pattern(Protocol):
 @lru_cache(maxsize=256)
 def compile_pattern(pattern: str) -> Pattern:
     """Compile a pattern, or raise PatternError. As in Go, there are no backreferences and no lookarounds."""
-    usual, most = _MEMORY_BYTES
     try:
-        return _compile(pattern, usual)
+        return _compile(pattern, _USUAL_MEMORY_BYTES)
     except PatternSizeError:
-        return _compile(pattern, most)
+        return _compile(pattern, _MOST_MEMORY_BYTES)
 
 
 def _compile(pattern: str, memory_bytes: int) -> Pattern:
@@ -61,5 +61,5 @@ def _compile(pattern: str, memory_bytes: int) -> Pattern:
         cause = error.args[0]
         text = cause.decode(errors="replace") if isinstance(cause, bytes) else cause
         kind = PatternSizeError if text.startswith("pattern too large") else PatternError
-        # RE2 repeats the pattern.
+        # RE2's message repeats the pattern, which may be long.
         raise kind(f"error parsing regexp: {text[:200]}") from None

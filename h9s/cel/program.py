@@ -44,6 +44,7 @@ class Program:
     def evaluate(self, variables: Mapping[str, Any], *, budget: Budget | None = None) -> Any:
         """Return the value, which may share parts with the variables. Raises EvaluationError."""
         budget = budget or Budget()
+        # Slot 0 keeps the budget. Each other slot is overwritten by its variable before it is read.
         frame: list[Any] = [budget] * self._frame_size
         for name, slot in self._slots.items():
             if name not in variables:

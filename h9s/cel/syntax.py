@@ -166,7 +166,7 @@ class _Parser:
     def __init__(self, text: str, functions: Container[str]) -> None:
         self._text = text
         self._functions = functions
-        #: The next one is the last.
+        #: The remaining tokens in reverse order, so that the next one can be popped from the end.
         self._tokens = tokens(text)[::-1]
 
     def expression(self) -> Node:
@@ -191,6 +191,7 @@ class _Parser:
         return CompileError(f"Syntax error: expected {wanted}, found {found}", self._text, token.offset)
 
     def _binary(self, lowest: int) -> Node:
+        """Parse operands that are joined by binary operators of at least the precedence `lowest`."""
         left = self._unary()
         while (level := _PRECEDENCE.get(self._tokens[-1].kind, 0)) >= lowest:
             operator = self._tokens.pop()
@@ -208,6 +209,7 @@ class _Parser:
             return self._member(self._primary())
         following = self._tokens[-1]
         if operator.kind == "-" and following.kind == LITERAL and type(following.value) in (int, float):
+            # The sign becomes a part of the literal, or the least int would be too large without it.
             self._tokens[-1] = Token(LITERAL, -following.value, operator.offset)
             return self._member(self._primary())
         return Call(operator.offset, operator.kind, [self._unary()])
@@ -225,6 +227,7 @@ class _Parser:
             return ListOf(token.offset, self._until("]", lambda: self._entry(None)))
         if token := self._accept("{"):
             return MapOf(token.offset, self._until("}", lambda: self._entry(self.expression)))
+        # A name may begin with a dot, which is ignored.
         self._accept(".")
         if not (token := self._accept(NAME)):
             raise self._unexpected("a value")
@@ -238,6 +241,7 @@ class _Parser:
         return Has(field.offset, field.operand, field.field)
 
     def _member(self, node: Node) -> Node:
+        """Parse the fields, methods and indexes that follow `node`."""
         while True:
             if self._accept("."):
                 optional = bool(self._accept("?"))
@@ -259,6 +263,7 @@ class _Parser:
                 return node
 
     def _method(self, operand: Node, name: Token, arguments: list[Node]) -> Node:
+        """Return the node for `operand.name(...)`: a function with a dotted name, a macro or a method."""
         if isinstance(operand, Name) and (function := f"{operand.name}.{name.value}") in self._functions:
             return Call(operand.offset, function, arguments)
         count = _MACROS.get((name.value, len(arguments)))
@@ -283,6 +288,7 @@ class _Parser:
         return Entry(key, self.expression(), optional)
 
     def _until(self, closing: str, parse_item: Callable[[], T]) -> list[T]:
+        """Parse items that are separated by commas, up to and including the `closing` bracket."""
         items = []
         while not self._accept(closing):
             items.append(parse_item())

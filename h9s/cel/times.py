@@ -20,7 +20,7 @@ _UNITS = {
     "m": 60 * SECOND,
     "h": 3600 * SECOND,
 }
-#: How the further units of OpenAPI's format `duration` begin.
+#: OpenAPI's format `duration` also has units in words. These are their prefixes.
 _UNIT_WORDS = {
     "nano": 1,
     "micro": 10**3,

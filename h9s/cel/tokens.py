@@ -47,7 +47,8 @@ def tokens(text: str) -> list[Token]:
         if match is None:
             hint = f", did you mean '{_HINTS[text[offset]]}'?" if text[offset] in _HINTS else ""
             raise CompileError(f"Syntax error: unexpected {text[offset]!r}{hint}", text, offset)
-        word, end = match[0], match.end()
+        word = match[0]
+        end = match.end()
         match match.lastgroup:
             case "double" | "integer":
                 found.append(Token(LITERAL, _number(match), offset))
@@ -57,7 +58,8 @@ def tokens(text: str) -> list[Token]:
             case "name" if word in _WORDS:
                 found.append(Token(LITERAL, _WORDS[word], offset))
             case "name" | "operator":
-                found.append(Token(NAME if match["name"] and word != "in" else word, word, offset))
+                is_operator = not match["name"] or word == "in"
+                found.append(Token(word if is_operator else NAME, word, offset))
             case "quoted":
                 found.append(Token(QUOTED_NAME, word[1:-1], offset))
         offset = end
@@ -78,7 +80,9 @@ def _number(match: re.Match[str]) -> float:
 
 def _string(opening: re.Match[str]) -> tuple[str | bytes, int]:
     """Return the value of the literal, and where it ends."""
-    text, quote, prefix = opening.string, opening["quote"], opening["prefix"].lower()
+    text = opening.string
+    quote = opening["quote"]
+    prefix = opening["prefix"].lower()
     value = bytearray()
     offset = opening.end()
     while not text.startswith(quote, offset):

@@ -138,6 +138,7 @@ def hashable(value: Any, budget: Budget) -> Any:
     budget.charge(1)
     kind = type(value)
     if kind is bool:
+        # In Python True equals 1, but in CEL it does not.
         return (bool, value)
     if kind is dict:
         return frozenset((key, hashable(item, budget)) for key, item in value.items())
@@ -152,7 +153,9 @@ def check_comparable(function: str, values: Sequence[Any], budget: Budget) -> No
     does."""
     budget.charge(len(values))
     kinds = set(map(type, values))
-    if not (kinds.issubset(NUMBERS) or (len(kinds) == 1 and kinds.issubset(ORDERED))):
+    is_one_ordered_kind = len(kinds) == 1 and kinds.issubset(ORDERED)
+    if not kinds.issubset(NUMBERS) and not is_one_ordered_kind:
+        # The error names each type once.
         raise no_overload(function, *{type(value): value for value in values}.values())
     if kinds & {str, bytes}:
         for value in values:
@@ -169,7 +172,9 @@ def to_json(value: Any, budget: Budget) -> Any:
     if kind is str:
         budget.charge_text(len(value))
         return value
-    if value is None or kind in (bool, int) or (kind is float and math.isfinite(value)):
+    if value is None or kind in (bool, int):
+        return value
+    if kind is float and math.isfinite(value):
         return value
     if kind is UInt:
         return int(value)

@@ -11,7 +11,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 MAX_CALLS = 32
-#: More than of calls: a watch keeps its place until its object changes.
+#: The limit for watches is higher than that for calls, because a watch runs until its object changes.
 MAX_WATCHES = 256
 
 
@@ -23,6 +23,7 @@ async def gather_bounded(calls: Iterator[Awaitable[T]], *, limit: int = MAX_CALL
     """
     import asyncio
 
+    # All workers take their next call from this one iterator.
     numbered = enumerate(calls)
     results: dict[int, T] = {}
 

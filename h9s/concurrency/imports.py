@@ -6,7 +6,8 @@ import asyncio
 import importlib
 import sys
 
-#: A module is in `sys.modules` before it is complete.
+#: The modules that are being imported. `sys.modules` cannot tell, because it lists a module before its import
+#: is complete.
 _loading: set[str] = set()
 
 

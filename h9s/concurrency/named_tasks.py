@@ -1,4 +1,5 @@
-"""Tasks by name, none of which can take its process down: other components run in it too."""
+"""Named tasks whose failures are only logged. They must not end the process, because other components run in
+it too."""
 
 from __future__ import annotations
 

@@ -14,11 +14,11 @@ T = TypeVar("T")
 
 
 async def shielded(task: asyncio.Future[T]) -> T:
-    """Return the task's result.
+    """Return the task's result. If the caller is cancelled, the task goes on, and somebody must retrieve its
+    error.
 
-    If the caller is cancelled, the task goes on, and somebody must retrieve its error.
-
-    From Python 3.14 on, `asyncio.shield` reports that error even if it is retrieved, which ends a daemon.
+    This replaces `asyncio.shield`. From Python 3.14 on, that passes the task's error to the event loop's
+    exception handler even if it is retrieved, and the handler ends a daemon.
     """
     if not task.done():
         await asyncio.wait([task])

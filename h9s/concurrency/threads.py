@@ -31,6 +31,8 @@ async def steps_in_thread(steps: Generator[T, None, None]) -> AsyncGenerator[T, 
     """Yield what a blocking generator yields, and close it at the end."""
 
     def step() -> list[T]:
+        """Return a list with the next item, or an empty list at the end. StopIteration cannot pass through a
+        future."""
         for item in steps:
             return [item]
         return []

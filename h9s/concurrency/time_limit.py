@@ -15,7 +15,7 @@ def time_limit(seconds: float | None) -> AbstractAsyncContextManager[asyncio.Tim
 
     None means no limit.
     """
-    if sys.hexversion >= 0x030B03F0:
+    if sys.hexversion >= 0x030B03F0:  # Python 3.11.3
         return asyncio.timeout(seconds)
     return _AsInLaterVersions(seconds)
 

@@ -29,7 +29,7 @@ async def wait_until(
     the missing part changes. After `timeout`, raises TimeoutExpiredError with what is missing; the last check
     always begins after the timeout, even if the machine was paused.
     """
-    begin = asked = clock.monotonic()
+    begin = checked_at = clock.monotonic()
     reported = ""
     while missing := await check():
         if watch is not None:
@@ -37,10 +37,10 @@ async def wait_until(
         if on_missing is not None and missing != reported:
             on_missing(missing)
             reported = missing
-        if asked - begin > timeout:
+        if checked_at - begin > timeout:
             raise TimeoutExpiredError(f"{what}: timed out after {timeout:.0f} s, waiting for {missing}")
         await asyncio.sleep(interval)
-        asked = clock.monotonic()
+        checked_at = clock.monotonic()
     return clock.monotonic() - begin
 
 
@@ -58,7 +58,8 @@ def becomes_true(
 
 async def until_readable(descriptor: int) -> None:
     """Wait until a pipe or socket has something to read, or has ended."""
-    loop, ready = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    ready = asyncio.Event()
     loop.add_reader(descriptor, ready.set)
     try:
         await ready.wait()

@@ -1,7 +1,7 @@
 """A file in which a daemon keeps what it needs after a restart, even without the apiservers.
 
 It is replaced as a whole, and only its owner may read it. A missing or damaged one never stops a daemon. Each
-owner has its encoding, which other versions of h9s read too.
+daemon chooses the encoding of its checkpoint, which other versions of h9s must be able to read too.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class Checkpoint(Generic[T]):
 
 
 def json_checkpoint(path: Path, parse: Callable[[Any], T], *, sync: Sync = "all") -> Checkpoint[T]:
-    """Return a checkpoint in JSON. What that has no type for, such as an address, is saved as text."""
+    """Return a checkpoint in JSON. Values that JSON lacks, such as addresses, are saved as text."""
     return Checkpoint(
         path,
         lambda data: parse(json.loads(data)),

@@ -19,18 +19,20 @@ from typing import BinaryIO, Literal
 
 Sync = Literal["all", "content", "nothing"]
 
-#: Modes of new files: for the owner alone, and whatever the umask allows.
-PRIVATE, ORDINARY = 0o600, 0o666
+#: The mode of a new file that only its owner may use.
+PRIVATE = 0o600
+#: The mode of a new file with whatever rights the umask allows.
+ORDINARY = 0o666
 
 
 @contextmanager
 def replacing(path: Path, *, sync: Sync, mode: int = PRIVATE, is_shared: bool = False) -> Iterator[BinaryIO]:
-    """Open a new file that takes the place of `path` when the block ends.
+    """Open a new file that takes the place of `path` when the block ends. If the block raises, nothing
+    changes.
 
-    If the block raises, nothing changes.
-
-    Set `is_shared` if other processes may write `path` at the same time. Without it, the next writer removes
-    what a crash has left.
+    Set `is_shared` if other processes may write `path` at the same time: each then uses a temporary file of
+    its own. Otherwise the temporary file has a fixed name, so the next writer removes one that a crash has
+    left.
     """
     temporary = path.with_name(f".{path.name}.{os.getpid() if is_shared else 'new'}")
     try:
@@ -76,7 +78,7 @@ def write_private(path: str | os.PathLike[str], content: bytes) -> None:
 def sync_paths(*paths: Path) -> None:
     """Sync files, and folders so that what was created or renamed in them survives a power loss."""
     if sys.platform == "win32":
-        # It syncs only files that are open for writing. No server runs there.
+        # Windows syncs only files that are open for writing. Skipping this is safe: no server runs there.
         return
     for path in paths:
         descriptor = os.open(path, os.O_RDONLY)

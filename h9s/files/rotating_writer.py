@@ -55,7 +55,10 @@ class RotatingWriter:
         # A daemon, so that a disk that hangs does not keep the process from ending.
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         # Each counter only grows, and only one of the two threads changes it.
+        # The caller's thread counts the bytes that it has queued, and the lines for which there was no room.
         self._appended_bytes = self._dropped = 0
+        # The writing thread counts the bytes that it has taken from the queue, the lines that it could not
+        # write, and the lost lines that it has reported in the file.
         self._taken_bytes = self._failed = self._reported = 0
         self._last_error = ""
 

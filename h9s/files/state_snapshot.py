@@ -67,7 +67,10 @@ class StateSnapshotCheck:
         except DecodeError as error:
             raise self._problem(str(error)) from error
         kind = record.WhichOneof("body")
-        if self._sha256 or (kind == "header") != (self._header is None):
+        is_after_trailer = bool(self._sha256)
+        is_first = self._header is None
+        # The first record must be the header, and no other may be one.
+        if is_after_trailer or is_first != (kind == "header"):
             raise self._problem("its records are not in order")
         if record.HasField("header"):
             self._take_header(record.header)

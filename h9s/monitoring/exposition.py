@@ -56,6 +56,7 @@ class Samples:
             kind = "counter" if name.endswith("_total") else "gauge"
             head = f"# HELP {name} {description}\n# TYPE {name} {kind}\n"
             family = self._families[name] = bytearray(head.encode())
+        # Each label has a comma before it, and the first comma is cut off.
         inside = (self._labels + label_text(labels) if labels else self._labels)[1:]
         # The plus makes a number of a bool.
         rest = f" {+value}{self._end}"

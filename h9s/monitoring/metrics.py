@@ -136,9 +136,8 @@ def serve_metrics(address: str, *, ready: Check | None = None, more: More | None
         checks["ready"] = ready
     application = _application(asyncio.get_running_loop(), checks, more)
     try:
-        family, *_, target = socket.getaddrinfo(host.strip("[]") or None, int(port), type=socket.SOCK_STREAM)[
-            0
-        ]
+        addresses = socket.getaddrinfo(host.strip("[]") or None, int(port), type=socket.SOCK_STREAM)
+        family, *_, target = addresses[0]
 
         class Server(ThreadingWSGIServer):
             address_family = family
@@ -146,7 +145,7 @@ def serve_metrics(address: str, *, ready: Check | None = None, more: More | None
         server = make_server(str(target[0]), int(port), application, Server, handler_class=_Handler)
     except (OSError, ValueError, OverflowError) as error:
         raise UsageError(f"cannot serve metrics on {address!r}: {error}") from error
-    # By default it looks twice a second whether somebody wants to stop it; nobody does.
+    # By default the server wakes twice a second to check for a shutdown, which is never requested here.
     serve = partial(server.serve_forever, poll_interval=3600.0)
     threading.Thread(target=serve, name="metrics", daemon=True).start()
 
@@ -211,14 +210,14 @@ def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Ws
     The text may have tens of megabytes. So one scrape at a time computes it, and a client that reads slowly
     holds only its compressed form. `?states=false` leaves `more` out, and `?states=only` the rest.
     """
-    turn = threading.Lock()
+    one_at_a_time = threading.Lock()
 
     async def compute(is_from_here: bool) -> list[bytearray]:
         async with time_limit(_SCRAPE_TIMEOUT):
             return await more(is_from_here)
 
     def compressed(environ: dict[str, Any], *, with_own: bool) -> bytes:
-        if not turn.acquire(timeout=_SCRAPE_TIMEOUT):
+        if not one_at_a_time.acquire(timeout=_SCRAPE_TIMEOUT):
             raise TimeoutError
         try:
             computing = compute(is_local(environ["REMOTE_ADDR"], environ["SERVER_ADDR"]))
@@ -231,7 +230,7 @@ def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Ws
                     file.write(pieces.pop())
             return body.getvalue()
         finally:
-            turn.release()
+            one_at_a_time.release()
 
     def application(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         query = parse_qs(environ.get("QUERY_STRING", ""))
@@ -292,14 +291,18 @@ def _report(path: str, problems: dict[str, str], *, verbose: bool) -> tuple[str,
     return "503 Service Unavailable" if failed else "200 OK", "\n".join(lines)
 
 
-#: Shorter turns are not counted; a longer one may be taken for longer by this much, in seconds.
+#: `measure_turns` finds long turns of the event loop by how late its own timer fires. This is the timer's
+#: interval on a busy loop, in seconds. Shorter turns are not counted, and a longer one may be overestimated
+#: by this much.
 INTERVAL_SECONDS = 0.01
-#: How often a loop is looked at that has had little to do for `_CALM_SECONDS`: to look wakes an idle process
-#: more often than all its work does. Such a loop's next long turn is missed if it ends between two looks.
+#: The interval for a loop that has had little to do for `_CALM_SECONDS`. With the short interval, the timer
+#: would wake an idle process more often than all its work does. Such a loop's next long turn is missed if it
+#: ends before the timer is due.
 _CALM_INTERVAL_SECONDS = 0.25
 _CALM_SECONDS = 1.0
-#: The interval and the quiet time for a loop that has had little to do for much longer.
-_IDLE_INTERVAL_SECONDS, _IDLE_SECONDS = 1.0, 20.0
+#: The interval for a loop that has had little to do for `_IDLE_SECONDS`.
+_IDLE_INTERVAL_SECONDS = 1.0
+_IDLE_SECONDS = 20.0
 #: The share of a processor from which a loop has more than little to do.
 _BUSY_SHARE = 0.1
 

@@ -42,7 +42,8 @@ def main(client_config: str, identity: str, checkpoint: Path, metrics_address: s
     async def serve() -> None:
         if metrics_address:
             try_to_serve_metrics(metrics_address)
-        config, retry = load_checked(client_config), replace(DEFAULT_POLICY, deadline=_REQUEST_SECONDS)
+        config = load_checked(client_config)
+        retry = replace(DEFAULT_POLICY, deadline=_REQUEST_SECONDS)
         async with (
             Client(config, clock=SystemClock(), rng=system_random(), retry=retry, name=NOTIFIER) as client,
             asyncio.TaskGroup() as group,

@@ -1,4 +1,9 @@
-"""When a problem becomes an alert, and when the alert is resolved. Pure."""
+"""When a problem becomes an alert, and when the alert is resolved. Pure.
+
+A subject is what a problem is about, such as one node. Its alert fires once the problem has lasted for a
+while, and is resolved once the subject has been well for a while. A subject has one alert at a time, so an
+object with independent problems has a subject NAME/TOPIC for each.
+"""
 
 from __future__ import annotations
 
@@ -50,6 +55,7 @@ class AlertTracker:
 
     def due(self, seen: Observation, *, firing: Set[Subject], now: float) -> list[Alert]:
         """Return the alerts to send. `firing` are the subjects whose problem is already reported."""
+        # A subject whose kind could not be looked at keeps its state: it is neither new nor resolved.
         kept = {subject: at for subject, at in self._unwell_since.items() if subject.kind not in seen.kinds}
         self._unwell_since = kept | {
             subject: self._since(subject, problem, now) for subject, problem in seen.problems.items()
@@ -66,14 +72,16 @@ class AlertTracker:
             for subject, since in self._well_since.items()
             if now - since >= self._short
         ]
-        # A lost node explains what follows it.
+        # Subjects without a namespace come first, because a lost node explains the alerts that follow it.
         return sorted(alerts, key=lambda alert: (alert.subject.namespace, alert.subject))
 
     def _since(self, subject: Subject, problem: Verdict, now: float) -> tuple[float, int]:
+        """Return since when the subject is unwell, and its progress then. More progress restarts the wait."""
         known = self._unwell_since.get(subject)
         return known if known is not None and problem.progress <= known[1] else (now, problem.progress)
 
     def _wait(self, subject: Subject, problem: Verdict) -> float:
+        """Return how many seconds the problem has to last before its alert fires."""
         if problem.is_final:
             return 0.0
         return self._short if subject.kind in ("Node", CLUSTER) else self._after

@@ -33,7 +33,8 @@ class Follower:
 
     async def run(self) -> NoReturn:
         """Run until cancelled. Failures are logged and retried."""
-        saved, changed = self._copy.load(), asyncio.Event()
+        saved = self._copy.load()
+        changed = asyncio.Event()
         self._secrets.restore([saved] if saved else [])
         self._secrets.add_handler(lambda old, new: changed.set() if old != new else None)
         async with asyncio.TaskGroup() as group:

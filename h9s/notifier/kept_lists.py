@@ -25,6 +25,7 @@ class KeptLists:
 
     async def current(self) -> dict[Query, Sequence[ApiObject]]:
         """Return the lists that are still right. The caller adds those that it reads. Raises H9sError."""
+        # Ask whether anything but a Lease has changed since the lists were read.
         request = RevisionsRequest(
             after_revision=self._revision,
             filter=HistoryFilter(skipped_kinds=[key_of(Lease)]),
@@ -39,6 +40,7 @@ class KeptLists:
             return {}
         if page.revisions or page.more or page.revision < self._revision:
             self._lists = {}
+        # Changes of Leases were not asked for, so their lists are never kept.
         self._lists = {query: found for query, found in self._lists.items() if query.cls is not Lease}
         self._revision = page.revision
         return self._lists

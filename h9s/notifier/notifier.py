@@ -28,16 +28,18 @@ from h9s.notifier.observer import Observer
 from h9s.notifier.webhook import TIMEOUT_SECONDS, DeliveryError, Webhook, message, sentence
 from h9s.settings.table import Notifications
 
-#: The label `rules` of a server's notifier's Lease, which the first version lacks. Raise it in a release
-#: that changes what counts as a problem.
+#: The version of the rules for what counts as a problem. Raise it in a release that changes them. A server's
+#: notifier shows it in the label `rules` of its Lease; a Lease without that label means 1.
 RULES = 3
+#: The keys of the ConfigMap: the subjects whose alerts fire, and the notifier that is sending a message.
 _FIRING, _SENDER = "firing", "sender"
 #: After this many seconds, a notifier that has not finished its message counts as dead.
 _TAKE_OVER_SECONDS = 3 * TIMEOUT_SECONDS
 #: Alerts in one message. The others follow after the next look.
 _BATCH = 25
 #: The limits of the time between two looks, in seconds.
-_SHORTEST_INTERVAL, _LONGEST_INTERVAL = 0.5, 10.0
+_SHORTEST_INTERVAL = 0.5
+_LONGEST_INTERVAL = 10.0
 
 
 class Notifier:
@@ -67,10 +69,11 @@ class Notifier:
         self._on_server = on_server
         self._identity = f"{client.rng.getrandbits(64):016x}"
         self._tracker = AlertTracker(after=after)
-        #: A cluster that does not answer cannot store that.
+        #: The alert that the cluster does not answer is tracked in memory, because the ConfigMap cannot be
+        #: written then.
         self._cluster_tracker = AlertTracker(after=after)
         self._cluster_firing: set[Subject] = set()
-        #: Delivered, but not yet recorded in the ConfigMap.
+        #: The alerts that were delivered, but are not yet recorded in the ConfigMap.
         self._unrecorded: Sequence[Alert] = ()
         #: The version of the ConfigMap that names another sender, and when it was first seen.
         self._other_sender = ("", 0.0)
@@ -103,19 +106,24 @@ class Notifier:
         return ""
 
     async def _report_cluster(self, failure: str) -> None:
+        """Send or resolve the alert that the cluster does not answer. `failure` is "" if it answers."""
         seen = Observation({self._cluster: fault(failure, "")} if failure else {}, {self._cluster}, {CLUSTER})
         alerts = self._cluster_tracker.due(seen, firing=self._cluster_firing, now=self._now())
         if alerts:
             await self._deliver(alerts)
-            self._cluster_firing ^= {self._cluster}
+            self._cluster_firing = set() if self._cluster_firing else {self._cluster}
 
     async def _step(self) -> None:
+        """Look at the cluster. If alerts are due, become the sender, send them, and record that."""
         state = await self._read_state()
         if self._unrecorded:
             state = await self._record(state)
         alerts = await self._next_alerts(_firing(state))
-        if not alerts or self._another_sends(state) or (self._on_server and await self._older_runs()):
+        if not alerts or self._another_sends(state):
             return
+        if self._on_server and await self._older_runs():
+            return
+        # If another notifier has changed the ConfigMap since it was read, this update fails.
         state.data[_SENDER] = f"{self._identity} {self._client.clock.wall():.0f}"
         state = await self._client.update(state)
         try:
@@ -147,6 +155,7 @@ class Notifier:
         return state or await self._client.create(copy.deepcopy(self._empty_state))
 
     async def _record(self, state: config_pb2.ConfigMap) -> config_pb2.ConfigMap:
+        """Write the delivered alerts into the ConfigMap, and give up the role of the sender."""
         firing = _firing(state) | {alert.subject for alert in self._unrecorded}
         firing -= {alert.subject for alert in self._unrecorded if not alert.is_firing}
         state.data[_FIRING] = reported.to_text(firing)
@@ -157,6 +166,8 @@ class Notifier:
         return state
 
     def _another_sends(self, state: config_pb2.ConfigMap) -> bool:
+        """Return whether another notifier is sending. Its claim expires if the ConfigMap does not change for
+        `_TAKE_OVER_SECONDS`."""
         if _SENDER not in state.data or self._is_own(state):
             return False
         if self._other_sender[0] != state.metadata.resource_version:
@@ -167,8 +178,9 @@ class Notifier:
         """Return whether a server's notifier has older rules. It would resolve what only this one finds, and
         the two would contradict each other for as long as both run."""
         leases = await self._client.list(Lease, NAMESPACE, label_selector=f"{COMPONENT_LABEL}={NOTIFIER}")
+        older_rules = [str(number) for number in range(RULES)]
         return any(
-            each.metadata.labels.get("rules", "1") in map(str, range(RULES))
+            each.metadata.labels.get("rules", "1") in older_rules
             and self._client.clock.wall() < each.spec.renew_time.seconds + each.spec.lease_duration_seconds
             for each in leases.items
         )

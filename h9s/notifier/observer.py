@@ -1,4 +1,4 @@
-"""Looks for problems."""
+"""Reads the cluster's objects, servers and certificates, and returns the problems that they have now."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ _KINDS = (
 )
 #: How long one replica may take to list the certificates that it knows, in seconds.
 _REPLICA_SECONDS = 1.0
-#: How often they are asked while no certificate is near its end.
+#: How often the replicas are asked for these certificates while none is near its end.
 _CERTIFICATES_SECONDS = 120.0
 
 
@@ -83,7 +83,8 @@ class Observer:
                     Subject("Sync", "", f"{name}/{topic}"): it for topic, it in problems_of(each).items()
                 }
         found |= {server: verdict for server, verdict in servers.items() if verdict.is_unwell}
-        existing, kinds = {*map(subject_of, objects), *servers}, {*_KINDS, *(each.kind for each in servers)}
+        existing = {*map(subject_of, objects), *servers}
+        kinds = {*_KINDS, *(each.kind for each in servers)}
         if not self._namespace:
             certificates = await self._read_certificates(now)
             if certificates is not None:
@@ -107,7 +108,10 @@ class Observer:
         return self._certificates
 
     def _refused_kinds(self, reader: Reader) -> set[str]:
-        # Rules may also try all namespaces, and do without them.
+        """Return the kinds that the client may not list, and warn of each once. If a kind of workload is
+        among them, raise its error."""
+        # When one namespace is observed, a refused list of all namespaces does not count: the rules that try
+        # such a list can do without it.
         refused = {
             kind_of(query.cls): error
             for query, error in reader.refusals.items()

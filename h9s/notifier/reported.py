@@ -51,7 +51,8 @@ def fitting(alerts: Iterable[Alert], firing: Set[Subject]) -> list[Alert]:
 
     Only users and repositories can cause that many alerts, so those about nodes and the like always fit.
     """
-    size, found = len(to_text(firing).encode()), []
+    size = len(to_text(firing).encode())
+    found = []
     for alert in alerts:
         if alert.is_firing:
             needed = len(to_text([alert.subject]).encode())

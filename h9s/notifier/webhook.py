@@ -17,7 +17,9 @@ from h9s.notifier.alerts import CERTIFICATE, CLUSTER, Alert
 #: How long a webhook may take to answer, in seconds.
 TIMEOUT_SECONDS = 10.0
 #: In characters. Chats cut or refuse long messages.
-_LONGEST_CAUSE, _LONGEST_ANSWER = 400, 200
+_LONGEST_CAUSE = 400
+#: How many bytes of a webhook's error page are shown.
+_LONGEST_ANSWER = 200
 #: No chat takes such a name for markup. A dot is missing on purpose: it can make a name a link.
 _PLAIN = re.compile(r"[A-Za-z0-9 /-]*")
 #: What is said of a subject: when its alert fires, and when it is resolved.
@@ -60,7 +62,8 @@ def _quoted(text: str, quote: str) -> str:
 
 def message(alerts: Sequence[Alert], *, cluster: str) -> dict[str, Any]:
     """Return the JSON of a message: `text` for chats, `alerts` for programs."""
-    # Names and causes are the text of users. As code, with &, < and > escaped, it mentions and links nobody.
+    # Users choose names and causes. They are formatted as code, with &, < and > escaped, so that a chat
+    # cannot turn them into mentions or links.
     sender = _name(cluster, "`")
     lines = [html.escape(f"[{sender}] {sentence(alert, quote='`')}", quote=False) for alert in alerts]
     return {"text": "\n".join(lines), "cluster": cluster, "alerts": [_described(alert) for alert in alerts]}
@@ -89,7 +92,10 @@ class Webhook:
         if problem := url_problem(self._url):
             raise UsageError(f"--webhook {problem}")
         parts = urlsplit(self._url)
-        self.host = f"{parts.hostname}:{parts.port}" if parts.port else parts.hostname or ""
+        if parts.port:
+            self.host = f"{parts.hostname}:{parts.port}"
+        else:
+            self.host = parts.hostname or ""
         self._timeout = timeout
         self._secret = f"{parts.password or ''} {parts.path} {parts.query}"
 
@@ -103,7 +109,7 @@ class Webhook:
             ):
                 if answer.status // 100 != 2:
                     text = (await answer.content.read(_LONGEST_ANSWER)).decode(errors="replace")
-                    # Error pages often repeat the path.
+                    # Error pages often repeat the path, so mask each word that is in the URL's secret parts.
                     text = re.sub(r"\w{4,}", lambda word: "*" if word[0] in self._secret else word[0], text)
                     raise self._failure(f"answers {answer.status} {' '.join(text.split())}".rstrip())
         except TimeoutError as error:

@@ -12,12 +12,14 @@ import click
 from h9s.errors import H9sError
 
 F = TypeVar("F", bound=Callable[..., Any])
+#: The exit code that shells report for Ctrl-C: 128 + SIGINT.
+_EXIT_INTERRUPTED = 130
 
 
 def goes_on_despite(question: str, *, yes: bool) -> bool:
-    """Ask a person at a terminal whether to go on.
+    """Ask a person at a terminal whether to go on, unless `yes` is set.
 
-    Scripts go on, because they were written before there was a question.
+    Without a terminal the answer is yes, so that scripts which are older than the question keep working.
     """
     return yes or not _is_at_terminal() or click.confirm(question, err=True)
 
@@ -70,7 +72,7 @@ def run_command(command: click.Command, *, name: str, interrupted: str) -> int:
         return error.exit_code
     except click.Abort:
         print(interrupted, file=sys.stderr)
-        return 130
+        return _EXIT_INTERRUPTED
     except H9sError as error:
         _print_error(error.message)
         return error.exit_code

@@ -36,10 +36,10 @@ from h9s.programs.journal import with_priority
 
 logger = logging.getLogger(__name__)
 
-#: How often the garbage collector looks at young, middle and old objects. Python's default (700, 10,
-#: 10) makes a process with many small long-lived objects spend several percent of its time looking.
-#: Nothing else runs meanwhile, so each look is at few: of young and middle objects some 50,000 (30 ms). All
-#: objects of a large state take 0.3 s and more, and hardly any is ever found there: hours pass in between.
+#: How often the garbage collector collects its three generations. With Python's default (700, 10, 10), a
+#: process with many small long-lived objects spends several percent of its time on that. Nothing else runs
+#: during a collection, so the two young generations are kept to some 50,000 objects (30 ms). A full
+#: collection of a large state takes 0.3 s and more and hardly frees anything, so hours pass between two.
 _GC_THRESHOLDS = (10_000, 5, 2_000)
 
 #: How long one thread may keep the interpreter from another. gRPC hands calls over from a thread of its
@@ -49,7 +49,7 @@ _SWITCH_SECONDS = 0.00005
 
 _LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 
-#: A second signal does not wait any longer.
+#: The exit code after a second signal, which ends the process without waiting for its cleanup.
 _EXIT_INTERRUPTED = 130
 
 
@@ -185,6 +185,8 @@ async def _run_with_grpc(main: Callable[[], Coroutine[Any, Any, None]]) -> None:
 
 
 async def _supervise(main: Callable[[], Coroutine[Any, Any, None]], name: str) -> None:
+    """Run `main()` with the handlers for signals and for errors that nothing awaited. Raises _StoppedError if
+    a signal has ended it."""
     loop = asyncio.get_running_loop()
     fatal: list[BaseException] = []
     task = loop.create_task(_run_with_grpc(main), name=f"{name}-main")
@@ -275,9 +277,10 @@ NICE_HELP = (
     "The nice value of the process. With a higher value, it gets less CPU time when the machine is busy."
 )
 
-#: The kernel takes a session's value from processes without privileges only every tenth of a second, from all
-#: of them together: several are often started at once.
-_ATTEMPTS, _ATTEMPT_SECONDS = 20, 0.1
+#: The kernel accepts only one write to an autogroup every tenth of a second from all unprivileged processes
+#: together. Several daemons often start at once, so the write is retried.
+_AUTOGROUP_ATTEMPTS = 20
+_AUTOGROUP_ATTEMPT_SECONDS = 0.1
 
 
 def _switch_seconds() -> float:
@@ -286,11 +289,13 @@ def _switch_seconds() -> float:
     It is `_SWITCH_SECONDS`, or more on a machine so slow that threads would spend their time waking up: each
     one that waits for the interpreter wakes at this interval.
     """
-    costs, never = [], threading.Lock()
-    with never:
+    # Measure the CPU time that one wake-up costs, by waiting for a lock that is held already.
+    costs = []
+    held = threading.Lock()
+    with held:
         for _ in range(5):
             began = thread_seconds()
-            never.acquire(timeout=10 * _SWITCH_SECONDS)
+            held.acquire(timeout=10 * _SWITCH_SECONDS)
             costs.append(thread_seconds() - began)
     return 5 * min(costs) if min(costs) > _SWITCH_SECONDS else _SWITCH_SECONDS
 
@@ -312,20 +317,20 @@ def renice(nice: int, *, autogroup: Path = Path("/proc/self/autogroup")) -> None
         # It was started from a shell, say, whose session is not ours to slow down.
         return
     try:
-        _write(autogroup, str(nice))
+        _write_autogroup(autogroup, str(nice))
     except FileNotFoundError:
-        # This kernel has none.
+        # This kernel has no autogroups.
         return
     except OSError as error:
         logger.warning("the nice value %d has no effect relative to other sessions: %s", nice, error)
 
 
-def _write(autogroup: Path, value: str) -> None:
-    for left in reversed(range(_ATTEMPTS)):
+def _write_autogroup(autogroup: Path, value: str) -> None:
+    for left in reversed(range(_AUTOGROUP_ATTEMPTS)):
         try:
             autogroup.write_text(value)
             return
         except BlockingIOError:
             if not left:
                 raise
-            time.sleep(_ATTEMPT_SECONDS)
+            time.sleep(_AUTOGROUP_ATTEMPT_SECONDS)

@@ -73,7 +73,8 @@ def run_forked(work: Callable[[], R], *, seconds: float, memory_bytes: int, resu
 
 
 def internal_error(error: BaseException) -> InternalError:
-    """Return the error that names a bug by its place. The original's text may have a secret."""
+    """Return an error that names a bug by its file and line. It leaves out the text of the original error,
+    which may contain a secret."""
     place = traceback.extract_tb(error.__traceback__)[-1]
     return InternalError(
         f"internal error in h9s: {type(error).__name__} at {Path(place.filename).name}:{place.lineno}"
@@ -105,13 +106,16 @@ def _set_limits(seconds: float, memory_bytes: int) -> None:
     signal.setitimer(signal.ITIMER_PROF, seconds)
     signal.setitimer(signal.ITIMER_REAL, seconds * _PATIENCE)
     if sys.platform == "linux":
-        # The limit also counts what it shares with its parent.
+        # The kernel's limit also counts the memory that the child shares with its parent.
         most = memory_bytes + 1024 * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-        if not 0 <= resource.getrlimit(resource.RLIMIT_DATA)[0] < most:
+        # A negative limit means that there is none.
+        has_lower_limit = 0 <= resource.getrlimit(resource.RLIMIT_DATA)[0] < most
+        if not has_lower_limit:
             resource.setrlimit(resource.RLIMIT_DATA, (most, most))
 
 
 def _outcome(work: Callable[[], object]) -> bytes:
+    """Do the work, and return the pickled pair of its result and its error."""
     try:
         return pickle.dumps((work(), None))
     except MemoryError:

@@ -16,9 +16,12 @@ _SMALLEST_BLOCK_BYTES = 32
 _TRIM_SECONDS = 30.0
 #: Trimming a larger process could hold up its event loop for a tenth of a second.
 _LARGEST_TRIMMED_KIB = 200 * 1024
-#: A full garbage collection holds up the event loop. So it is rare in a process that has grown by more than
-#: `_MANY_BLOCKS` of Python's allocator.
-_COLLECT_SECONDS, _RARELY_SECONDS, _MANY_BLOCKS = 120.0, 6 * 3600.0, 200_000
+#: The time between two full garbage collections.
+_COLLECT_SECONDS = 120.0
+#: A full collection holds up the event loop. So this longer time applies to a process that has grown by more
+#: than `_MANY_BLOCKS` blocks of Python's allocator.
+_RARELY_SECONDS = 6 * 3600.0
+_MANY_BLOCKS = 200_000
 
 
 class _Statistics(ctypes.Structure):
@@ -34,7 +37,7 @@ def prepare_for_forks() -> None:
     # By default, each of gRPC's threads gets a heap of its own, which hardly ever shrinks.
     _LIBC.mallopt(_M_ARENA_MAX, 1)
     # Loading modules leaves small gaps in hundreds of pages. Each process would fill them, and so copy
-    # those pages.
+    # those pages. So the gaps are filled now, with blocks that are never freed.
     _LIBC.mallinfo.restype = _Statistics
     found = _LIBC.mallinfo()
     for _ in range((found.free - found.free_at_end) // _SMALLEST_BLOCK_BYTES):

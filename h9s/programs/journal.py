@@ -18,7 +18,8 @@ def with_priority(text: str, level: int) -> str:
 
 
 def _writes_to_journal() -> bool:
-    # Programs whose output goes elsewhere inherit the variable too, see systemd.exec(5).
+    # The variable alone proves nothing: programs whose output goes elsewhere inherit it too. So the device
+    # and inode in it are compared with those of standard error, see systemd.exec(5).
     if not (stream := os.environ.get("JOURNAL_STREAM")):
         return False
     found = os.fstat(2)

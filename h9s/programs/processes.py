@@ -18,6 +18,9 @@ from h9s.concurrency.waiting import becomes_true
 from h9s.files.durable import ORDINARY, replacing
 
 _LOG_LIMIT_BYTES = 16 << 20
+#: The positions of two fields of /proc/PID/stat, counted after the program's name.
+_STATE_FIELD = 0
+_START_TICKS_FIELD = 19
 
 
 @dataclass(frozen=True)
@@ -100,6 +103,7 @@ def start_detached(
             setsigdef=[signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGPIPE],
         )
     ticks = _start_ticks(pid)
+    # A process that has ended already gets a start time that no process has, so it never counts as alive.
     return ProcessRecord(pid=pid, start_ticks=-1 if ticks is None else ticks, boot_id=_boot_id())
 
 
@@ -150,9 +154,10 @@ def _start_ticks(pid: int) -> int | None:
         return None
     # The second field is the name of the program in parentheses, and may contain anything.
     fields = stat[stat.rindex(b")") + 2 :].split()
-    if fields[0] in (b"Z", b"X") and not _has_threads(pid):
+    is_zombie_or_dead = fields[_STATE_FIELD] in (b"Z", b"X")
+    if is_zombie_or_dead and not _has_threads(pid):
         return None
-    return int(fields[19])
+    return int(fields[_START_TICKS_FIELD])
 
 
 def _has_threads(pid: int) -> bool:

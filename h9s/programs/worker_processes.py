@@ -63,7 +63,8 @@ class WorkerProcesses:
         self._turns = _Turns(processes)
         self._idle_seconds = idle_seconds
         self._processes: set[_Process] = set()
-        #: With the timers that end them. The last one has the warmest caches.
+        #: The idle processes, with the timers that end them. The last one is used first, because its caches
+        #: are the warmest.
         self._idle: dict[_Process, asyncio.TimerHandle] = {}
         self._endings: set[asyncio.Future[int]] = set()
         self._closed = False
@@ -93,6 +94,8 @@ class WorkerProcesses:
         await asyncio.gather(*self._endings)
 
     async def _run(self, job: bytes, seconds: float, *, fresh: bool = False) -> Any:
+        """Run a job in a child, which is a new one if `fresh` is set. The child answers with a result and an
+        error. That error is None, an H9sError, a MemoryError, or the text of a bug's traceback."""
         process = self._process(fresh=fresh)
         is_first_job = not process.used
         try:
@@ -167,6 +170,7 @@ class _Turns:
         self._slow: set[str] = set()
 
     async def take(self, queue: str) -> None:
+        """Wait until a job of this queue may run. Call `give_back` when it has ended."""
         waiting = self._waiting.setdefault(queue, deque())
         if len(waiting) >= QUEUE_LENGTH:
             raise OverloadedError(f"{QUEUE_LENGTH} requests are already waiting for their checks ({queue})")
@@ -176,18 +180,24 @@ class _Turns:
         try:
             await turn
         except asyncio.CancelledError:
+            # The turn may have been granted just before the cancellation.
             if not turn.cancelled():
                 self.give_back(queue, slow=queue in self._slow)
             raise
 
     def give_back(self, queue: str, *, slow: bool) -> None:
+        """End the turn of a queue, and move the queue to the end of the rotation."""
         self._running.remove(queue)
-        (self._slow.add if slow else self._slow.discard)(queue)
+        if slow:
+            self._slow.add(queue)
+        else:
+            self._slow.discard(queue)
         if queue in self._waiting:
             self._waiting[queue] = self._waiting.pop(queue)
         self._grant()
 
     def _grant(self) -> None:
+        """Give the free processes to the first queues in the rotation that may run."""
         for queue, waiting in list(self._waiting.items()):
             if len(self._running) == self._processes:
                 return
@@ -261,9 +271,12 @@ def _serve() -> None:
     if sys.platform == "linux":
         import ctypes
 
-        # A child in the middle of a job would not notice the closed socket.
+        # Let the kernel kill this child when its parent ends. In the middle of a job, it would not notice the
+        # closed socket.
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL))
-        if not 0 <= resource.getrlimit(resource.RLIMIT_DATA)[0] < MEMORY_BYTES:
+        # A negative limit means that there is none.
+        has_lower_limit = 0 <= resource.getrlimit(resource.RLIMIT_DATA)[0] < MEMORY_BYTES
+        if not has_lower_limit:
             resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
     # Looking for garbage as often as by default takes a fifth of the time of imports and of large jobs.
     gc.set_threshold(50_000)

@@ -42,6 +42,7 @@ class Changes:
         self._errors: list[FieldError] = []
         if not isinstance(given, dict):
             raise InvalidError("expected a mapping of sections, as `howbectl cluster settings` prints it")
+        #: Whether the document is an edited copy of the printed settings, which have a version.
         self._is_printed = VERSION in given
         for name in given:
             with self._at(name):
@@ -50,6 +51,7 @@ class Changes:
                 elif name != VERSION:
                     _require_known(name, (*GROUPS, MACHINES, VERSION), "section")
                     self._change_section(GROUPS[name], _value(given, name))
+        # An outdated document is accepted if it changes nothing.
         if (self.lines or self._errors) and given.get(VERSION, found.version) != found.version:
             raise RefusedError(
                 "the settings have changed since this document was printed, so nothing was applied. Print"
@@ -82,6 +84,7 @@ class Changes:
                 )
 
     def _change_section(self, group: type[Group], given: Any) -> None:
+        """Compare one section of the document with its values in force, and record the changes."""
         place, section = group.place, group.section
         if place not in self.objects:
             raise InvalidError(f"{self._found.problems[section]}. To apply the rest, leave this section out")
@@ -89,6 +92,7 @@ class Changes:
         forbids_acme = group is Acme and given == {"allowed": False} and not self._is_printed
         if forbids_acme and not any(ACME_LABEL in each.metadata.labels for each in self.objects[place]):
             # A missing label is printed as false too, but only the label keeps servers from turning ACME on.
+            # So the old value is replaced by one that differs from false, which gets the label written.
             current = {"": Acme(cast("bool", None))}
         if given is None and place.is_optional:
             if current or section in self._found.problems:
@@ -107,8 +111,12 @@ class Changes:
     def _change_values(
         self, group: type[Group], given: dict[str, Any], old: Group | None, name: str = ""
     ) -> None:
-        path, errors = f"{group.section}.{name}".rstrip("."), len(self._errors)
-        before, values = old or group(), {}
+        """Apply one mapping of settings to the group's object. `old` is None if the group is off. `name` is
+        the object's name if the section has several objects."""
+        path = f"{group.section}.{name}".rstrip(".")
+        earlier_errors = len(self._errors)
+        before = old or group()
+        values = {}
         for key in given:
             with self._at(f"{path}.{key}"):
                 _require_known(key, group.fields, "setting")
@@ -119,7 +127,10 @@ class Changes:
                         "cannot be kept, because the stored section is invalid: set a value, or null"
                     )
                 values[field.attribute] = _new_value(field, given, before)
-        if len(self._errors) > errors or (new := group(**values)) == old:
+        if len(self._errors) > earlier_errors:
+            return
+        new = group(**values)
+        if new == old:
             return
         changed = [field for field in group.fields.values() if new[field] != before[field]]
         places.write(new, changed, self.objects[group.place], name)
@@ -164,6 +175,8 @@ def path_in_document(stored: Any, path: str) -> str:
 
 
 def _first_missing(given: Any, path: tuple[str, ...]) -> str:
+    """Return the path up to the first key that the document lacks. Return "" if it has the whole path, or
+    sets a part of it to null."""
     for depth, key in enumerate(path, 1):
         if key not in given:
             return ".".join(path[:depth])
@@ -176,6 +189,7 @@ def _new_value(field: Field, given: dict[str, Any], before: Group) -> Any:
     """Return the value that the document asks for. Raises InvalidError."""
     old = kept = before[field]
     written = _value(given, field.name) if field.name in given else shown(field, old)
+    # A stored credential must never go to a new address, or whoever edits the address could obtain it.
     if field.sent_to in given and old and given[field.sent_to] != getattr(before, field.sent_to):
         if written == shown(field, old):
             raise InvalidError(
@@ -218,6 +232,7 @@ def _is_word(value: Any) -> bool:
 
 
 def _merged_options(given: dict[str, Any], options: dict[str, str]) -> tuple[tuple[str, str], ...]:
+    """Apply the given options to the stored `options`. Null removes one, and `HIDDEN` keeps its value."""
     for key in given:
         _require_bare_key(key)
         name = key.replace("-", "_")
@@ -229,7 +244,8 @@ def _merged_options(given: dict[str, Any], options: dict[str, str]) -> tuple[tup
 
 
 def _value(given: dict[str, Any], key: str) -> Any:
-    # YAML reads nothing as null, but a script's empty variable or a file that was cut must remove nothing.
+    # YAML reads a key without a value as null, which would reset the setting. That must not happen because a
+    # script's variable is empty or a file was cut off, so null has to be written out.
     if given[key] is None and isinstance(given, MarkedDict) and not given.marks[key].text:
         raise InvalidError("has no value: set one, or null to reset it")
     return given[key]

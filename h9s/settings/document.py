@@ -20,7 +20,9 @@ from h9s.settings.places import from_message
 from h9s.settings.schema import HIDDEN, MAPPING, Field, Group, Place
 from h9s.settings.table import GROUPS, MachineDefaults
 
-VERSION, MACHINES = "version", "machines"
+#: The two keys of the document that are no groups of settings.
+VERSION = "version"
+MACHINES = "machines"
 MACHINES_ABOUT = "The settings in the local files of each server, and of each worker that runs the Ingress."
 MACHINES_STEP = "edit the file on that machine, and run `systemctl reload h9s` there"
 REQUIRED = "(required)"
@@ -40,7 +42,7 @@ class InForce:
     objects: Mapping[Place, list[Any]]
     #: By section, what `places.read` has returned.
     values: Mapping[str, Mapping[str, Group]]
-    #: Why the other sections are missing.
+    #: By section, why its values could not be read.
     problems: Mapping[str, str]
     machines: Sequence[MachineReport]
 
@@ -158,6 +160,7 @@ def _lines(section: Section) -> Iterator[str]:
 
 
 def _row_lines(rows: Sequence[Row]) -> Iterator[str]:
+    """Yield the rows as YAML. Parent keys are written only where they differ from the last row's."""
     last: tuple[str, ...] = ()
     for row in rows:
         for depth, key in enumerate(row.path[:-1]):
@@ -166,7 +169,8 @@ def _row_lines(rows: Sequence[Row]) -> Iterator[str]:
         text = yaml_text.dump({row.path[-1]: row.value}).removesuffix("\n")
         items = row.value if isinstance(row.value, list) else [row.value]
         if any(isinstance(it, str) and not it.isprintable() and not _PEM.fullmatch(it) for it in items):
-            # Other blocks may have empty lines or an end marker, which indenting them would spoil.
+            # Text with line breaks that is no PEM is quoted. As a YAML block it might have empty lines or an
+            # end marker, which indenting would spoil.
             quoted = yaml.safe_dump(row.value, default_style='"', default_flow_style=True, width=2**30)
             text = f"{row.path[-1]}: {quoted.rstrip()}"
         if row.is_fixed:

@@ -137,6 +137,7 @@ def _write_dns(values: table.AcmeDns, secret: Any) -> None:
             entries[field.key] = ",".join(values[field]) if field.type is LIST else str(values[field])
     secret.data.clear()
     secret.data.update({key: text.encode() for key, text in entries.items()})
+    # This raises InvalidError if the Secret could not be read back.
     _read_dns(secret)
 
 
@@ -147,6 +148,7 @@ def _default_class(place: Place, classes: Sequence[Any]) -> str:
         found = storage.default_class(classes)
     elif place.kind is IngressClass:
         marked = (each for each in classes if _is_marked(each))
+        # False sorts first, so the class of another controller wins over that of h9s.
         found = min(marked, key=lambda each: each.spec.controller == ingress_classes.CONTROLLER, default=None)
     else:
         found = priorities.default_class(classes)

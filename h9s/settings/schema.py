@@ -45,6 +45,7 @@ def _seconds(text: str) -> float:
 TEXT = Type("text")
 HOST = Type("a DNS name", lambda text: text.lower().removesuffix("."))
 NUMBER = Type("a whole number, 0 or more", _number)
+#: `index` raises the ValueError for any text other than these two.
 FLAG = Type("true or false", lambda text: bool(("false", "true").index(text)), lambda flag: str(flag).lower())
 DURATION = Type(
     "a duration such as 10m",
@@ -95,7 +96,8 @@ class Place(NamedTuple):
     namespace: str = ""
     #: In a typed object, the path of the message with the values.
     path: str = "spec"
-    #: Entries are taken exactly as they are and checked on every read. Changing them makes a new object.
+    #: Whether the object is immutable, so that a change makes a new one. Its entries are then read without
+    #: stripping spaces, and are checked on every read.
     immutable: bool = False
     allows_other_keys: bool = False
     #: An annotation that a change removes.
@@ -136,6 +138,7 @@ class Group:
     fields: ClassVar[dict[str, Field]]
 
     def __init_subclass__(cls, *, section: str, place: Place, command: str = "") -> None:
+        """Collect the subclass's `setting` attributes in `fields`, and make it a frozen dataclass."""
         cls.section, cls.place, cls.command, cls.fields = section, place, command, {}
         for attribute, field in list(vars(cls).items()):
             if isinstance(field, Field):

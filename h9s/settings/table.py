@@ -26,6 +26,7 @@ from h9s.syntax.addresses import is_ip
 from h9s.syntax.durations import DAY
 from h9s.syntax.names import dns_subdomain_problem
 
+#: What a user is told about a setting that is fixed when the cluster is founded.
 _FOUNDED = "it can be set only for a new cluster, with `network` in its first server's /etc/h9s/config.yaml"
 
 

@@ -21,18 +21,18 @@ def bounded_cache(entries: int) -> Callable[[F], F]:
     """
 
     def decorate(function: F) -> F:
-        given = 0
+        cached_bytes = 0
 
         @lru_cache(maxsize=entries)
         @wraps(function)
         def cached(*arguments: Any, **options: Any) -> Any:
-            nonlocal given
+            nonlocal cached_bytes
             result = function(*arguments, **options)
             size = sum(map(_size, (*arguments, *options.values(), result)))
-            given += size
-            if given > MAX_BYTES:
+            cached_bytes += size
+            if cached_bytes > MAX_BYTES:
                 cached.cache_clear()
-                given = size
+                cached_bytes = size
             return result
 
         return cast("F", cached)

@@ -37,6 +37,7 @@ class Indexes:
         return sum(last - first + 1 for first, last in self.ranges)
 
     def __contains__(self, index: int) -> bool:
+        # Find the last run that begins at or before the index.
         position = bisect_right(self.ranges, (index, float("inf"))) - 1
         return position >= 0 and index <= self.ranges[position][1]
 
@@ -48,12 +49,20 @@ class Indexes:
 
     def __and__(self, other: Indexes) -> Indexes:
         found = []
-        mine, theirs = deque(self.ranges), deque(other.ranges)
+        mine = deque(self.ranges)
+        theirs = deque(other.ranges)
         while mine and theirs:
-            first, last = max(mine[0][0], theirs[0][0]), min(mine[0][1], theirs[0][1])
+            my_first, my_last = mine[0]
+            their_first, their_last = theirs[0]
+            first = max(my_first, their_first)
+            last = min(my_last, their_last)
             if first <= last:
                 found.append((first, last))
-            (mine if mine[0][1] < theirs[0][1] else theirs).popleft()
+            # The run that ends first cannot overlap any later run of the other set.
+            if my_last < their_last:
+                mine.popleft()
+            else:
+                theirs.popleft()
         return Indexes(tuple(found))
 
     def __sub__(self, other: Indexes) -> Indexes:
@@ -63,10 +72,14 @@ class Indexes:
     def gaps(self, limit: int) -> Iterator[tuple[int, int]]:
         """Yield the runs of indexes below `limit` that are not in the set."""
         start = 0
-        for first, last in (*self.ranges, (limit, limit)):
-            if start < min(first, limit):
-                yield start, min(first, limit) - 1
+        for first, last in self.ranges:
+            if first >= limit:
+                break
+            if start < first:
+                yield start, first - 1
             start = last + 1
+        if start < limit:
+            yield start, limit - 1
 
     def missing(self, limit: int) -> Iterator[int]:
         """Yield the indexes below `limit` that are not in the set, ascending."""

@@ -32,8 +32,9 @@ _MACROS = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-#: Nothing is due before 1970 and after 2200: somewhere calendars end.
-_EARLIEST, _LATEST = 0, 7_258_118_400
+#: Nothing is due before 1970 or after 2200, so that dates stay within what `datetime` can hold.
+_EARLIEST = 0
+_LATEST = 7_258_118_400
 _EVERY = re.compile(r"@every\s+\+?((?:[0-9]{1,9}(?:\.[0-9]{0,9})?(?:h|ms|m|s|us|µs|ns))+)")
 _DURATION = re.compile(r"([0-9.]+)([a-zµ]+)")
 _SECONDS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-6, "ns": 1e-9}
@@ -43,7 +44,7 @@ _SECONDS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3, "us": 1e-6, "µs": 1e-
 class Schedule:
     """A valid schedule. All moments are in seconds since 1970."""
 
-    #: Five fields, or "" where it is an interval.
+    #: The five cron fields, or "" if the schedule is an interval.
     fields: str
     zone: tzinfo
     interval_seconds: int = 0
@@ -69,7 +70,8 @@ class Schedule:
 
     def latest(self, *, after: float, until: float) -> float | None:
         """Return the last time that is due after `after` and not after `until`, or None if there is none."""
-        after, until = max(after, _EARLIEST), min(until, _LATEST)
+        after = max(after, _EARLIEST)
+        until = min(until, _LATEST)
         if self.interval_seconds:
             count = int(until - after) // self.interval_seconds
             return int(after) + count * self.interval_seconds if count > 0 else None
@@ -83,7 +85,8 @@ class Schedule:
 
     def count(self, *, after: float, until: float, limit: int) -> int:
         """Return how often the schedule is due after `after` and not after `until`, but at most `limit`."""
-        after, until = max(after, _EARLIEST), min(until, _LATEST)
+        after = max(after, _EARLIEST)
+        until = min(until, _LATEST)
         if after >= until:
             return 0
         if self.interval_seconds:
@@ -130,7 +133,7 @@ class _Field(NamedTuple):
     """The values and names that one of the five cron fields allows."""
 
     name: str
-    #: `*` stands for these, and the last one ends `N/step`.
+    #: The values that `*` stands for. A term `N/step` runs up to the last of them.
     values: range
     #: The highest number that can be written.
     highest: int
@@ -163,6 +166,8 @@ def translated(fields: str) -> str:
 
 
 def _translated(text: str, field: _Field) -> str:
+    """Return one field as a list of its values, or as `*` if it allows all. Special days stay as they are,
+    and so does a leading star outside the day fields; see the module's docstring."""
     terms = [term for term in text.split(",") if term]
     if not terms:
         raise InvalidError(f"the {field.name} is missing")
@@ -184,6 +189,7 @@ def _translated(text: str, field: _Field) -> str:
 
 
 def _values(term: str, field: _Field) -> set[int]:
+    """Return the values that one term of a field stands for, such as `5`, `MON-FRI` or `*/15`."""
     match = _TERM.fullmatch(term)
     if match is None or (match["first"] == "*" and match["last"]):
         raise InvalidError(f"{term!r} is no {field.name}")

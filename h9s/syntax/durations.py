@@ -43,24 +43,26 @@ _PART = re.compile(r"(\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h|d)")
 def human_duration(seconds: float) -> str:
     """Format a duration for a table.
 
-    The clocks of two machines differ a little: up to a second in the future counts as now, more is
-    `<invalid>`.
+    The clocks of two machines differ a little. So less than two seconds in the future counts as now, and more
+    is `<invalid>`.
     """
     if seconds < 0:
         return "<invalid>" if seconds <= -2 else "0s"
     whole = int(seconds)
-    # Seconds are not shown from ten minutes on, so the rows of a large table share few texts.
+    # Seconds are not shown from ten minutes on. Dropping them here lets many rows share one cache entry.
     return _format(whole if whole < 10 * MINUTE else whole - whole % MINUTE)
 
 
 @lru_cache(maxsize=4096)
 def _format(whole: int) -> str:
     unit, smaller = next((unit, smaller) for limit, unit, smaller in _STEPS if whole < limit)
-    text = f"{whole // unit[0]}{unit[1]}"
+    unit_seconds, unit_letter = unit
+    text = f"{whole // unit_seconds}{unit_letter}"
     if smaller is not None:
-        rest = whole % unit[0] // smaller[0]
+        smaller_seconds, smaller_letter = smaller
+        rest = whole % unit_seconds // smaller_seconds
         if rest:
-            text += f"{rest}{smaller[1]}"
+            text += f"{rest}{smaller_letter}"
     return text
 
 

@@ -9,7 +9,8 @@ DEFAULT_REGISTRY = "docker.io"
 SANDBOX_REPOSITORY = "h9s/pause"
 SANDBOX_TAG = "1"
 SANDBOX_IMAGE = f"{SANDBOX_REPOSITORY}:{SANDBOX_TAG}"
-#: Far more than any engine takes. The pattern needs over 100 bytes for each character.
+#: Far longer than any engine accepts. There is a limit because matching the pattern needs over 100 bytes of
+#: memory for each character.
 MAX_NAME_LENGTH = 4096
 _COMPONENT = r"[a-z0-9]+(?:(?:\.|__?|-+)[a-z0-9]+)*"
 _REGISTRY = r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?|\[[0-9a-fA-F:]+\])(?::[0-9]+)?"
@@ -22,7 +23,7 @@ _REFERENCE = re.compile(
 def is_reference(image: str) -> bool:
     """Return whether the text is a valid image name.
 
-    Others must not be sent: the engine would read them as part of a path.
+    An invalid name must not be sent to the engine, which would read it as part of the request's path.
     """
     return len(image) <= MAX_NAME_LENGTH and _REFERENCE.fullmatch(image) is not None
 
@@ -34,7 +35,8 @@ def parse_reference(image: str) -> tuple[str, str, str]:
     head, slash, tail = repository.rpartition("/")
     name, _, tag = tail.partition(":")
     first = repository.partition("/")[0]
-    is_registry = "/" in repository and ("." in first or ":" in first or first == "localhost")
+    looks_like_host = "." in first or ":" in first or first == "localhost"
+    is_registry = "/" in repository and looks_like_host
     registry = first if is_registry else DEFAULT_REGISTRY
     return registry, head + slash + name, digest or tag or "latest"
 

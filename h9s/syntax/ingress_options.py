@@ -10,7 +10,8 @@ _MAX_RANGES = 10_000
 _UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30}
 #: What a mailto: URL can have without encoding.
 _EMAIL = re.compile(r"[A-Za-z0-9._+'=~-]{1,64}@[A-Za-z0-9-]{1,63}(\.[A-Za-z0-9-]{1,63})+")
-_MIN_HEADER_BYTES, _MAX_HEADER_BYTES = 16 << 10, 512 << 10
+_MIN_HEADER_BYTES = 16 << 10
+_MAX_HEADER_BYTES = 512 << 10
 
 
 def parse_size(text: str) -> int:
@@ -40,7 +41,8 @@ def parse_ranges(text: str) -> tuple[str, ...]:
     found = []
     for part in parts:
         try:
-            # Python accepts the name of an interface after "%"; HAProxy does not.
+            # Python accepts the name of an interface after "%", but HAProxy does not. The "?" makes Python
+            # refuse it too.
             found.append(str(ipaddress.ip_network(part.replace("%", "?"), strict=False)))
         except ValueError:
             raise ValueError(f"{part[:60]!r} is not an address or range") from None

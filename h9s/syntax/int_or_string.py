@@ -32,7 +32,7 @@ def resolve(value: meta_pb2.IntOrString, total: int, *, round_up: bool) -> int:
     if percent is None:
         raise InvalidError(f"expected a number or a percentage such as '25%', got {value.string_value!r}")
     hundredfold = percent * total
-    return -(-hundredfold // 100) if round_up else hundredfold // 100
+    return (hundredfold + 99) // 100 if round_up else hundredfold // 100
 
 
 def text(value: meta_pb2.IntOrString) -> str:

@@ -13,6 +13,7 @@ _DNS_LABEL = re.compile(_LABEL)
 _DNS_SUBDOMAIN = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 _QUALIFIED_NAME = re.compile(r"[A-Za-z0-9](?:[-A-Za-z0-9_.]*[A-Za-z0-9])?")
 _PORT_NAME = re.compile(r"(?=[-0-9]*[a-z])[a-z0-9]+(?:-[a-z0-9]+)*")
+#: Printable ASCII characters other than "=".
 _ENV_NAME = re.compile(r"[ -<>-~]+")
 
 #: The characters of random suffixes. No vowels, so that they form no words.

@@ -101,7 +101,8 @@ def format_millis(millis: int) -> str:
 def format_amount(resource: str, amount: Fraction) -> str:
     """Return an amount of a resource as it is usually written: bytes with a binary suffix, the rest
     decimal."""
-    if amount.denominator == 1 and ("memory" in resource or "storage" in resource or "pages" in resource):
+    counts_bytes = "memory" in resource or "storage" in resource or "pages" in resource
+    if counts_bytes and amount.denominator == 1:
         return _binary(amount.numerator)
     return _decimal(amount, _Format.DECIMAL)
 
@@ -141,6 +142,8 @@ def _binary(count: int) -> str:
 
 
 def _decimal(value: Fraction, form: _Format) -> str:
+    """Write the value with the largest decimal suffix or exponent that keeps it whole. It is first rounded
+    away from zero to billionths."""
     number = _ceiling(abs(value) * 10**9) * (1 if value >= 0 else -1)
     exponent = -9
     while number and number % 1000 == 0 and exponent < 18:

@@ -33,7 +33,9 @@ def typing_mistakes(a: str, b: str, limit: int) -> int:
     words (the optimal string alignment distance); any number above `limit` where there are more than that."""
     if abs(len(a) - len(b)) > limit:
         return limit + 1
-    # Only beginnings of nearly the same length are compared, so the time grows in proportion to the words.
+    # This fills the usual table of edit distances between prefixes, one row for each letter of `a`. `last`
+    # and `before` are the two previous rows. Only prefixes whose lengths differ by at most `limit` are
+    # compared, so the time grows in proportion to the length of the words.
     too_many = limit + 1
     before: dict[int, int] = {}
     last = {column: column for column in range(too_many)}

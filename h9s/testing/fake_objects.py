@@ -138,6 +138,8 @@ class FakeObjects:
         return api_pb2.Object(value=to_any(after), create_revision=self.revision, mod_revision=self.revision)
 
     def _decide(self, operation: api_pb2.Operation) -> tuple[Key, api_pb2.Object | None, ApiObject | None]:
+        """Return the key of an operation, the stored object, and the object to store. The last is None for a
+        deletion or a check."""
         verbs = api_pb2.Operation
         sent = from_any(operation.object) if operation.HasField("object") else None
         wanted = operation.key
@@ -163,6 +165,7 @@ class FakeObjects:
         return key, stored, _merged(operation, sent, from_object(stored))
 
     def _change(self, changed: dict[Key, tuple[api_pb2.Object | None, ApiObject | None]]) -> None:
+        """Store the changes as one revision. Each key has its object before and after; None means absent."""
         self.revision += 1
         response = api_pb2.WatchResponse(revision=self.revision)
         for key, (before, after) in changed.items():

@@ -46,6 +46,7 @@ from h9s.kubelet.runtime.observed import (
 )
 from h9s.kubelet.runtime.stats import ContainerStats
 
+#: The exit code of a program that SIGTERM has ended: 128 + 15.
 _TERMINATED = 143
 
 
@@ -77,13 +78,13 @@ class FakeRuntime:
         #: What containers use, by id.
         self.disk: dict[str, DiskUse] = {}
         self.samples: dict[str, ContainerSample] = {}
-        #: Who takes connections to a port, of any pod: called with the pod's end of each.
+        #: By port, for all pods: the function that accepts a connection. It gets the pod's end of the socket.
         self.listeners: dict[int, Callable[[socket.socket], object]] = {}
         #: What `unsupported` says.
         self.warnings: list[str] = []
         self.available = True
         self.engine = self
-        #: Whether nobody is told of changes.
+        #: If set, `events` reports no changes.
         self.is_mute = False
         #: Every operation that was done, in order, for assertions.
         self.operations: list[str] = []
@@ -261,7 +262,9 @@ class FakeRuntime:
         self._begin("logs")
         self._container(container_id)
         lines = self._output.get(container_id, [])
-        for line in lines if options.tail_lines is None else lines[-options.tail_lines :]:
+        if options.tail_lines is not None:
+            lines = lines[-options.tail_lines :]
+        for line in lines:
             yield line
 
     async def exec(self, container_id: str, options: ExecOptions) -> ExecSession:

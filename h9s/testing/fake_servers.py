@@ -26,29 +26,34 @@ class FakeServers:
         self.objects = FakeObjects()
         #: The leader, which followers name; "": there is none.
         self.leader = servers[0]
-        #: Servers that refuse connections; that never answer; that are stuck at an old revision.
+        #: The servers that refuse connections.
         self.down: set[str] = set()
+        #: The servers that never answer.
         self.hanging: set[str] = set()
+        #: The servers that are stuck at an old revision, with that revision.
         self.lagging: dict[str, int] = {}
         #: So many of the next commits are executed, but their answers are lost.
         self.lost_answers = 0
         #: Called before every request is served; may raise an H9sError.
         self.intercept: Callable[[str, str, Message], None] | None = None
-        #: (server, method) of every request that reached a server, and apart from them the health checks.
+        #: (server, method) of every request that reached a server, except health checks.
         self.requests: list[tuple[str, str]] = []
+        #: The server of every health check.
         self.health_checks: list[str] = []
+        #: The node of every ordinary heartbeat.
         self.heartbeats: list[str] = []
         #: The last messages of nodes, each with its reason: stopping or unhealthy.
         self.last_heartbeats: list[tuple[str, str]] = []
-        #: (server, name, revision) of every proxy's report; and the uids of pods that a proxy still sends
-        #: connections to.
+        #: (server, name, revision) of every report of a proxy.
         self.reports: list[tuple[str, str, int]] = []
+        #: The uids of the pods to which a proxy still sends connections.
         self.held_pods: set[str] = set()
         #: What the leader tells howbelets about proxies that do not report.
         self.proxy_lag_ms = 0
         #: The servers' clock, in milliseconds since 1970; request ids more than 10 minutes off are refused.
         #: 0: none are refused.
         self.time_ms = 0
+        #: By server: how often its connections were closed. A connection lives only while this number stays.
         self._generation: defaultdict[str, int] = defaultdict(int)
         self._changed = asyncio.Event()
 

@@ -52,7 +52,7 @@ class FakeCommitStream(Generic[Q, R]):
                     answer = await self._answers.get()
             except TimeoutError:
                 answer = None
-            await self._or_cancelled()
+            await self._wait_while_hanging()
             assert self._generation is not None
             self._api.check_connected(self._server, self._generation)
             if answer is not None:
@@ -64,10 +64,11 @@ class FakeCommitStream(Generic[Q, R]):
 
     async def _connect(self) -> None:
         if self._generation is None:
-            await self._or_cancelled()
+            await self._wait_while_hanging()
             self._generation = await self._api.reach(self._server)
 
-    async def _or_cancelled(self) -> None:
+    async def _wait_while_hanging(self) -> None:
+        """Wait until the server answers again. Raises UnavailableError if the call is cancelled."""
         while self._server in self._api.hanging and not self._cancelled:
             await self._api.wait_for_change()
         if self._cancelled:

@@ -1,4 +1,4 @@
-"""Network namespaces of a test's own: hosts without a machine. As root, with iproute2."""
+"""Network namespaces in which a test simulates several hosts. They need root and iproute2."""
 
 from __future__ import annotations
 

@@ -47,6 +47,7 @@ class VirtualTimeLoop(asyncio.BaseEventLoop):
         self._now = 0.0
         self._turns_at_once = 0
         self._clock_resolution = 1e-9
+        # The base class waits by calling `select` on its selector, so the method below replaces all waiting.
         self._selector = self
 
     def time(self) -> float:

@@ -21,7 +21,7 @@ from h9s.cel.library import (
 from h9s.cel.library.overloads import Overload
 from h9s.cel.values import no_overload
 
-#: For reading a string: `duration(text)`, `isCIDR(text)`.
+#: The extra cost of a function that parses a string, such as `duration(text)` or `isCIDR(text)`.
 _PARSING_UNITS = 10
 
 FUNCTIONS: dict[str, list[Overload]] = {}
@@ -49,16 +49,22 @@ def dispatcher(name: str) -> Callable[..., Any]:
 
 
 def _metered(overload: Overload) -> Callable[..., Any]:
+    """Return the overload's function in a form that takes the Budget first. Unless the overload charges the
+    Budget itself, it is charged for the length of its strings."""
     call = overload.call
     if overload.metered:
         return call
-    texts = [position for position, kind in enumerate(overload.parameters) if kind in (str, bytes)]
-    if not texts:
+    text_positions = [position for position, kind in enumerate(overload.parameters) if kind in (str, bytes)]
+    if not text_positions:
         return lambda _, *arguments: call(*arguments)
-    units = _PARSING_UNITS if overload.name.isidentifier() and overload.result is not str else 0
+    # A plain function, unlike a method or an operator, parses its string if it returns another type.
+    is_parser = overload.name.isidentifier() and overload.result is not str
+    units = _PARSING_UNITS if is_parser else 0
 
     def charged(budget: Budget, *arguments: Any) -> Any:
-        budget.charge(units + sum([len(arguments[position]) for position in texts]) // CHARACTERS_PER_UNIT)
+        budget.charge(
+            units + sum([len(arguments[position]) for position in text_positions]) // CHARACTERS_PER_UNIT
+        )
         return call(*arguments)
 
     return charged

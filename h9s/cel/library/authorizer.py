@@ -12,7 +12,7 @@ from h9s.cel.library.overloads import Overload
 from h9s.cel.values import TYPE_NAMES
 from h9s.syntax import names
 
-#: As in Kubernetes, where it allows an expression two checks.
+#: The cost of one check, as in Kubernetes. An expression can afford two.
 _CHECK_UNITS = 350_000
 
 
@@ -71,11 +71,14 @@ TYPE_NAMES.update(
 
 
 def _step(field: str, before: type[_Builder], after: type[_Builder]) -> Overload:
+    """Return the method of `before` that sets one field of the question, and returns an `after`."""
+
     def call(builder: _Builder, value: Any) -> _Builder:
         if field in ("path", "resource") and not value.strip():
             raise EvaluationError(f"{field} must not be empty")
         question = builder.question
         if before is Authorizer:
+            # A new chain begins, so the resource of the request no longer applies.
             question = Question(service_account=question.service_account)
         return after(builder.allows, replace(question, **{field: value}))
 

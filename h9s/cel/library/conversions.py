@@ -46,7 +46,8 @@ def _integer(text: str) -> int:
 def _truncated(number: float) -> int:
     """Cut off a number's fraction.
 
-    A double must be above the least int, because it may be a smaller number that was rounded.
+    The double -2**63 is refused although an int can hold it, because it may be a smaller number that was
+    rounded.
     """
     if not math.isfinite(number) or (type(number) is float and number <= -(2**63)):
         raise EvaluationError("integer overflow")

@@ -34,6 +34,9 @@ def _linear(name: str, parameters: tuple[type, ...], result: type, call: Callabl
 
 
 def _ordering(name: str, result: type, call: Callable[[list[Any]], Any]) -> Overload:
+    """Return a method that needs the order of a list's items. If it returns an item, which the `result`
+    `object` means, an empty list is an error."""
+
     def checked(budget: Budget, items: list[Any]) -> Any:
         check_comparable(name[1:], items, budget)
         if not items and result is object:
@@ -60,6 +63,7 @@ def _sum(items: list[Any]) -> Any:
         return sum(items)
     if kinds == {Duration}:
         return Duration(sum(item.nanoseconds for item in items))
+    # The error names each type once.
     raise no_overload("sum", *{type(item): item for item in items}.values())
 
 

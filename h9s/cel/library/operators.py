@@ -60,6 +60,7 @@ def _remainder(a: int, b: int) -> int:
 
 
 def _divide(a: float, b: float) -> float:
+    """Divide doubles. As in IEEE 754, a division by zero gives an infinity or NaN."""
     return a / b if b else a * math.copysign(math.inf, b)
 
 
@@ -100,7 +101,8 @@ def _integers(name: str, compute: Callable[[int, int], int]) -> Iterator[Overloa
     yield Overload(name, (UInt, UInt), UInt, lambda a, b: checked_uint(compute(a, b)))
 
 
-def _times(name: str, first: type, second: type, result: type) -> Overload:
+def _time_arithmetic(name: str, first: type, second: type, result: type) -> Overload:
+    """Return `+` or `-` for timestamps and durations."""
     sign = 1 if name == "+" else -1
     return Overload(name, (first, second), result, lambda a, b: result(a.nanoseconds + sign * b.nanoseconds))
 
@@ -140,12 +142,12 @@ OVERLOADS = [
     Overload("+", (str, str), str, operator.add),
     Overload("+", (bytes, bytes), bytes, operator.add),
     Overload("+", (list, list), list, _concatenate, metered=True),
-    _times("+", Timestamp, Duration, Timestamp),
-    _times("+", Duration, Timestamp, Timestamp),
-    _times("+", Duration, Duration, Duration),
-    _times("-", Timestamp, Duration, Timestamp),
-    _times("-", Timestamp, Timestamp, Duration),
-    _times("-", Duration, Duration, Duration),
+    _time_arithmetic("+", Timestamp, Duration, Timestamp),
+    _time_arithmetic("+", Duration, Timestamp, Timestamp),
+    _time_arithmetic("+", Duration, Duration, Duration),
+    _time_arithmetic("-", Timestamp, Duration, Timestamp),
+    _time_arithmetic("-", Timestamp, Timestamp, Duration),
+    _time_arithmetic("-", Duration, Duration, Duration),
     *_comparisons("<", operator.lt),
     *_comparisons("<=", operator.le),
     *_comparisons(">", operator.gt),

@@ -16,7 +16,7 @@ TYPE_NAMES[Fraction] = "kubernetes.Quantity"
 
 def _parse(text: str) -> Fraction:
     try:
-        # No quantity is as long, and the message repeats the text.
+        # Cut the text, because the error repeats it. No valid quantity is that long.
         return quantity.parse(text[:100])
     except InvalidError as error:
         raise EvaluationError(error.message) from None

@@ -24,8 +24,9 @@ _SPACE = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map
 _CLAUSE = re.compile(r"%(?:\.([0-9]{1,3}))?(.?)", re.DOTALL)
 #: What one call into RE2 costs.
 _MATCH_UNITS = 6
-#: The rates for compiling a pattern, and for failing to.
+#: Compiling a pattern costs one unit for so many instructions of RE2.
 _INSTRUCTIONS_PER_UNIT = 4
+#: What it costs to find out that a pattern is too large.
 _TOO_LARGE_UNITS = 600_000
 
 
@@ -44,7 +45,8 @@ def _substring(text: str, start: int, end: int | None = None) -> str:
 def _last_index_of(text: str, part: str, start: int | None = None) -> int:
     if start is not None:
         text = text[: _position(text, start) + len(part)]
-    # `rfind` can take the product of the lengths, `find` cannot.
+    # Search the reversed texts: the time of `rfind` can grow with the product of both lengths, and that of
+    # `find` cannot.
     found = text[::-1].find(part[::-1])
     return found if found < 0 else len(text) - len(part) - found
 
@@ -56,6 +58,8 @@ def _replace(budget: Budget, text: str, old: str, new: str, limit: int = -1) -> 
 
 
 def _split(text: str, separator: str, limit: int = -1) -> list[str]:
+    """Split as Go does: `limit` is the most parts, or negative for all. An empty separator splits the text
+    into characters."""
     if limit == 0:
         return []
     if separator:
@@ -72,6 +76,7 @@ def _join(budget: Budget, items: list[Any], separator: str = "") -> str:
 
 
 def _pattern(budget: Budget, text: str, pattern: str) -> Pattern:
+    """Return the compiled pattern, and charge for compiling it and for matching it against the text."""
     budget.charge(_MATCH_UNITS)
     # As in Kubernetes. At worst, each part of the pattern looks at each character.
     budget.charge_text(len(text) * max(1, len(pattern) // 4) + len(pattern))
@@ -135,7 +140,9 @@ def _formatted(budget: Budget, verb: str, precision: int, value: Any) -> str:
     kind = type(value)
     if verb == "s":
         return _shown(budget, value, nested=False)
-    if verb in ("d", "b", "o", "x", "X") and (kind in (int, UInt) or (kind is bool and verb == "b")):
+    if verb in ("d", "b", "o", "x", "X") and kind in (int, UInt):
+        return format(int(value), verb)
+    if verb == "b" and kind is bool:
         return format(int(value), verb)
     if verb in ("x", "X") and kind in (str, bytes):
         digits: str = (value.encode() if kind is str else value).hex()
@@ -156,8 +163,10 @@ def _shown(budget: Budget, value: Any, *, nested: bool = True) -> str:
         return f"{{{', '.join(entries)}}}"
     if kind in (str, bytes):
         budget.charge_text(len(value))
-        text = value if kind is str else value.decode(errors="replace")
-        return f"{'b' if kind is bytes else ''}{_quote(text)}" if nested else text
+        text: str = value if kind is str else value.decode(errors="replace")
+        if not nested:
+            return text
+        return f"b{_quote(text)}" if kind is bytes else _quote(text)
     if kind in (Timestamp, Duration):
         return f'{kind.__name__.lower()}("{value}")' if nested else str(value)
     if kind is float:

@@ -22,7 +22,8 @@ class Version:
     minor: int
     patch: int
     is_release: bool
-    #: (1, 0, word) or (0, length, digits): numbers come before words.
+    #: A sort key for each identifier: (0, length, digits) for a number, and (1, 0, word) for a word. So
+    #: numbers come before words, and compare by their value.
     prerelease: tuple[tuple[int, int, str], ...]
 
 

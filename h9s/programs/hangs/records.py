@@ -79,7 +79,8 @@ class HangRecords:
         for path in self._folder.glob("*.json"):
             try:
                 fields = json.loads(path.read_bytes())
-                trouble, components = Trouble(fields["trouble"]), tuple(fields["components"])
+                trouble = Trouble(fields["trouble"])
+                components = tuple(fields["components"])
                 hangs.append(Hang(fields["process"], trouble, fields["time"], components))
             except FileNotFoundError:
                 # The process has just recovered.

@@ -19,7 +19,8 @@ STACKS_SIGNAL = signal.SIGUSR2
 STACKS_SECONDS = 0.5
 #: These real-time signals stop a daemon's event loop, and let it turn again. If both arrive together, Python
 #: handles them in the order of their numbers.
-HANG_SIGNAL, RESUME_SIGNAL = 40, 41
+HANG_SIGNAL = 40
+RESUME_SIGNAL = 41
 
 _STANDARD_ERROR = 2
 _POLL_SECONDS = 0.1
@@ -49,7 +50,7 @@ def hang_on_signal(loop: asyncio.AbstractEventLoop) -> None:
         nonlocal is_wanted
         is_wanted = False
 
-    # These are not handlers of the loop, which could not run the second one.
+    # These are not handlers of the event loop, because a blocked loop could not handle `RESUME_SIGNAL`.
     signal.signal(RESUME_SIGNAL, resume)
     signal.signal(HANG_SIGNAL, hang)
 

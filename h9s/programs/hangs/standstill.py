@@ -32,7 +32,8 @@ BLOCKED_SECONDS = 6.0
 
 
 class Limits(NamedTuple):
-    """The seconds for which an event loop may wait or compute. Half of each counts as much as all of one."""
+    """The seconds for which an event loop may wait or compute without a beat. The shares add up: half of each
+    limit is a hang too."""
 
     waiting: float
     computing: float

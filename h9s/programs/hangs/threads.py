@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 #: The positions of these fields after the program's name; see proc_pid_stat(5).
-_STATE, _USER_TICKS, _SYSTEM_TICKS = 0, 11, 12
+_STATE = 0
+_USER_TICKS = 11
+_SYSTEM_TICKS = 12
 
 
 @dataclass(frozen=True)
@@ -17,7 +19,7 @@ class Activity:
 
     #: The first thread, which has the event loop, runs or waits for a CPU.
     is_loop_runnable: bool = False
-    #: Any thread does.
+    #: Any thread runs or waits for a CPU.
     is_runnable: bool = False
     #: A thread sleeps in the kernel and cannot be interrupted. It waits for a disk, for swap, or for a file
     #: server.
@@ -28,7 +30,8 @@ class Activity:
 
 def read_activity(pids: Iterable[int], *, proc: Path = Path("/proc")) -> Activity:
     """Return what the threads of these processes are doing. Those that have ended are left out."""
-    states, loop_states = set(), set()
+    states = set()
+    loop_states = set()
     loop_ticks = 0
     for pid in pids:
         for thread, fields in _read_threads(proc / str(pid) / "task").items():

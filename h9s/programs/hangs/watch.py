@@ -15,6 +15,7 @@ logger = logging.getLogger(__name__)
 #: A start consists of a few long steps, with at most one beat between two of them. It is over when the loop
 #: has turned this often.
 STARTING_BEATS = 5
+#: A process is suspect once its event loop has waited or computed for so long without a beat.
 _SUSPECT_SECONDS = 0.5
 
 
@@ -51,7 +52,7 @@ class HangWatch:
         #: this does not change any more.
         self.hang: Hang | None = None
         if records is not None:
-            # An earlier watcher may have ended before it could do that.
+            # An earlier watcher may have ended before it could withdraw its record of a standstill.
             records.withdraw(process)
 
     @property

@@ -324,7 +324,8 @@ def test_a_pattern_is_charged_for_its_compilation_once():
 
 
 def test_a_pattern_that_is_too_large_is_not_tried_again_and_again(monkeypatch):
-    monkeypatch.setattr(patterns, "_MEMORY_BYTES", (1000, 2000))
+    monkeypatch.setattr(patterns, "_USUAL_MEMORY_BYTES", 1000)
+    monkeypatch.setattr(patterns, "_MOST_MEMORY_BYTES", 2000)
     with pytest.raises(cel.EvaluationError, match="pattern too large"):
         evaluate("''.matches(self)", self="x{999}")
     with pytest.raises(cel.CostError):
