@@ -16,9 +16,9 @@ T = TypeVar("T")
 def value_of(pod: core_pb2.Pod, container: core_pb2.Container, annotation: str) -> str:
     """Return the value of an annotation for one container, or "".
 
-    The value for the whole pod applies only to `spec.containers`, because the image of a helper may lack a
-    user's name. An init container may have a value of its own. A container that is added for debugging has
-    none.
+    The value for the whole pod applies only to `spec.containers`, because an init container's image may lack
+    what the value names, such as a user. An init container may have a value of its own. A container that is
+    added for debugging has none.
     """
     annotations = pod.metadata.annotations
     if not annotations or any(each.name == container.name for each in pod.spec.ephemeral_containers):

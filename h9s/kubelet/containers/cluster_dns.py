@@ -22,6 +22,7 @@ from h9s.kubelet.containers.etc_files import ClusterNames
 
 logger = logging.getLogger(__name__)
 
+#: The seconds between two probes while pods wait for the DNS, and after they have stopped waiting.
 _FIRST_PAUSE = 0.1
 _LATER_PAUSE = 2.0
 _ANSWER_SECONDS = 0.5
@@ -76,7 +77,7 @@ class ClusterNamesWatch:
         self._timeout_seconds = timeout_seconds
         self._probe = probe
         self._settled = asyncio.Event()
-        self._is_there = mark.exists()
+        self._has_answered = mark.exists()
 
     @property
     def current(self) -> ClusterNames:
@@ -84,11 +85,11 @@ class ClusterNamesWatch:
         spec = self._network.spec
         if spec is None:
             return ClusterNames()
-        return ClusterNames(spec.cluster_domain, spec.dns_address if self._is_there else "")
+        return ClusterNames(spec.cluster_domain, spec.dns_address if self._has_answered else "")
 
     async def settled(self) -> ClusterNames:
         """Wait until the DNS answers, or has had enough time to start."""
-        if not self._is_there:
+        if not self._has_answered:
             await self._settled.wait()
         return self.current
 
@@ -102,11 +103,11 @@ class ClusterNamesWatch:
 
     async def _look(self) -> None:
         pause = _FIRST_PAUSE
-        while not self._is_there:
+        while not self._has_answered:
             spec = self._network.spec
             if spec is not None and spec.dns_address:
                 if await asyncio.to_thread(self._probe, spec.dns_address, spec.cluster_domain):
-                    self._is_there = True
+                    self._has_answered = True
                     self._remember()
                     break
             elif self._network.answered.is_set():

@@ -38,14 +38,14 @@ def identity(pod: core_pb2.Pod) -> PodIdentity:
 
 def grace_seconds(pod: core_pb2.Pod) -> int:
     """Return the grace period of the pod's containers: that of its deletion, or else the one in its spec."""
-    own = _DEFAULT_GRACE_SECONDS
+    of_spec = _DEFAULT_GRACE_SECONDS
     if pod.spec.HasField("termination_grace_period_seconds"):
-        own = pod.spec.termination_grace_period_seconds
+        of_spec = pod.spec.termination_grace_period_seconds
     if not pod.metadata.HasField("deletion_grace_period_seconds"):
-        return own
+        return of_spec
     # The apiserver turns a period of 0 into 1, only so that the pod stays until its node confirms the end.
-    asked = pod.metadata.deletion_grace_period_seconds
-    return 0 if (own, asked) == (0, 1) else asked
+    of_deletion = pod.metadata.deletion_grace_period_seconds
+    return 0 if (of_spec, of_deletion) == (0, 1) else of_deletion
 
 
 def spec_hash(container: core_pb2.Container) -> str:
@@ -71,8 +71,8 @@ def _pod_size(pod: core_pb2.Pod) -> Size | None:
 
 
 def _within(own: int, of_pod: int) -> int:
-    """Return the lower of a container's limit and its pod's, where 0 means no limit. The container needs it
-    as its own, because programs that size themselves see only that."""
+    """Return the lower of a container's limit and its pod's, where 0 means no limit. The pod's limit is set
+    on the container too, because programs that adapt to their limits see only the container's."""
     if own and of_pod:
         return min(own, of_pod)
     return own or of_pod
@@ -136,7 +136,8 @@ def container_config(
         )
     try:
         extras = extras_of(pod, container)
-        size, of_pod = size_of(container.resources), size_of(pod.spec.resources)
+        size = size_of(container.resources)
+        of_pod = size_of(pod.spec.resources)
         memory_request = _memory_request(pod, container)
     except InvalidError as error:
         raise ContainerConfigError(f"container {container.name}: {error.message}") from error

@@ -60,33 +60,35 @@ def environment(
 ) -> Environment:
     """Return all declared variables, and those of `services` that are not overridden. Raises
     ContainerConfigError if a referenced object does not exist and is not optional."""
-    seen = core_pb2.Pod()
-    seen.CopyFrom(pod)
-    seen.status.pod_ip, seen.status.host_ip = pod_ip, host_ip
+    pod_with_addresses = core_pb2.Pod()
+    pod_with_addresses.CopyFrom(pod)
+    pod_with_addresses.status.pod_ip, pod_with_addresses.status.host_ip = pod_ip, host_ip
     env = dict(services)
-    unusable: list[str] = []
+    invalid_names: list[str] = []
     for source in container.env_from:
         for key, value in _all_values(source, referenced):
             name = source.prefix + key
             if _is_variable_name(name):
                 env[name] = value
             else:
-                unusable.append(name)
+                invalid_names.append(name)
     for variable in container.env:
         if not variable.HasField("value_from"):
             env[variable.name] = expand(variable.value, env)
             continue
         try:
-            found = _value(variable.value_from, seen, container, referenced, allocatable)
+            found = _value(variable.value_from, pod_with_addresses, container, referenced, allocatable)
         except InvalidError as error:
             raise ContainerConfigError(f"container {container.name}: {error.message}") from error
         if found is not None:
             env[variable.name] = found
     if broken := sorted(name for name, value in env.items() if "\0" in value):
         raise ContainerConfigError(f"container {container.name}: the value of {broken[0]!r} has a NUL in it")
-    if not unusable:
+    if not invalid_names:
         return Environment(env)
-    message = f"container {container.name}: no variables can have these names: {', '.join(sorted(unusable))}"
+    message = (
+        f"container {container.name}: no variables can have these names: {', '.join(sorted(invalid_names))}"
+    )
     return Environment(env, (PodWarning("InvalidVariableNames", message),))
 
 
@@ -143,15 +145,17 @@ def _value(
 def _entry(
     kind: str,
     wanted: core_pb2.ConfigMapKeySelector | core_pb2.SecretKeySelector,
-    held: Mapping[str, V] | None,
+    data: Mapping[str, V] | None,
 ) -> V | None:
-    if held is None:
+    """Return the wanted key's value in an object's `data`, which is None if the object does not exist. A
+    missing object or key gives None if the reference is optional, and else raises ContainerConfigError."""
+    if data is None:
         _require_optional(kind, wanted)
         return None
-    if wanted.key not in held:
+    if wanted.key not in data:
         _require_optional(kind, wanted, wanted.key)
         return None
-    return held[wanted.key]
+    return data[wanted.key]
 
 
 def _require_optional(
@@ -204,8 +208,8 @@ API_SERVICE = ("default", "kubernetes")
 
 
 def service_variables(pod: core_pb2.Pod, services: Iterable[services_pb2.Service]) -> dict[str, str]:
-    """Return the variables for the Services that a container of the pod can use. `services`: at least those
-    of its namespace, and the API's."""
+    """Return the variables for the Services that a container of the pod can use. `services` must include
+    those of the pod's namespace, and the API's own."""
     is_linked = not pod.spec.HasField("enable_service_links") or pod.spec.enable_service_links
     chosen: dict[str, services_pb2.Service] = {}
     for service in services:
@@ -229,19 +233,19 @@ def _has_address(service: services_pb2.Service) -> bool:
 
 def _of_service(service: services_pb2.Service) -> dict[str, str]:
     prefix, host, ports = _variable(service.metadata.name), service.spec.cluster_ip, service.spec.ports
-    found = {f"{prefix}_SERVICE_HOST": host, f"{prefix}_SERVICE_PORT": str(ports[0].port)}
+    variables = {f"{prefix}_SERVICE_HOST": host, f"{prefix}_SERVICE_PORT": str(ports[0].port)}
     for port in ports:
         if port.name:
-            found[f"{prefix}_SERVICE_PORT_{_variable(port.name)}"] = str(port.port)
-    found[f"{prefix}_PORT"] = _url(host, ports[0])
+            variables[f"{prefix}_SERVICE_PORT_{_variable(port.name)}"] = str(port.port)
+    variables[f"{prefix}_PORT"] = _url(host, ports[0])
     for port in ports:
         protocol = port.protocol or "TCP"
         link = f"{prefix}_PORT_{port.port}_{protocol.upper()}"
-        found[link] = _url(host, port)
-        found[f"{link}_PROTO"] = protocol.lower()
-        found[f"{link}_PORT"] = str(port.port)
-        found[f"{link}_ADDR"] = host
-    return found
+        variables[link] = _url(host, port)
+        variables[f"{link}_PROTO"] = protocol.lower()
+        variables[f"{link}_PORT"] = str(port.port)
+        variables[f"{link}_ADDR"] = host
+    return variables
 
 
 def _url(host: str, port: services_pb2.ServicePort) -> str:

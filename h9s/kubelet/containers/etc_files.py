@@ -52,27 +52,23 @@ NO_NAMES = ClusterNames()
 def files(
     pod: core_pb2.Pod, *, pod_ip: str, names: ClusterNames = NO_NAMES, connected: bool = False
 ) -> dict[str, str]:
-    """Return the generated files, by path; the runtime provides those that are missing here. `connected` is
-    the howbelet connects pods that have their own network, and has to provide both files. Raises OSError,
-    InvalidError."""
-    found = {}
+    """Return the generated files, by path. The runtime provides those that are missing here. `connected` says
+    that the howbelet, and not the runtime, connects pods to the network. It then has to provide both files
+    for each pod that has its own network. Raises OSError, InvalidError."""
+    contents = {}
     connected = connected and not pod.spec.host_network
     gateway_names = annotated.gateway_names(pod)
     if connected or pod.spec.host_aliases or pod.spec.subdomain or gateway_names:
         machine = _read(HOSTS) if pod.spec.host_network else ""
-        found[HOSTS] = hosts(pod, pod_ip=pod_ip, machine=machine, domain=names.domain)
+        contents[HOSTS] = hosts(pod, pod_ip=pod_ip, machine=machine, domain=names.domain)
     if gateway_names:
-        found[HOSTS] += "\t".join([_machine_address(pod_ip), *gateway_names]) + "\n"
-    if (
-        pod.spec.dns_policy == "None"
-        or pod.spec.HasField("dns_config")
-        or (names.server and asks_cluster(pod))
-        or connected
-        or annotated.name_servers(pod)
-    ):
+        contents[HOSTS] += "\t".join([_machine_address(pod_ip), *gateway_names]) + "\n"
+    has_own_dns_settings = pod.spec.dns_policy == "None" or pod.spec.HasField("dns_config")
+    uses_cluster_dns = bool(names.server) and asks_cluster(pod)
+    if has_own_dns_settings or uses_cluster_dns or connected or annotated.name_servers(pod):
         machine = "" if pod.spec.dns_policy == "None" else machine_resolver(pod)
-        found[RESOLV_CONF] = resolv_conf(pod, machine=machine, names=names)
-    return found
+        contents[RESOLV_CONF] = resolv_conf(pod, machine=machine, names=names)
+    return contents
 
 
 def asks_cluster(pod: core_pb2.Pod) -> bool:
@@ -151,6 +147,7 @@ def resolv_conf(pod: core_pb2.Pod, *, machine: str, names: ClusterNames = NO_NAM
 def _machine_address(pod_ip: str) -> str:
     """Return the host's address towards the pod, which is that of its bridge. The node's own address would
     not do, since it may be a loopback address."""
+    # The port does not matter: only the route is looked up.
     return source_towards(pod_ip or "127.0.0.1", 9)
 
 

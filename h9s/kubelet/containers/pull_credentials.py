@@ -32,7 +32,7 @@ def logins_of(secret: config_pb2.Secret) -> list[Login]:
             found = found["auths"]
         return [Login(_registry(url), _settings(entry)) for url, entry in found.items()]
     except (ValueError, KeyError, TypeError, AttributeError, binascii.Error):
-        # The original error may contain the secret.
+        # The original error is dropped, because it may contain the secret.
         raise InvalidError(f"key {key!r} of secret {name!r} is not a Docker configuration") from None
 
 
@@ -40,7 +40,8 @@ def matching(image: str, logins: Iterable[Login]) -> list[Login]:
     """Return the logins for this image, the most specific one first."""
     repository = image.partition("@")[0]
     head, _, path = repository.partition("/")
-    names_registry = bool(path) and ("." in head or ":" in head or head == "localhost")
+    looks_like_host = "." in head or ":" in head or head == "localhost"
+    names_registry = bool(path) and looks_like_host
     host, path = (head, path) if names_registry else (_DEFAULT_REGISTRIES[0], repository)
     hosts = _DEFAULT_REGISTRIES if host in _DEFAULT_REGISTRIES else (host,)
     found = [login for login in logins if any(_matches(login.registry, one, path) for one in hosts)]
@@ -51,7 +52,8 @@ def _matches(pattern: str, host: str, path: str) -> bool:
     wanted_host, _, wanted_path = pattern.partition("/")
     wanted_name, _, wanted_port = wanted_host.partition(":")
     name, _, port = host.partition(":")
-    wanted_parts, parts = wanted_name.split("."), name.split(".")
+    wanted_parts = wanted_name.split(".")
+    parts = name.split(".")
     return (
         wanted_port == port
         and len(wanted_parts) == len(parts)
@@ -67,7 +69,8 @@ def _registry(url: str) -> str:
 
 
 def _settings(entry: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
-    user, password = str(entry.get("username", "")), str(entry.get("password", ""))
+    user = str(entry.get("username", ""))
+    password = str(entry.get("password", ""))
     if entry.get("auth") and not (user or password):
         user, _, password = base64.b64decode(entry["auth"]).decode().strip("\0").partition(":")
     settings = {"username": user, "password": password, "email": str(entry.get("email", ""))}

@@ -48,7 +48,7 @@ def resource_value(
         amount = quantity.parse(pod.spec.resources.limits[resource])
     else:
         amount = _of_node(resource, allocatable)
-    # Kubernetes counts cpu in thousandths before it divides, so that 0.5 of a divisor of 1 is 1.
+    # The result is rounded up, as in Kubernetes: half a CPU with a divisor of 1 gives 1.
     divisor = quantity.parse(selector.divisor or "1") or Fraction(1)
     return str(math.ceil(amount / divisor))
 

@@ -52,7 +52,7 @@ def non_root_problem(security: Security, image_user: str) -> str:
     is_number = user.isascii() and user.isdecimal()
     if not user or (is_number and not user.strip("0")):
         return "runAsNonRoot is set, and the image runs as root"
-    # Docker looks up a number that is too large for it as a name.
+    # Docker treats a number that is too large for a user id as a name, which may stand for root.
     if not is_number or len(user) > _MAX_ID_DIGITS or int(user) >= 2**31:
         return (
             f"runAsNonRoot is set, and the image names its user ({user}) without a number: it may be root. "

@@ -1,7 +1,8 @@
 """Keeps the values of Secrets out of the reason why a container cannot start. The functions are pure.
 
-A runtime quotes the program that it cannot run, in its own way of escaping. Whoever may see the pod or its
-events would read that, so the whole reason is left out if the program's name may come from a Secret.
+A runtime's error quotes the program that it cannot run, and whoever may see the pod or its events can read
+that. The name cannot be cut out reliably, because each runtime escapes it in its own way. So the whole reason
+is left out if the program's name may come from a Secret.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ def _has_secret(text: str, container: Container) -> bool:
     has_whole_secret = any(source.HasField("secret_ref") for source in container.env_from)
 
     def refers_to_secret(value: str) -> bool:
+        # A variable that `env` has not defined so far may come from a Secret in `envFrom`.
         return any(is_secret.get(name, has_whole_secret) for name in names_in(value))
 
     for variable in container.env:

@@ -30,15 +30,15 @@ class Device(NamedTuple):
 
 def positions(pod: core_pb2.Pod, resource: str) -> dict[str, range]:
     """Return the positions of each container's devices among those of the pod, by the container's name."""
-    found, taken = {}, 0
+    by_container, taken = {}, 0
     for container in pod.spec.init_containers:
-        found[container.name] = range(taken, taken + _count(container, resource))
+        by_container[container.name] = range(taken, taken + _count(container, resource))
         if container.restart_policy == "Always":
-            taken = found[container.name].stop
+            taken = by_container[container.name].stop
     for container in pod.spec.containers:
-        found[container.name] = range(taken, taken + _count(container, resource))
-        taken = found[container.name].stop
-    return found
+        by_container[container.name] = range(taken, taken + _count(container, resource))
+        taken = by_container[container.name].stop
+    return by_container
 
 
 def assign(
@@ -55,14 +55,14 @@ def assign(
     kept = {position: device for position, device in enumerate(held) if position not in needed}
     taken = {*busy, *(device.identity for device in kept.values())}
     names = {device.name for device in kept.values()}
-    free = {one.name: one for one in present if one.identity not in taken and one.name not in names}
+    free_by_name = {one.name: one for one in present if one.identity not in taken and one.name not in names}
     for position, device in enumerate(held):
-        if position in needed and device.name in free:
-            kept[position] = free.pop(device.name)
+        if position in needed and device.name in free_by_name:
+            kept[position] = free_by_name.pop(device.name)
     empty = [position for position in range(count) if position not in kept]
-    if len(empty) > len(free):
+    if len(empty) > len(free_by_name):
         return None
-    kept.update(zip(empty, free.values(), strict=False))
+    kept.update(zip(empty, free_by_name.values(), strict=False))
     return [kept[position] for position in range(count)]
 
 

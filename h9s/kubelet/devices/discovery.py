@@ -24,7 +24,7 @@ def find_device_files(patterns: Sequence[DevicePattern]) -> tuple[dict[str, list
     lead to belongs to the first. The call blocks."""
     found: dict[str, list[Device]] = {resource: [] for resource, _ in patterns}
     seen: set[str] = set()
-    others: set[str] = set()
+    not_devices: set[str] = set()
     for resource, pattern in patterns:
         for path in sorted(glob.glob(pattern)):
             real = os.path.realpath(path)
@@ -34,12 +34,12 @@ def find_device_files(patterns: Sequence[DevicePattern]) -> tuple[dict[str, list
                 # This is a link whose device is unplugged.
                 continue
             if not (stat.S_ISCHR(status.st_mode) or stat.S_ISBLK(status.st_mode)):
-                others.add(path)
+                not_devices.add(path)
             elif real not in seen:
                 seen.add(real)
                 has_access = status.st_mode & (stat.S_IRGRP | stat.S_IWGRP)
                 found[resource].append(Device(path, real, status.st_gid if has_access else 0))
-    return found, others
+    return found, not_devices
 
 
 def has_nvidia_driver() -> bool:
@@ -53,7 +53,7 @@ async def find_gpus() -> tuple[list[Device], str]:
         ended = await run_program([_NVIDIA_SMI, "-L"], seconds=_NVIDIA_SMI_SECONDS)
     except TimeoutError as error:
         raise TimeoutError(f"no answer within {_NVIDIA_SMI_SECONDS:g} s") from error
-    # If one GPU has failed, so does the program, but it still lists the others.
+    # If one GPU has failed, the program exits with an error, but still lists the working GPUs.
     complaints = [line for line in f"{ended.output}\n{ended.errors}".splitlines() if "UUID: " not in line]
     problem = " ".join(" ".join(complaints).split()) if ended.code else ""
     return [Device(uuid, uuid) for uuid in _GPU.findall(ended.output)], problem

@@ -20,9 +20,12 @@ from h9s.kubelet.runtime.configs import ContainerDevices, DeviceFile
 
 logger = logging.getLogger(__name__)
 
-#: How often to look for device files, and for GPUs; asking their driver takes up to a second.
-_FILES_SECONDS, _GPUS_SECONDS = 2.0, 60.0
-#: NVIDIA's container runtime reads it, and CUDA's images set it to "all".
+#: How often to look for device files.
+_FILES_SECONDS = 2.0
+#: How often to look for GPUs. Asking their driver takes up to a second.
+_GPUS_SECONDS = 60.0
+#: NVIDIA's container runtime gives a container the GPUs that this variable names. CUDA's images set it to
+#: "all", so it must be overridden even in containers that get no GPU.
 _VISIBLE_GPUS = "NVIDIA_VISIBLE_DEVICES"
 
 #: Devices by resource.
@@ -62,7 +65,7 @@ class DeviceManager:
         #: `_known` has all resources that this node has ever offered, and `_held` the devices of pods by uid.
         self._known, self._held = self._file.load() or (set(), {})
         self._waiting: set[str] = set()
-        self._told: set[str] = set()
+        self._warned_messages: set[str] = set()
         self._lock = asyncio.Lock()
 
     def capacity(self, stored: Mapping[str, str]) -> dict[str, str]:
@@ -90,14 +93,14 @@ class DeviceManager:
         when another attempt may succeed."""
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         resources = {name for each in containers for name in each.resources.limits if self._is_device(name)}
-        mine = await self._assign(pod, container.name, sorted(resources)) if resources else {}
-        gpus = tuple(device.name for device in mine.pop(GPU, ()))
+        of_container = await self._assign(pod, container.name, sorted(resources)) if resources else {}
+        gpus = tuple(device.name for device in of_container.pop(GPU, ()))
         files = tuple(
-            DeviceFile(one.identity, one.name, one.group) for found in mine.values() for one in found
+            DeviceFile(one.identity, one.name, one.group) for found in of_container.values() for one in found
         )
         variables = {
             assignment.variable_name(resource): ",".join(device.name for device in found)
-            for resource, found in mine.items()
+            for resource, found in of_container.items()
         }
         # A privileged container has all devices of the machine in any case.
         is_limited = gpus or (self._has_driver and not container.security_context.privileged)
@@ -131,18 +134,20 @@ class DeviceManager:
             before = self._held.get(uid, {})
             busy = self._held_by_others(uid)
             after: Devices = {}
-            mine: Devices = {}
+            of_container: Devices = {}
             for resource in resources:
                 positions = assignment.positions(pod, resource)
-                needed, count = positions.get(container, range(0)), max(r.stop for r in positions.values())
-                held, present = before.get(resource, []), self._present.get(resource, [])
+                needed = positions.get(container, range(0))
+                count = max(r.stop for r in positions.values())
+                held = before.get(resource, [])
+                present = self._present.get(resource, [])
                 found = assignment.assign(held, count=count, needed=needed, present=present, busy=busy)
                 if found is None:
                     self._waiting.add(uid)
                     raise DeviceError(self._shortage(resource, count, held[needed.start : needed.stop], busy))
                 after[resource] = found
                 if needed:
-                    mine[resource] = found[needed.start : needed.stop]
+                    of_container[resource] = found[needed.start : needed.stop]
             if after != before:
                 try:
                     await self._save({**self._held, uid: after})
@@ -152,7 +157,7 @@ class DeviceManager:
                 # The pod may have given up a device that another one waits for.
                 self._waiting.discard(uid)
                 self._wake_waiting()
-        return mine
+        return of_container
 
     def _held_by_others(self, uid: str) -> set[str]:
         """Return the identities of the devices that all other pods hold."""
@@ -164,6 +169,7 @@ class DeviceManager:
         return identities
 
     def _shortage(self, resource: str, count: int, held: Sequence[Device], busy: set[str]) -> str:
+        """Return the message that says why a pod cannot get `count` devices of this resource."""
         if resource not in self._offered:
             return f"this node does not offer {resource}"
         if resource not in self._present:
@@ -181,7 +187,7 @@ class DeviceManager:
         try:
             await self._save(self._held)
         except OSError as error:
-            # The next howbelet releases the devices of pods that are gone.
+            # An outdated file does no harm: the next howbelet releases the devices of pods that are gone.
             logger.warning("cannot write %s: %s", self._file.path, error)
 
     def _wake_waiting(self) -> None:
@@ -193,8 +199,8 @@ class DeviceManager:
 
     async def _follow_files(self) -> None:
         while True:
-            found, others = await asyncio.to_thread(discovery.find_device_files, self._patterns)
-            for path in sorted(others):
+            found, not_devices = await asyncio.to_thread(discovery.find_device_files, self._patterns)
+            for path in sorted(not_devices):
                 self._warn_once("NotADevice", f"{path} is not offered: it is not a character or block device")
             self._update(found)
             await asyncio.sleep(_FILES_SECONDS)
@@ -234,8 +240,8 @@ class DeviceManager:
             self._record(self._context.node, "Normal", "DevicePlugged", f"{name} ({resource}) was plugged in")
 
     def _warn_once(self, reason: str, message: str) -> None:
-        if message not in self._told:
-            self._told.add(message)
+        if message not in self._warned_messages:
+            self._warned_messages.add(message)
             self._record(self._context.node, "Warning", reason, message)
 
     def _record(

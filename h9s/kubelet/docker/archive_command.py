@@ -1,4 +1,5 @@
-"""Carries out `stack_volumes.ARCHIVE` through the engine.
+"""Carries out `stack_volumes.ARCHIVE`, the command that copies files from and into volumes, through the
+engine.
 
 The engine packs and unpacks inside the container's root, so no link in an archive or a volume leads to the
 machine's files.
@@ -24,7 +25,9 @@ from h9s.programs.runner import run_program
 
 logger = logging.getLogger(__name__)
 
+#: How many chunks of input may wait for the engine before `write` blocks.
 _CHUNKS_AHEAD = 8
+#: File names are sent in pieces of about this size.
 _NAMES_BYTES = 64 * 1024
 _SYNC_SECONDS = 3600.0
 
@@ -37,7 +40,7 @@ class DockerArchive:
         self._engine = engine
         self._address = f"/containers/{container_id}"
         self._verb, self._path = verb, path
-        #: An empty chunk is the end.
+        #: The chunks of the archive to unpack. An empty chunk marks its end.
         self._input: asyncio.Queue[bytes] = asyncio.Queue(_CHUNKS_AHEAD)
         self._code: int | None = None
 
@@ -45,6 +48,11 @@ class DockerArchive:
         return
 
     async def output(self) -> AsyncGenerator[ExecOutput, None]:
+        """Do the work of the verb, and yield its output.
+
+        LIST yields the paths of the container's volumes, and PACK yields a tar archive of the path. Unpacking
+        first yields the names of the files that the volumes have already, and then unpacks the input.
+        """
         query = {"path": self._path}
         try:
             if self._verb == LIST:
@@ -75,15 +83,17 @@ class DockerArchive:
             self._code = 1
             yield ExecOutput(str(error).encode(), is_stderr=True)
         finally:
+            # Emptying the queue releases a `write` that is blocked on it.
             while not self._input.empty():
                 self._input.get_nowait()
 
     @asynccontextmanager
     async def _source(self) -> AsyncIterator[str]:
-        """Yield the address of a container that has the path.
+        """Yield the API path of a container in which `self._path` is mounted.
 
-        The engine cannot read from a container that has ended once any of its binds is gone, as that of the
-        termination log is. In that case, a stand-in container is created with just this mount.
+        The engine cannot read from a container that has ended once the source of any of its bind mounts is
+        gone, and the file of the termination log is gone by then. In that case, a stand-in container is
+        created with just this mount.
         """
         inspected = await self._engine.call("inspect_container", "GET", f"{self._address}/json")
         mount = next((m for m in inspected["Mounts"] if m["Destination"] == self._path), None)
@@ -112,8 +122,8 @@ class DockerArchive:
             yield chunk
 
     async def _reachable_volumes(self) -> list[str]:
-        """Return the folders of this machine into which the archive is unpacked. Those of an engine on
-        another machine are out of reach."""
+        """Return the folders of this machine into which the archive is unpacked. Folders that this process
+        cannot read, such as those of an engine on another machine, are left out."""
         reachable = []
         for mount in await self._mounts():
             is_unpacked_to = posixpath.dirname(mount["Destination"]) == self._path
@@ -152,15 +162,16 @@ async def _sync(volumes: list[str]) -> None:
 def _names(volume: str) -> Generator[bytes, None, None]:
     """Yield the names of all that is below the folder, in pieces, as `END_OF_NAMES` describes. No link is
     followed."""
-    waiting, piece = [""], bytearray()
+    pending_folders = [""]
+    piece = bytearray()
     try:
-        while waiting:
-            folder = waiting.pop()
+        while pending_folders:
+            folder = pending_folders.pop()
             with os.scandir(os.path.join(volume, folder)) as entries:
                 for entry in entries:
                     name = os.path.join(folder, entry.name)
                     if entry.is_dir(follow_symlinks=False):
-                        waiting.append(name)
+                        pending_folders.append(name)
                     piece += os.fsencode(name) + b"\0"
                     if len(piece) >= _NAMES_BYTES:
                         yield bytes(piece)

@@ -27,7 +27,7 @@ def container_stats(
 ) -> dict[str, ContainerStats]:
     """Return the usage of containers by id, from the pids of their main processes. Containers that cannot be
     read are left out."""
-    found, uncounted = {}, {}
+    usage, without_sample = {}, {}
     for container_id, process_id in process_ids.items():
         folders = reader.folders(container_id, process_id)
         sample = reader.sample(container_id, process_id)
@@ -41,14 +41,14 @@ def container_stats(
                 stats = replace(
                     stats, cpu_period=None, periods=None, throttled_periods=None, throttled_seconds=None
                 )
-            found[container_id] = stats
+            usage[container_id] = stats
         elif folders:
-            uncounted[container_id] = process_id
-    # A Raspberry Pi comes without the memory controller, and eviction has to know there too which pod uses
-    # the most.
-    if uncounted:
-        found |= process_usage.stats(uncounted, process_usage.processes(reader.proc))
-    return found
+            without_sample[container_id] = process_id
+    # A cgroup yields no sample if the memory controller is off, as on a Raspberry Pi. Eviction must still
+    # know which pod uses the most, so the usage of the container's processes is added up instead.
+    if without_sample:
+        usage |= process_usage.stats(without_sample, process_usage.processes(reader.proc))
+    return usage
 
 
 def sandbox_interfaces(
@@ -61,16 +61,20 @@ def sandbox_interfaces(
             interfaces = counters.interfaces(reader.proc / str(process_id))
         except OSError:
             continue
-        # This is checked afterwards, because the pid may belong to another process by now.
+        # The owner of the pid is checked after reading, because the pid may have been reused meanwhile.
         if reader.is_of(sandbox_id, process_id):
             found[sandbox_id] = interfaces
     return found
 
 
 def _version_1(stats: ContainerStats, folders: Mapping[str, Path], devices: Path) -> ContainerStats:
-    cpu, memory, blkio = folders.get("cpu"), folders["memory"], folders.get("blkio")
-    ticks, throttling = _figures(folders["cpuacct"], "cpuacct.stat"), _figures(cpu, "cpu.stat")
-    details, limit = _figures(memory, "memory.stat"), _number(memory, "memory.limit_in_bytes")
+    cpu = folders.get("cpu")
+    memory = folders["memory"]
+    blkio = folders.get("blkio")
+    ticks = _figures(folders["cpuacct"], "cpuacct.stat")
+    throttling = _figures(cpu, "cpu.stat")
+    details = _figures(memory, "memory.stat")
+    limit = _number(memory, "memory.limit_in_bytes")
     counts = _by_device(blkio, "blkio.throttle.io_serviced")
     sizes = _by_device(blkio, "blkio.throttle.io_service_bytes")
     return replace(
@@ -112,7 +116,8 @@ def _by_device(folder: Path | None, name: str) -> dict[str, Counter[str]]:
 
 
 def _version_2(stats: ContainerStats, folder: Path, devices: Path) -> ContainerStats:
-    cpu, details = _figures(folder, "cpu.stat"), _figures(folder, "memory.stat")
+    cpu = _figures(folder, "cpu.stat")
+    details = _figures(folder, "memory.stat")
     io = {
         words[0]: dict(word.split("=", 1) for word in words[1:] if "=" in word)
         for words in _rows(folder, "io.stat")
@@ -165,12 +170,13 @@ def _rows(folder: Path | None, name: str) -> list[list[str]]:
 
 
 def _figures(folder: Path | None, name: str) -> dict[str, int]:
+    """Return the numbers of a file whose lines are `name number`, by name."""
     return {words[0]: int(words[1]) for words in _rows(folder, name)}
 
 
 def _number(folder: Path | None, name: str, *, column: int = 0) -> int | None:
-    """Return the number in a file, or None if there is none. That includes "max" and -1, which mean no
-    limit."""
+    """Return the number in a file, or None if there is none. "max" and -1, which mean no limit, also give
+    None."""
     rows = _rows(folder, name)
     return int(rows[0][column]) if rows and rows[0][column].isdecimal() else None
 

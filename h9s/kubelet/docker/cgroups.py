@@ -1,5 +1,5 @@
-"""Reads the CPU time and memory of a container from the kernel's cgroup files, version 1 and 2. The engine
-takes up to two seconds for the same.
+"""Reads the CPU time and memory of a container from the kernel's cgroup files, version 1 and 2. Asking the
+engine for these figures takes up to two seconds.
 
 Works only for containers of this machine: the path of a process's cgroup contains the container's id.
 """
@@ -15,7 +15,7 @@ from h9s.kubelet.runtime.interface import ContainerSample
 
 @dataclass(frozen=True)
 class CgroupReader:
-    """Reads the kernel's files. Tests use other directories."""
+    """Reads the kernel's files below `proc` and `mount`, which tests replace with other directories."""
 
     proc: Path = Path("/proc")
     mount: Path = Path("/sys/fs/cgroup")
@@ -67,12 +67,15 @@ class CgroupReader:
         return found
 
     def _version_1(self, folders: Mapping[str, Path]) -> ContainerSample:
-        cpu, memory = folders["cpuacct"] / "cpuacct.usage", folders["memory"]
-        used, details = _number(memory / "memory.usage_in_bytes"), _figures(memory / "memory.stat")
+        cpu = folders["cpuacct"] / "cpuacct.usage"
+        memory = folders["memory"]
+        used = _number(memory / "memory.usage_in_bytes")
+        details = _figures(memory / "memory.stat")
         return ContainerSample(_number(cpu), max(0, used - details["total_inactive_file"]))
 
     def _version_2(self, group: Path) -> ContainerSample:
-        used, details = _number(group / "memory.current"), _figures(group / "memory.stat")
+        used = _number(group / "memory.current")
+        details = _figures(group / "memory.stat")
         spent = _figures(group / "cpu.stat")["usage_usec"] * 1000
         return ContainerSample(spent, max(0, used - details["inactive_file"]))
 

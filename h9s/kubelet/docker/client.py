@@ -14,6 +14,7 @@ import json
 import select
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
+from http import HTTPStatus
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -32,17 +33,19 @@ from h9s.kubelet.runtime.interface import ExecOutput, GoneError, RuntimeFailureE
 ADDRESS_SCHEMES = ("unix://", "http+unix://", "tcp://", "http://")
 #: The oldest engine API that has everything used here.
 _MINIMUM_API_VERSION = (1, 40)
-#: How many calls run at a time. Beyond some eight changes the engine gets no faster, and one burst of pods
-#: must not block everybody else. Reads are short, and every start of a container waits for several: they
-#: have their own limit.
-_MAX_CHANGES, _MAX_READS = 8, 4
+#: How many calls that change something run at a time. Beyond about eight the engine gets no faster, and one
+#: burst of pods must not block everybody else.
+_MAX_CHANGES = 8
+#: Reads have their own limit, because they are short and every start of a container waits for several.
+_MAX_READS = 4
 #: Calls for a container's usage only wait for the engine's next measurement, and must not hold up reads.
 _MAX_STATS = 256
 #: An engine under load may take long to start a container; one that takes longer than this hangs.
 _TIMEOUT_SECONDS = 120
 _BUFFER_BYTES = 1024 * 1024
-#: The first byte of a frame says what it holds.
-_STDERR, _SYSTEM_ERROR = 2, 3
+#: The engine sends stdout and stderr in frames. The first byte of a frame's header says what it holds.
+_STDERR = 2
+_SYSTEM_ERROR = 3
 #: Refusals that mean that a container, or the one whose namespaces it joins, is gone. The last two are
 #: Podman's.
 _GONE = (
@@ -51,7 +54,7 @@ _GONE = (
     "some dependencies of container",
     "cannot get namespace path unless",
 )
-#: Docker's and Podman's refusals where a container does not run.
+#: Parts of the messages with which Docker and Podman refuse a request because the container does not run.
 _NOT_RUNNING = ("is not running", "can only kill running", "can only create exec", "container state improper")
 
 
@@ -78,7 +81,7 @@ class Response:
         """Yield the body as it arrives, or after an upgrade all that the engine sends. Raises
         RuntimeUnavailableError if the connection breaks."""
         read = self._http.read_body
-        if self.status == 101:
+        if self.status == HTTPStatus.SWITCHING_PROTOCOLS:
             read = self._http.stream.read
             if early := self._http.after_upgrade():
                 yield early
@@ -98,8 +101,9 @@ class Response:
                     yield json.loads(line)
 
     async def frames(self) -> AsyncGenerator[ExecOutput, None]:
-        """Yield the frames of a body in which the engine multiplexes stdout and stderr: each has a
-        header of eight bytes."""
+        """Yield the frames of a body in which the engine multiplexes stdout and stderr: each has a header of
+        eight bytes, which begins with the frame's kind and ends with four bytes for the length of its
+        data."""
         async for together in self.frame_blocks():
             for frame in together:
                 yield frame
@@ -111,22 +115,22 @@ class Response:
         rest = b""
         async for piece in self.pieces():
             data, position = rest + piece, 0
-            found: list[ExecOutput] = []
+            frames: list[ExecOutput] = []
             while (begin := position + 8) <= len(data):
                 end = begin + int.from_bytes(data[position + 4 : begin], "big")
                 if end > len(data):
                     break
                 kind = data[position]
                 if kind == _SYSTEM_ERROR:
-                    if found:
-                        yield found
+                    if frames:
+                        yield frames
                     message = data[begin:end].decode(errors="replace").strip()
                     raise RuntimeFailureError(f"the Docker Engine reports: {message}")
-                found.append(ExecOutput(data[begin:end], is_stderr=kind == _STDERR))
+                frames.append(ExecOutput(data[begin:end], is_stderr=kind == _STDERR))
                 position = end
             rest = data[position:]
-            if found:
-                yield found
+            if frames:
+                yield frames
 
 
 class DockerClient:
@@ -142,7 +146,8 @@ class DockerClient:
         self._clock = clock
         #: What comes before each path, such as `/v1.41`. It is None until the client has connected.
         self._prefix: str | None = None
-        #: Whether the engine could not ask containerd for its version at the last `connect`. Podman has none.
+        #: Whether the engine could not ask containerd for its version at the last `connect`. It is false for
+        #: Podman, which has no containerd.
         self.misses_containerd = False
         #: The versions of the engine's parts at the last `connect`, by names such as "runc".
         self.components: Mapping[str, str] = {}
@@ -228,10 +233,14 @@ class DockerClient:
         chunks of a tar archive, none of them empty.
         """
         target = self._target(path, query)
-        own = {"Connection": "Upgrade", "Upgrade": "tcp"} if upgrade else {"Connection": "close"}
+        connection_headers = (
+            {"Connection": "Upgrade", "Upgrade": "tcp"} if upgrade else {"Connection": "close"}
+        )
         connection = await self._open()
         try:
-            response = await _send(connection, method, target, body, {**own, **(headers or {})})
+            response = await _send(
+                connection, method, target, body, {**connection_headers, **(headers or {})}
+            )
             if _is_refusal(response):
                 raise _refusal(response, await response.read())
             yield response
@@ -296,7 +305,8 @@ class DockerClient:
             if parts.scheme in ("unix", "http+unix"):
                 reader, writer = await asyncio.open_unix_connection(parts.path, limit=_BUFFER_BYTES)
             elif parts.scheme in ("tcp", "http"):
-                host, port = parts.hostname or "localhost", parts.port or 2375
+                host = parts.hostname or "localhost"
+                port = parts.port or 2375
                 reader, writer = await asyncio.open_connection(host, port, limit=_BUFFER_BYTES)
             else:
                 raise RuntimeUnavailableError(f"its address {self.address!r} is neither unix:// nor tcp://")
@@ -306,8 +316,11 @@ class DockerClient:
 
 
 def _is_open(writer: asyncio.StreamWriter) -> bool:
-    """Return whether the engine has not closed an idle connection. Asks the kernel: the event loop may not
-    have seen it yet. An idle connection has nothing to read but its end."""
+    """Return whether an idle connection is still open.
+
+    The kernel is asked, because the event loop may not have noticed yet that the engine has closed it. The
+    engine sends nothing on an idle connection, so the socket is readable only if it is closed.
+    """
     if writer.is_closing():
         return False
     poller = select.poll()
@@ -332,7 +345,8 @@ async def _send(
         data, framing = [], {"Transfer-Encoding": "chunked"}
     else:
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
-        data, framing = [h11.Data(content)], {"Content-Length": str(len(content))}
+        data = [h11.Data(content)]
+        framing = {"Content-Length": str(len(content))}
     is_archive = bool(body) and not isinstance(body, Mapping)
     sent = {
         "Host": "docker",
@@ -365,7 +379,8 @@ async def _send_chunks(connection: _Connection, chunks: AsyncIterable[bytes]) ->
 
 
 def _is_refusal(response: Response) -> bool:
-    # 101: the connection is a raw stream now. 304: nothing to do, for example because it runs already.
+    # 101: the connection is a raw stream now. 304: there is nothing to do, for example because the container
+    # runs already.
     return response.status not in (101, 304) and not 200 <= response.status < 300
 
 
@@ -374,5 +389,5 @@ def _refusal(response: Response, content: bytes) -> RuntimeFailureError:
         message = str(json.loads(content)["message"])
     except (ValueError, KeyError, TypeError):
         message = content.decode(errors="replace").strip() or f"status {response.status}"
-    is_gone = response.status == 404 or any(text in message for text in _GONE)
+    is_gone = response.status == HTTPStatus.NOT_FOUND or any(text in message for text in _GONE)
     return GoneError(message) if is_gone else RuntimeFailureError(message)

@@ -1,6 +1,7 @@
-"""Caches what the engine has of this node's pods, as lists and inspections.
+"""Lists the containers and sandboxes of this node's pods, and caches their inspections.
 
-An inspection is valid until the engine's list shows another state, or an event for the container arrives.
+An inspection is the engine's full description of one container. It is valid until the engine's list shows
+another state, or an event for the container arrives.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ logger = logging.getLogger(__name__)
 _RUNNING = ("running", "paused")
 #: How long listing all pods waits for a container that is being started.
 _START_SECONDS = 5.0
-#: After a delay, containerd first works off what has piled up.
+#: After a delay, containerd first works off its backlog. For this long, a health check that times out is not
+#: blamed on the container.
 _BACKLOG_SECONDS = 10.0
 #: In place of a uid, this requests the containers of all pods.
 _ALL_PODS = ""
@@ -51,11 +53,12 @@ class InspectedContainer:
     found: ObservedContainer | ObservedSandbox
     stop_signal: str
     tty: bool
-    #: See `old_formats`.
+    #: Whether it is a sandbox that an earlier howbelet version created in advance; see `old_formats`.
     is_legacy: bool
     #: The pid of its first process; 0 if it does not run.
     process_id: int
-    #: Increases with every request.
+    #: The sequence number of the request. Lists are numbered by the same counter, which shows whether an
+    #: inspection is newer than a list.
     number: int
     #: Why a running sandbox is not connected; "" for all others.
     problem: str = ""
@@ -63,7 +66,8 @@ class InspectedContainer:
     log_path: str = ""
     #: Whether its request or the engine's `default-ulimits` limit its open files.
     has_open_files_limit: bool = False
-    #: Its health is the last one that was known. No event will tell when the checks run again.
+    #: Whether the engine could not run the health checks, so that `found` has the last known health. Such an
+    #: inspection is repeated at each listing, because no event tells when the checks run again.
     is_health_outdated: bool = False
 
     @property
@@ -95,7 +99,8 @@ class ContainerCache:
         self._known: dict[str, InspectedContainer] = {}
         #: The last verdict of each health check, with its message.
         self._health: dict[str, tuple[str, str]] = {}
-        #: When the engine last got over a delay that health checks may have met too; seconds since 1970.
+        #: Health checks that began before this time may have timed out because containerd was slow. It is in
+        #: seconds since 1970.
         self._held_up_until = 0.0
         #: Containers that this howbelet has started, and whose start event has not arrived.
         self._starts: set[str] = set()
@@ -106,7 +111,8 @@ class ContainerCache:
         self._lists: RequestCoalescer[str, Sequence[Mapping[str, Any]]] = RequestCoalescer(
             self._ask, name="engine's lists"
         )
-        #: Legacy sandboxes by the uid of their pod, for which they have no label.
+        #: The ids of legacy sandboxes by pod uid. They have no label with that uid, so the engine's list for
+        #: one pod does not include them.
         self._legacy: defaultdict[str, set[str]] = defaultdict(set)
 
     def get(self, container_id: str) -> InspectedContainer | None:
@@ -130,7 +136,7 @@ class ContainerCache:
         """Start a container or sandbox for the first time, and inspect it. The event of this start is then
         not reported as an external change."""
         self._starts.add(container_id)
-        over = self._starting[container_id] = asyncio.Event()
+        start_finished = self._starting[container_id] = asyncio.Event()
         try:
             try:
                 await start()
@@ -142,7 +148,7 @@ class ContainerCache:
             return await self.inspect(container_id)
         finally:
             del self._starting[container_id]
-            over.set()
+            start_finished.set()
 
     def is_external_change(self, container_id: str, action: str) -> bool:
         """Return whether an event reports something that this howbelet has not done itself. If so, the cached
@@ -157,9 +163,9 @@ class ContainerCache:
 
     def forget_sandbox(self, sandbox_id: str) -> None:
         """Forget a sandbox that was removed."""
-        for uid, former in list(self._legacy.items()):
-            former.discard(sandbox_id)
-            if not former:
+        for uid, sandbox_ids in list(self._legacy.items()):
+            sandbox_ids.discard(sandbox_id)
+            if not sandbox_ids:
                 del self._legacy[uid]
 
     async def get_or_inspect(self, container_id: str) -> InspectedContainer:
@@ -168,31 +174,33 @@ class ContainerCache:
 
     async def observe_pod(self, pod_uid: str) -> ObservedPod:
         """Return all sandboxes and containers of one pod."""
-        former = await asyncio.gather(*map(self._get_legacy, self._legacy.get(pod_uid, ())))
+        legacy_sandboxes = await asyncio.gather(*map(self._get_legacy, self._legacy.get(pod_uid, ())))
         listed = await self._list(pod_uid)
-        found = _by_pod([*listed, *(one for one in former if one is not None)])
+        found = _by_pod([*listed, *(one for one in legacy_sandboxes if one is not None)])
         return found.get(pod_uid) or ObservedPod(PodIdentity(pod_uid, "", ""))
 
     async def observe_all(self) -> dict[str, ObservedPod]:
         """Return all sandboxes and containers of this node, by pod uid."""
-        remembered = self._oom_events.containers()
-        found = _by_pod(await self._list(_ALL_PODS))
-        present = {sandbox.id for pod in found.values() for sandbox in pod.sandboxes}
-        present |= {container.id for pod in found.values() for container in pod.containers}
-        for stale in self._known.keys() - present:
+        ids_with_oom_state = self._oom_events.containers()
+        pods = _by_pod(await self._list(_ALL_PODS))
+        existing_ids = {sandbox.id for pod in pods.values() for sandbox in pod.sandboxes}
+        existing_ids |= {container.id for pod in pods.values() for container in pod.containers}
+        for stale in self._known.keys() - existing_ids:
             del self._known[stale]
-        self._oom_events.forget(remembered - present)
-        self._health = {each: verdict for each, verdict in self._health.items() if each in present}
-        return found
+        self._oom_events.forget(ids_with_oom_state - existing_ids)
+        self._health = {each: verdict for each, verdict in self._health.items() if each in existing_ids}
+        return pods
 
     async def inspect(self, container_id: str) -> InspectedContainer:
         """Inspect a container or sandbox, and cache the result. Raises GoneError, also for a sandbox
         without a pod, and for a container that will never run its program."""
         number = next(self._numbers)
         inspected = await self._engine.call("inspect", "GET", f"/containers/{container_id}/json")
-        config, state = inspected["Config"], inspected["State"]
+        config = inspected["Config"]
+        state = inspected["State"]
         role = config["Labels"][labels.ROLE]
-        is_sandbox, is_legacy = role != labels.CONTAINER_ROLE, role == old_formats.ROLE
+        is_sandbox = role != labels.CONTAINER_ROLE
+        is_legacy = role == old_formats.ROLE
         if is_legacy and old_formats.is_unassigned(inspected["Name"]):
             raise GoneError(f"sandbox {container_id} has no pod")
         pod = engine_answers.identity_of(inspected)
@@ -212,6 +220,8 @@ class ContainerCache:
             found = engine_answers.observed_container(
                 inspected, now=self._clock.wall(), held_up_until=self._held_up_until
             )
+        # Before a timeout makes a container unhealthy, check whether containerd was slow. If it was,
+        # `_held_up_until` has moved, and a second inspection does not count the timeout.
         if (
             isinstance(found, ObservedContainer)
             and self._begins_to_time_out(found)
@@ -235,13 +245,15 @@ class ContainerCache:
         return inspection
 
     def _begins_to_time_out(self, run: ObservedContainer) -> bool:
+        """Return whether a timeout of its health check is about to make the container unhealthy, and no known
+        delay of containerd explains it."""
         was_unhealthy = self._health.get(run.id, ("", ""))[0] == UNHEALTHY
         is_excused = self._clock.wall() < self._held_up_until
         return health.TIMED_OUT in run.health_message and not was_unhealthy and not is_excused
 
     async def _is_held_up(self) -> bool:
-        """Return whether containerd, without which no check runs, is away or late. If it is frozen, the call
-        waits for it."""
+        """Return whether containerd, which runs the health checks, is unreachable or slow, and if so move
+        `_held_up_until`. If containerd is frozen, the call waits for it."""
         began = self._clock.monotonic()
         # To answer with its version, the engine has to ask containerd.
         await self._engine.connect()
@@ -251,6 +263,8 @@ class ContainerCache:
         return is_late
 
     def _with_known_health(self, run: ObservedContainer) -> ObservedContainer:
+        """Remember the container's health. If it is unknown, return the container with its last known health,
+        or as healthy if there is none."""
         if run.health != health.UNKNOWN:
             self._health[run.id] = run.health, run.health_message
         verdict, message = self._health.get(run.id, (HEALTHY, ""))
@@ -259,7 +273,8 @@ class ContainerCache:
     async def _connect(self, inspected: Mapping[str, Any]) -> str:
         """Connect a running sandbox to the pod network, if the howbelet does that. Return why it failed, ""
         if it did not."""
-        address, state = engine_answers.address_of(inspected), inspected["State"]
+        address = engine_answers.address_of(inspected)
+        state = inspected["State"]
         if self._network is None or address is None or not state["Running"]:
             return ""
         try:
@@ -287,16 +302,18 @@ class ContainerCache:
     async def _ask(self, uids: frozenset[str]) -> dict[str, Sequence[Mapping[str, Any]]]:
         """Return the engine's list entries by pod uid, with one request for all pods of a batch. The engine's
         filters can select only one pod or the whole node."""
-        one = next(iter(uids)) if len(uids) == 1 else _ALL_PODS
-        label_filters = self._owner.filters() if one == _ALL_PODS else self._owner.pod_filters(one)
+        selected_uid = next(iter(uids)) if len(uids) == 1 else _ALL_PODS
+        label_filters = (
+            self._owner.filters() if selected_uid == _ALL_PODS else self._owner.pod_filters(selected_uid)
+        )
         listed: list[Mapping[str, Any]] = await self._engine.call(
             "list",
             "GET",
             "/containers/json",
             query={"all": 1, "filters": json.dumps({"label": label_filters})},
         )
-        if one != _ALL_PODS:
-            return {one: listed}
+        if selected_uid != _ALL_PODS:
+            return {selected_uid: listed}
         by_pod: dict[str, list[Mapping[str, Any]]] = {uid: [] for uid in uids}
         for entry in listed:
             of_pod = by_pod.get(entry["Labels"].get(labels.POD_UID, _ALL_PODS))
@@ -304,18 +321,19 @@ class ContainerCache:
                 of_pod.append(entry)
         return {**by_pod, _ALL_PODS: listed}
 
-    async def _list(self, whose: str) -> list[InspectedContainer]:
+    async def _list(self, pod_uid: str) -> list[InspectedContainer]:
+        """Return the inspections of the containers and sandboxes of one pod, or of `_ALL_PODS`."""
         number = next(self._numbers)
-        listed = await self._lists.get(whose)
+        listed = await self._lists.get(pod_uid)
         # A container that is being removed counts as gone.
-        there = [
+        entries = [
             entry
             for entry in listed
             if entry["State"] != "removing" and not old_formats.is_unassigned(entry["Names"][0])
         ]
         # A container that starts slowly must neither make the engine look dead nor hide the others.
-        timeout = _START_SECONDS if whose == _ALL_PODS else None
-        found = await asyncio.gather(*(self._get_listed(entry, number, timeout) for entry in there))
+        timeout = _START_SECONDS if pod_uid == _ALL_PODS else None
+        found = await asyncio.gather(*(self._get_listed(entry, number, timeout) for entry in entries))
         return [inspection for inspection in found if inspection is not None]
 
     async def _get_listed(
@@ -328,12 +346,13 @@ class ContainerCache:
         if start is not None and not await is_set_within(start, timeout):
             return None
         known = self._known.get(entry["Id"])
-        if known is not None and (
-            known.number > number or (known.status == entry["State"] and not known.is_health_outdated)
-        ):
-            if known.is_legacy:
-                self._legacy[known.pod.uid].add(entry["Id"])
-            return known
+        if known is not None:
+            is_newer_than_list = known.number > number
+            agrees_with_list = known.status == entry["State"] and not known.is_health_outdated
+            if is_newer_than_list or agrees_with_list:
+                if known.is_legacy:
+                    self._legacy[known.pod.uid].add(entry["Id"])
+                return known
         return await self._inspect_unless_gone(entry["Id"])
 
 

@@ -1,5 +1,6 @@
-"""Creates containers so that they get the same on every engine, whatever its version and settings: enough
-open files, a whole log, readable volumes, and GPUs that stay."""
+"""Creates containers so that they get the same conditions on every engine, whatever its version and settings:
+enough open files, a log that loses no lines, volumes that SELinux lets them read, and GPUs that survive a
+reload of systemd."""
 
 from __future__ import annotations
 
@@ -15,10 +16,12 @@ from h9s.kubelet.docker.container_cache import ContainerCache
 from h9s.kubelet.runtime.configs import ContainerConfig
 from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError, RuntimeUnavailableError
 
-#: What containerd 1 gave to containers. Since version 2 they inherit systemd's soft limit of 1,024.
+#: The limit of open files that containerd 1 gave to containers. Since version 2 they inherit systemd's soft
+#: limit of 1,024.
 _OPEN_FILES = 1 << 20
 _OPEN_FILES_LINE = re.compile(r"^Max open files +(\d+) +(\d+)", re.MULTILINE)
-#: The engine adds its `log-opts` to a container's, and refuses this one with a log that loses nothing.
+#: The engine adds its own `log-opts` to a container's. If they include this option, it refuses the log mode
+#: `blocking`, in which no line is lost. The container is then created without that mode.
 _LOG_BUFFER = "max-buffer-size"
 
 
@@ -29,7 +32,7 @@ class ContainerCreator:
         self._engine = engine
         self._cache = cache
         self._control_groups = control_groups
-        #: What the engine has last said about itself.
+        #: The engine's last answer to `/info`.
         self.info: Mapping[str, Any] = {}
         self._cdi_gpus: set[str] = set()
         self._drops_log_lines = False
@@ -43,8 +46,8 @@ class ContainerCreator:
             host_config["Ulimits"] = [*host_config.get("Ulimits", ()), open_files]
         if config.devices.gpus and await self._has_cdi_for(config.devices.gpus):
             devices = [f"{cdi.KIND}={gpu}" for gpu in config.devices.gpus]
-            others = [each for each in host_config["DeviceRequests"] if each["Driver"] == "cdi"]
-            host_config["DeviceRequests"] = [{"Driver": "cdi", "DeviceIDs": devices}, *others]
+            other_cdi_requests = [each for each in host_config["DeviceRequests"] if each["Driver"] == "cdi"]
+            host_config["DeviceRequests"] = [{"Driver": "cdi", "DeviceIDs": devices}, *other_cdi_requests]
         if engine_answers.uses_selinux(self.info):
             await asyncio.to_thread(_label_own_mounts, config)
         log = host_config["LogConfig"]
@@ -98,9 +101,9 @@ class ContainerCreator:
     async def _open_files(self, sandbox_id: str) -> tuple[int, int] | None:
         """Return the soft and hard limit of open files to ask for.
 
-        Return None if the engine's `default-ulimits` decide. Also return None if the engine's own hard limit,
-        which the sandbox has inherited, cannot be seen from here, since a container that asks for more may
-        not start.
+        Return None if the engine's `default-ulimits` decide. Also return None if the sandbox's process cannot
+        be seen from here. That process shows the engine's own hard limit, and a container that asks for more
+        than that may not start.
         """
         sandbox = await self._cache.get_or_inspect(sandbox_id)
         if sandbox.has_open_files_limit:
@@ -121,8 +124,8 @@ class ContainerCreator:
         return max(soft, min(hard, _OPEN_FILES)), hard
 
     async def _has_cdi_for(self, gpus: tuple[str, ...]) -> bool:
-        """Return whether CDI describes all these GPUs. It looks each time, so that the advice in `caveats`
-        works without a restart of the howbelet."""
+        """Return whether CDI describes all these GPUs. The specifications are read each time, so that the
+        advice in `caveats` works without a restart of the howbelet."""
         self.info = await self._engine.call("info", "GET", "/info")
         try:
             self._cdi_gpus = await asyncio.to_thread(cdi.described_gpus, self.info.get("CDISpecDirs") or ())

@@ -40,7 +40,8 @@ async def disk_use(engine: DockerClient, pod: ObservedPod) -> dict[str, DiskUse]
 
 def _measure(inspected: Mapping[str, Any]) -> tuple[DiskUse, bool]:
     """Return the disk use that can be read from here, and whether the writable layer is part of it."""
-    # The howbelet mounts by path: every volume is one that the image asks for, and goes with the container.
+    # The howbelet uses only bind mounts. So each mount of the type "volume" is an anonymous volume that the
+    # image declares, and counts towards the container.
     folders = [mount["Source"] for mount in inspected.get("Mounts") or () if mount["Type"] == "volume"]
     if log := inspected.get("LogPath"):
         folders.append(os.path.dirname(log))

@@ -22,8 +22,11 @@ _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 class EngineMemory(NamedTuple):
-    """What a howbelet needs to start while the engine is away. `info` is as the engine gave it.
-    `connects_pods` says that the howbelet connects pods, and not the engine."""
+    """What a howbelet saves so that it can start again while the engine does not answer.
+
+    `info` is the engine's answer to `/info`, and `sees_processes` is as in `DockerEngine`. `connects_pods`
+    says that the howbelet connects pods to the network, and not the engine.
+    """
 
     boot_id: str
     info: Mapping[str, Any]
@@ -64,18 +67,21 @@ class DockerEngine:
         self._client, self._cache, self._reconnect, self._file = client, cache, reconnect, memory_file
         self._connects_pods = connects_pods
         self.has_answered = True
-        #: Only a process that was found proves that a missing one has ended: the engine may be on another
-        #: machine, or the howbelet in a container.
+        #: Whether the howbelet has ever seen a container's process. Until then, a missing process does not
+        #: prove that its container has ended: the engine may be on another machine, or the howbelet in a
+        #: container.
         self.sees_processes = False
         self._saved: EngineMemory | None = None
-        #: The stop signals of running containers, which outlast their inspections.
+        #: The stop signals of running containers, by id. They are copied here, because the cache may have
+        #: dropped the inspections by the time that the engine fails.
         self._stop_signals: dict[str, str] = {}
         self._told_to_stop: set[str] = set()
         #: All pods ask at about the same time, and share one walk through the machine's processes.
         self._ends = RequestCoalescer(_ended, name="ended containers")
 
     async def learn(self, info: Mapping[str, Any]) -> None:
-        """Note what is needed later from the containers that were inspected."""
+        """Remember what is needed while the engine does not answer: the stop signals of the running
+        containers, and the `EngineMemory`, which is saved if it has changed."""
         running = self._cache.running()
         self._stop_signals = {container_id: each.stop_signal for container_id, each in running.items()}
         self._told_to_stop.intersection_update(running)
@@ -110,8 +116,8 @@ class DockerEngine:
         return await self._ends.get(frozenset(container_ids))
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
-        found = await _find(container_ids, pod_uid)
-        pids = {each.pid for each in found}
+        processes = await _find(container_ids, pod_uid)
+        pids = {each.pid for each in processes}
         if kill:
             new = pids
             while new:
@@ -120,15 +126,17 @@ class DockerEngine:
                 # Look again, for the children that were born meanwhile.
                 new = {each.pid for each in await _find(container_ids, pod_uid)} - pids
                 pids = pids | new
-            return not found
-        for each in found:
+            return not processes
+        for each in processes:
+            # Only a container's topmost processes get its stop signal, and only once.
             if each.parent not in pids and each.container_id not in self._told_to_stop:
                 _send(each.pid, self._stop_signals.get(each.container_id, "SIGTERM"))
-        self._told_to_stop.update(each.container_id for each in found)
-        return not found
+        self._told_to_stop.update(each.container_id for each in processes)
+        return not processes
 
 
 async def _ended(questions: frozenset[frozenset[str]]) -> dict[frozenset[str], set[str]]:
+    """Return for each set of container ids those that have no process any more."""
     living = {each.container_id for each in await _find({one for ids in questions for one in ids})}
     return {ids: set(ids) - living for ids in questions}
 

@@ -41,12 +41,12 @@ def address_of(inspected: Mapping[str, Any]) -> IPv4Interface | None:
 def host_ports_of(inspected: Mapping[str, Any]) -> tuple[HostPort, ...]:
     """Return the host ports of a sandbox that the howbelet connects itself."""
     address = address_of(inspected)
-    texts = json.loads(inspected["Config"]["Labels"].get(labels.HOST_PORTS, "[]"))
+    ports = json.loads(inspected["Config"]["Labels"].get(labels.HOST_PORTS, "[]"))
     if address is None:
         return ()
     return tuple(
         HostPort(host_address(host_ip), protocol.lower(), host_port, address.ip, container_port)
-        for host_ip, protocol, host_port, container_port in texts
+        for host_ip, protocol, host_port, container_port in ports
     )
 
 
@@ -57,19 +57,22 @@ def host_address(host_ip: str) -> IPv4Address:
 
 def identity_of(inspected: Mapping[str, Any]) -> PodIdentity:
     """Return the pod that an inspected container belongs to."""
-    known = inspected["Config"]["Labels"]
-    if known[labels.ROLE] == old_formats.ROLE:
+    container_labels = inspected["Config"]["Labels"]
+    if container_labels[labels.ROLE] == old_formats.ROLE:
         return old_formats.assigned_pod(inspected["Name"])[0]
-    return labels.pod_identity(known)
+    return labels.pod_identity(container_labels)
 
 
 def observed_sandbox(inspected: Mapping[str, Any]) -> ObservedSandbox:
     """Return the sandbox that an inspection describes."""
     is_legacy = inspected["Config"]["Labels"][labels.ROLE] == old_formats.ROLE
     state = inspected["State"]
-    own = address_of(inspected)
+    own_address = address_of(inspected)
     networks = inspected["NetworkSettings"].get("Networks") or {}
-    addresses = [str(own.ip) if own else "", *(network.get("IPAddress") for network in networks.values())]
+    addresses = [
+        str(own_address.ip) if own_address else "",
+        *(network.get("IPAddress") for network in networks.values()),
+    ]
     if is_legacy:
         _, attempt = old_formats.assigned_pod(inspected["Name"])
     else:
@@ -95,36 +98,38 @@ def observed_container(
 ) -> ObservedContainer:
     """Return the container that an inspection describes. `now` and `held_up_until` are passed to
     `health.verdict`."""
-    known, state = inspected["Config"]["Labels"], inspected["State"]
+    container_labels = inspected["Config"]["Labels"]
+    state = inspected["State"]
     created_at = seconds(inspected["Created"]) or 0.0
-    where = _state(state)
-    common: dict[str, Any] = {
+    container_state = _state(state)
+    fields: dict[str, Any] = {
         "id": inspected["Id"],
-        "name": known[labels.CONTAINER],
+        "name": container_labels[labels.CONTAINER],
         "attempt": _number(inspected, labels.ATTEMPT),
-        "state": where,
-        "sandbox_id": known.get(labels.SANDBOX_ID, ""),
-        "image": known.get(labels.IMAGE) or inspected["Config"]["Image"],
+        "state": container_state,
+        "sandbox_id": container_labels.get(labels.SANDBOX_ID, ""),
+        "image": container_labels.get(labels.IMAGE) or inspected["Config"]["Image"],
         "image_id": inspected["Image"],
-        "spec_hash": known.get(labels.SPEC_HASH, ""),
-        "grace_seconds": int(known.get(labels.GRACE_SECONDS, "30")),
+        "spec_hash": container_labels.get(labels.SPEC_HASH, ""),
+        "grace_seconds": int(container_labels.get(labels.GRACE_SECONDS, "30")),
         "created_at": created_at,
         "exposed_ports": _exposed_ports(inspected),
     }
-    if where is State.EXITED:
-        common.update(_end(state, created_at))
+    if container_state is State.EXITED:
+        fields.update(_end(state, created_at))
     else:
-        common["health"], common["health_message"] = health.verdict(
+        fields["health"], fields["health_message"] = health.verdict(
             inspected, now=now, held_up_until=held_up_until
         )
     started_at = seconds(state["StartedAt"])
-    return ObservedContainer(**common, started_at=started_at)
+    return ObservedContainer(**fields, started_at=started_at)
 
 
 def _exposed_ports(inspected: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the lowest of the container's exposed ports, because an image can expose a range of
     thousands."""
     ports = (each if "/" in each else f"{each}/tcp" for each in inspected["Config"].get("ExposedPorts") or ())
+    # The position of the slash is the number of digits, so this sorts by number.
     return tuple(sorted(ports, key=lambda port: (port.index("/"), port))[:_MAX_EXPOSED_PORTS])
 
 
@@ -137,7 +142,9 @@ def _state(state: Mapping[str, Any]) -> State:
 
 
 def _end(state: Mapping[str, Any], created_at: float) -> dict[str, Any]:
-    code, message = state["ExitCode"], state["Error"]
+    """Return the fields of `ObservedContainer` that say how a container has ended."""
+    code = state["ExitCode"]
+    message = state["Error"]
     if state["Status"] == "created":
         reason = CANNOT_RUN
     elif state["OOMKilled"] and code:

@@ -20,8 +20,9 @@ from h9s.kubelet.runtime.configs import (
 )
 from h9s.kubelet.runtime.interface import LogOptions
 
-#: The limits of one container's log, as in Kubernetes. The engine adds its own `log-opts` to these, and
-#: neither the howbelet nor log collectors follow a log into compressed files.
+#: The limits of one container's log, as in Kubernetes. Compression is turned off explicitly, because the
+#: engine's own `log-opts` may turn it on, and neither the howbelet nor log collectors follow a log into
+#: compressed files.
 _LOG_CONFIG = {"Type": "json-file", "Config": {"max-size": "10m", "max-file": "3", "compress": "false"}}
 
 
@@ -34,7 +35,8 @@ CPU_PERIOD_MICROSECONDS = 100_000
 _MINIMUM_CPU_QUOTA_MICROSECONDS = 1_000
 
 
-_MINIMUM_CPU_SHARES, _MAXIMUM_CPU_SHARES = 2, 262_144
+_MINIMUM_CPU_SHARES = 2
+_MAXIMUM_CPU_SHARES = 262_144
 
 
 #: The smallest memory limit that the engine accepts.
@@ -61,7 +63,7 @@ def sandbox_body(
         "LogConfig": _NO_LOG,
         "ReadonlyRootfs": True,
         "CapDrop": ["ALL"],
-        # The program does nothing but sleep; compiling a filter for it would only cost time.
+        # The program does nothing but sleep; compiling a seccomp filter for it would only cost time.
         "SecurityOpt": ["no-new-privileges", "seccomp=unconfined"],
     }
     if config.sysctls:
@@ -79,8 +81,9 @@ def sandbox_body(
 
 
 def _with_address(body: dict[str, Any], config: SandboxConfig, address: IPv4Interface) -> dict[str, Any]:
-    # The engine creates a network namespace and nothing else, not even /etc/hosts and /etc/resolv.conf. With
-    # "none" alone it would run a program in the namespace, which takes as long as starting the sandbox.
+    # With `NetworkDisabled`, the engine creates a network namespace and nothing else, not even /etc/hosts and
+    # /etc/resolv.conf. With the mode "none" alone it would run a program in the namespace, which takes as
+    # long as starting the sandbox.
     body["NetworkDisabled"] = True
     body["HostConfig"]["NetworkMode"] = "none"
     body["Labels"][labels.ADDRESS] = str(address)
@@ -114,6 +117,7 @@ def container_body(
     elif config.target_id:
         host_config["PidMode"] = f"container:{config.target_id}"
     _add_extras(host_config, config.extras)
+    # A tmpfs replaces any other mount at its path.
     if mounts := [each for each in config.mounts if each.container_path not in host_config.get("Tmpfs", ())]:
         host_config["Mounts"] = [_mount(mount) for mount in mounts]
     body: dict[str, Any] = {
@@ -206,9 +210,9 @@ def _mount(mount: Mount) -> dict[str, Any]:
     """Return an entry of `Mounts`. The older `Binds` is not used, because it creates a missing source
     directory.
 
-    "private" is never sent. It is the engine's default, except for its own directories, where it refuses that
-    value. Mounts below a read-only mount keep their own mode, as in Kubernetes. Engines from version 25 on
-    need to be told so, and older ones always do that.
+    The propagation "private" is never sent. It is the engine's default, except for its own directories, where
+    it refuses that value. Mounts below a read-only mount keep their own mode, as in Kubernetes. Engines from
+    version 25 on need to be told so, and older ones always do that.
     """
     options: dict[str, Any] = {} if mount.propagation == "private" else {"Propagation": mount.propagation}
     if mount.read_only:
@@ -266,7 +270,8 @@ def user_of(security: Security, *, image_user: str) -> str:
     user, which is root if the image (`image_user`) names none."""
     if security.user is None and security.group is None:
         return security.named_user
-    user = (image_user.partition(":")[0] or "0") if security.user is None else str(security.user)
+    user_of_image = image_user.partition(":")[0] or "0"
+    user = user_of_image if security.user is None else str(security.user)
     return user if security.group is None else f"{user}:{security.group}"
 
 

@@ -129,12 +129,13 @@ async def _next_before(
     return None if coming.cancelled() else coming.result()
 
 
-#: How often to check whether a process has started, and how long to wait for that before killing it.
+#: How often to check whether a command has started, or its container has ended.
 _START_LOOK_SECONDS = 0.1
+#: How long `kill` waits for a command to start.
 _LONGEST_START_SECONDS = 5.0
-#: The exit codes of a process that was killed, or could not start, because its container ended; and how long
-#: the engine may take to notice that end.
+#: The exit codes of a process that was killed, or could not start, because its container ended.
 _CODES_OF_ENDING = (126, 137)
+#: How long the engine may take to notice that a container has ended.
 _ENDING_SECONDS = 1.0
 #: For how many polls the engine may be unaware that a process has exited. Its events can be seconds late.
 _POLLS_FOR_LATE_EXIT = 15
@@ -197,11 +198,11 @@ class DockerExec(HijackedSession):
         """Return when the command has ended. The engine can lose track of a command, so the process is
         watched too, if it is on this machine.
 
-        The engine loses the stream of a process that shares another container's PID namespace when the
-        process's own container ends. And containerd can miss an exit: a command that ends during a pause
-        stays on its list, and takes the exit of a later one that gets the same pid.
+        That happens in two ways. The engine loses the stream of a process that shares another container's PID
+        namespace when the process's own container ends. And containerd can miss an exit: a command that ends
+        during a pause stays on its list, and takes the exit of a later one that gets the same pid.
         """
-        is_within_reach = False
+        was_container_visible = False
         polls_since_exit = 0
         while polls_since_exit < _POLLS_FOR_LATE_EXIT:
             await asyncio.sleep(POLL_SECONDS)
@@ -212,13 +213,16 @@ class DockerExec(HijackedSession):
                 if not (pid := int(inspected["Pid"])):
                     continue
                 if _is_in(pid, self._container_id):
-                    is_within_reach = True
+                    was_container_visible = True
                 elif _is_in(await self._main_process(), self._container_id):
-                    is_within_reach = True
-                    # A privileged process may only have left its cgroup. A free pid may be taken again.
+                    was_container_visible = True
+                    # The container runs, but the command is not in its cgroup. A privileged process may
+                    # merely have left the cgroup, so only a missing pid proves its exit. After that the count
+                    # goes on even if the pid exists again, because it may have been reused.
                     if polls_since_exit or not _exists(pid):
                         polls_since_exit += 1
-                elif is_within_reach:
+                elif was_container_visible:
+                    # The container's processes have vanished, so the command has ended with them.
                     return
             except RuntimeUnavailableError:
                 continue
@@ -248,14 +252,16 @@ class DockerExec(HijackedSession):
 
     async def exit_code(self) -> int:
         inspected = await self._inspect()
-        known = None if inspected is None else inspected["ExitCode"]
-        if known is None and self._is_exit_missed:
+        reported_code = None if inspected is None else inspected["ExitCode"]
+        if reported_code is None and self._is_exit_missed:
             raise RuntimeUnavailableError("the command has ended, but the Docker Engine missed its exit code")
-        code = EXIT_KILLED if known is None else int(known)
+        code = EXIT_KILLED if reported_code is None else int(reported_code)
+        # These codes may come from a failure of the engine or from the container's end instead of from the
+        # command. A command without a pid has never started.
         if code in _CODES_OF_ENDING:
-            said = self._last_output.decode(errors="replace").strip()
-            if inspected is not None and not inspected["Pid"] and is_engine_failure(said):
-                raise RuntimeUnavailableError(f"the Docker Engine cannot start commands: {said}")
+            last_output = self._last_output.decode(errors="replace").strip()
+            if inspected is not None and not inspected["Pid"] and is_engine_failure(last_output):
+                raise RuntimeUnavailableError(f"the Docker Engine cannot start commands: {last_output}")
             is_ending = await self._is_ending()
             if inspected is None and not is_ending:
                 raise RuntimeUnavailableError("the Docker Engine restarted while the command ran")
@@ -300,8 +306,8 @@ class DockerExec(HijackedSession):
             )
 
     async def _is_running_elsewhere(self) -> bool:
-        """Return whether the command still runs, in a container on another machine. The engine's word is not
-        enough: it may learn of an end seconds later."""
+        """Return whether the command still runs, in a container on another machine. It is not enough that the
+        engine reports the command as running, because it may learn of an exit seconds later."""
         inspected = await self._inspect()
         if inspected is None or not inspected["Running"]:
             return False
@@ -314,8 +320,8 @@ def _exists(pid: int) -> bool:
 
 
 def _is_in(pid: int, container_id: str) -> bool:
-    """Return whether a pid on this machine is a process of that container. No other process may ever be
-    killed."""
+    """Return whether a pid on this machine is a process of that container. `kill` relies on this check,
+    because the engine's pids may be those of another machine, or may have been reused."""
     if pid <= 1 or not container_id:
         return False
     try:
@@ -358,6 +364,7 @@ class DockerAttach(HijackedSession):
             try:
                 state = await _state_of(self._engine, self._container_id)
             except RuntimeUnavailableError:
+                # The container may outlive a restart of the engine, so keep polling.
                 state = {"Running": True}
             if state is None or not state["Running"]:
                 return

@@ -1,4 +1,8 @@
-"""An image's health check, which the engine runs. The functions are pure."""
+"""Configures an image's health check, which the engine runs, and interprets its results.
+
+A check can also fail because the engine or containerd is slow or down. Such failures do not make the
+container unhealthy. The functions are pure.
+"""
 
 from __future__ import annotations
 
@@ -16,8 +20,10 @@ UNKNOWN = "unknown"
 _DURATIONS = {"interval": "Interval", "timeout": "Timeout", "start_period": "StartPeriod"}
 _DEFAULT_RETRIES = 3
 _DEFAULT_SECONDS = 30
-#: An engine that needs longer to end a check, or to ask containerd, is held up.
+#: The engine counts as delayed if it needs longer than this to end a check, or to ask containerd.
 LATE_SECONDS = 2
+#: The exit code that the engine records for a check that timed out or could not be run.
+_NO_EXIT_CODE = -1
 #: How the output of a check that took too long begins.
 TIMED_OUT = "Health check exceeded timeout"
 #: What the engine says in place of a command's output if it does not reach containerd, or not in time.
@@ -43,9 +49,10 @@ def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
 def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0) -> tuple[str, str]:
     """Return the health of a running container ("" if it has no check), and why it is unhealthy.
 
-    The engine's own status would not do: a pause makes it unhealthy, whatever the checks have said. `now` is
-    the time of the inspection, in seconds since 1970. The timeouts of checks that began before
-    `held_up_until` are excused.
+    The engine's own status is not enough, because it calls a paused container unhealthy, whatever the checks
+    have said. `now` is the time of the inspection, in seconds since 1970. The timeouts of checks that began
+    before `held_up_until` are not blamed on the container. The health is `UNKNOWN` if the engine is to blame
+    for the failures.
     """
     health = inspected["State"].get("Health")
     if not health:
@@ -55,7 +62,8 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: fl
     retries = settings.get("Retries") or _DEFAULT_RETRIES
     if log and health["FailingStreak"] >= retries:
         have_run = _have_run(log, settings, now, held_up_until)
-        # The last check may only seem late, because it has ended a while ago.
+        # The end of the last check is estimated as `now`, so that check seems late if it ended a while ago.
+        # It is therefore enough if the checks before it are real failures.
         were_enough_before = health["FailingStreak"] > retries and all(have_run[:-1][-retries:])
         if not (all(have_run[-retries:]) or were_enough_before):
             return UNKNOWN, ""
@@ -67,19 +75,25 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: fl
 def _have_run(
     log: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], now: float, held_up_until: float
 ) -> list[bool]:
-    """Return for each check whether its result is the container's doing. The engine may count the time that
-    it needs to start a check towards the timeout. It is then often late in ending it."""
+    """Return for each check whether its result is caused by the container, and not by the engine.
+
+    The engine may count the time that it needs to start a check towards the timeout. Such a slow engine is
+    often also late in ending the check, so a timeout counts only if the check ended on time. Its end is
+    estimated from the start of the next check, or is `now` for the last one.
+    """
     timeout, interval = (settings.get(key, 0) / 10**9 or _DEFAULT_SECONDS for key in ("Timeout", "Interval"))
-    found = []
+    results = []
     for check, following in zip_longest(log, log[1:]):
-        if check["ExitCode"] != -1:
-            found.append(True)
+        if check["ExitCode"] != _NO_EXIT_CODE:
+            results.append(True)
         elif check["Output"].startswith(TIMED_OUT):
             ended_by = now if following is None else _start(following) - interval
-            found.append(_start(check) >= held_up_until and ended_by < _start(check) + timeout + LATE_SECONDS)
+            results.append(
+                _start(check) >= held_up_until and ended_by < _start(check) + timeout + LATE_SECONDS
+            )
         else:
-            found.append(not is_engine_failure(check["Output"]))
-    return found
+            results.append(not is_engine_failure(check["Output"]))
+    return results
 
 
 def _start(check: Mapping[str, Any]) -> float:

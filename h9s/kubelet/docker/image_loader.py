@@ -51,7 +51,8 @@ class DockerImageLoader:
         found = DIGEST.search(output)
         if found is None:
             raise RuntimeFailureError(f"the Docker Engine does not say which image it has loaded: {output!r}")
-        # With containerd's image store this is no error to the engine, although the image cannot run.
+        # With containerd's image store, the engine reports a failure to unpack only in its output and not as
+        # an error, although the image cannot run.
         if cause := output.partition(f"Error unpacking image {found[0]}:")[2].strip():
             await self.remove_if_unused(found[0])
             raise RuntimeFailureError(f"the Docker Engine cannot unpack it: {cause}")

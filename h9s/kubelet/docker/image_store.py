@@ -14,8 +14,9 @@ from h9s.kubelet.docker.images import Images
 from h9s.kubelet.images.garbage_policy import DiskUsage, StoredImage, usual_name
 from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 
-#: An engine with containerd's image store says so in its status, and does not tell where that is.
+#: An engine with containerd's image store has this entry in its `DriverStatus`.
 _CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
+#: The engine does not tell where containerd keeps the images, so containerd's default is assumed.
 _CONTAINERD_ROOT = "/var/lib/containerd"
 
 
@@ -55,8 +56,8 @@ class DockerImageStore:
         only by force, and then even if a stopped container uses it."""
         with suppress(GoneError):
             # Ask for the names that the image has now, since a tag may have moved to a newer image.
-            now = await self._engine.call("inspect_image", "GET", f"/images/{image.id}/json")
-            for name in (*(now.get("RepoTags") or ()), *(now.get("RepoDigests") or ())):
+            inspected = await self._engine.call("inspect_image", "GET", f"/images/{image.id}/json")
+            for name in (*(inspected.get("RepoTags") or ()), *(inspected.get("RepoDigests") or ())):
                 await self._remove_name(name)
             await self._engine.call("remove_image", "DELETE", f"/images/{image.id}")
 
@@ -65,8 +66,8 @@ class DockerImageStore:
             with suppress(GoneError):
                 await self._engine.call("remove_image", "DELETE", f"/images/{name}")
         except RuntimeFailureError as error:
-            # On a full disk, the engine drops the name, cannot write that down, and keeps the image. Without
-            # names it can go by its id, which writes nothing.
+            # On a full disk, the engine drops the name, fails to save that, and keeps the image. The error is
+            # ignored, because an image without names can still be removed by its id, which writes nothing.
             if "no space left on device" not in error.message:
                 raise
 
@@ -78,8 +79,7 @@ def _names(listed: list[str] | None) -> tuple[str, ...]:
 def image_folder(info: Mapping[str, Any]) -> str:
     """Return where the engine with this information keeps images and the layers of containers."""
     root = str(info["DockerRootDir"])
+    uses_containerd_store = _CONTAINERD_STORE in (info.get("DriverStatus") or ())
     # A containerd that the engine has started itself keeps its data in the engine's directory.
-    is_apart = _CONTAINERD_STORE in (info.get("DriverStatus") or ()) and not os.path.isdir(
-        f"{root}/containerd"
-    )
-    return _CONTAINERD_ROOT if is_apart and os.path.isdir(_CONTAINERD_ROOT) else root
+    is_outside_root = uses_containerd_store and not os.path.isdir(f"{root}/containerd")
+    return _CONTAINERD_ROOT if is_outside_root and os.path.isdir(_CONTAINERD_ROOT) else root

@@ -1,9 +1,10 @@
 """Pulls images by their pull policy, as Kubernetes does: Always asks the registry every time.
 
-The caller may name an image that serves instead, and for machines without access to a registry there is an
-option to use the local image; the pod then gets a Warning event. This applies only if the registry cannot be
-reached, fails or limits its rate: if it refuses the image, the pull fails. After a failure, the registry is
-not asked again for a while.
+If the registry is down, a substitute can be used, and the pod then gets a Warning event. The substitute is
+the newer of two images: a `fallback` that the caller names, and the local image of that name if the option
+`allow_cached` is set. A registry is down if it cannot be reached, fails or limits its rate. If it refuses the
+image, the pull fails. After a failed connection, pods that have a substitute do not ask the registry again
+for a while.
 """
 
 from __future__ import annotations
@@ -42,13 +43,17 @@ from h9s.syntax.image_names import DEFAULT_REGISTRY, is_reference, parse_referen
 #: How long to wait for a registry if the image is on this machine already. The engine itself waits as long
 #: for a connection.
 _TIMEOUT_SECONDS = 15.0
-#: After a failed connection, the registry is not asked for this many times as long as the failure took, but
-#: at most for this many seconds. A refused connection fails at once, and is retried at once.
-_AVOID_TIMES, _AVOID_SECONDS = 4.0, 60.0
+#: After a failed connection, the registry is avoided for this multiple of the time that the failure took. So
+#: a refused connection, which fails at once, is retried at once.
+_AVOID_TIMES = 4.0
+#: The longest time for which a registry is avoided.
+_AVOID_SECONDS = 60.0
 #: A pull without any progress for this long has failed.
 _STALL_SECONDS = 300.0
-#: The same two limits for a pod that could run the image of its predecessor at once.
-_URGENT_SECONDS, _URGENT_STALL_SECONDS = 5.0, 20.0
+#: These replace `_TIMEOUT_SECONDS` and `_STALL_SECONDS` if there is a fallback, which the pod could run at
+#: once.
+_URGENT_SECONDS = 5.0
+_URGENT_STALL_SECONDS = 20.0
 #: The engine's messages if no registry has answered: errors of Go's net and net/http packages.
 _UNREACHABLE = re.compile(
     r"dial (?:tcp|udp)|no such host|server misbehaving|name resolution|i/o timeout|connection refused"
@@ -72,6 +77,7 @@ _REFUSALS = {
 }
 #: What makes an image behave as it does, beside its layers.
 _SETTINGS = ("Entrypoint", "Cmd", "Env", "User", "WorkingDir", "Volumes")
+#: The image, the logins and the timeout of a pull.
 _PullKey = tuple[str, tuple[Login, ...], float]
 
 
@@ -114,17 +120,17 @@ class Images:
     ) -> Image:
         """Return the image, after pulling it if its pull policy says so. `fallback` serves if the registry is
         down. Raises ImagePullError."""
-        before = await self._find_valid(image)
-        if pull_policy == "Never" and before is None:
+        local_image = await self._find_valid(image)
+        if pull_policy == "Never" and local_image is None:
             raise ImagePullError(
                 "ErrImageNeverPull", f"image {image} is not on this machine, and imagePullPolicy is Never"
             )
-        if pull_policy != "Always" and before is not None:
-            self.on_use(image, before.id, None)
-            return before
-        cached = before if self._allow_cached else None
-        is_newer = cached is not None and (fallback is None or cached.created_at >= fallback.created_at)
-        spare = cached if is_newer else fallback
+        if pull_policy != "Always" and local_image is not None:
+            self.on_use(image, local_image.id, None)
+            return local_image
+        cached = local_image if self._allow_cached else None
+        prefers_cached = cached is not None and (fallback is None or cached.created_at >= fallback.created_at)
+        substitute = cached if prefers_cached else fallback
         if fallback:
             timeout = _URGENT_SECONDS
         elif cached:
@@ -133,20 +139,23 @@ class Images:
             timeout = _STALL_SECONDS
         registry = parse_reference(image)[0]
         try:
-            if spare is not None and self._avoided_until.get(registry, 0.0) > self._clock.monotonic():
+            if substitute is not None and self._avoided_until.get(registry, 0.0) > self._clock.monotonic():
                 raise RegistryUnreachableError(self._failures[registry])
-            return await self._pulled(image, before, logins, timeout)
+            return await self._pulled(image, local_image, logins, timeout)
         except (RuntimeUnavailableError, ImagePullError):
             raise
         except RuntimeFailureError as error:
             is_down = isinstance(error, RegistryDownError)
-            if spare is None or not is_down or (fallback is None and isinstance(error, BrokenPullError)):
-                raise _pull_error(image, error, is_here=before is not None) from error
-            self.on_use(image, spare.id, None)
+            # A broken pull shows that the local image is outdated. Only a caller that gave a fallback accepts
+            # a substitute then.
+            is_outdated = fallback is None and isinstance(error, BrokenPullError)
+            if substitute is None or not is_down or is_outdated:
+                raise _pull_error(image, error, is_here=local_image is not None) from error
+            self.on_use(image, substitute.id, None)
             warning = (
                 f"image {image} could not be pulled; the one on this machine is used instead: {error.message}"
             )
-            return replace(spare, warning=warning)
+            return replace(substitute, warning=warning)
 
     async def pull(self, image: str, logins: Sequence[Login]) -> Image:
         """Pull and return the image that the name stands for in its registry now. Raises ImagePullError."""
@@ -166,6 +175,7 @@ class Images:
     async def _pulled(
         self, image: str, before: Image | None, logins: Sequence[Login], timeout: float
     ) -> Image:
+        """Pull the image and return it. `before` is the local image that had this name before the pull."""
         await self._pull(image, tuple(matching(image, logins)), timeout=timeout)
         found = await self._lookups.get(image)
         if found is None:
@@ -217,11 +227,14 @@ class Images:
         await shielded(task)
 
     def _forget(self, key: _PullKey, began_at: float, task: asyncio.Task[None]) -> None:
+        """Drop a finished pull, and note whether its registry is to be avoided."""
         del self._pulls[key]
         if task.cancelled():
             return
         # This also marks the exception as retrieved: all callers may have been cancelled.
-        error, registry, now = task.exception(), parse_reference(key[0])[0], self._clock.monotonic()
+        error = task.exception()
+        registry = parse_reference(key[0])[0]
+        now = self._clock.monotonic()
         if isinstance(error, RegistryUnreachableError):
             until = now + min(_AVOID_TIMES * (now - began_at), _AVOID_SECONDS)
             self._avoided_until[registry] = max(until, self._avoided_until.get(registry, 0.0))
@@ -230,9 +243,12 @@ class Images:
             self._avoided_until.pop(registry, None)
 
     async def _pull_as_any(self, image: str, logins: tuple[Login, ...], timeout: float) -> None:
-        """Try the pod's pull secrets one after the other, then the node's own credentials. Every answer of
-        the registry leads to the next attempt: with containerd's image store, a refusal has its own words,
-        and each account has a rate limit of its own."""
+        """Pull with each of the pod's pull secrets in turn, and then with the node's own credentials.
+
+        The next login is tried after any error that the registry answers with, and not only after a refused
+        login. With containerd's image store such a refusal is worded differently, and each account has a rate
+        limit of its own.
+        """
         refusals: dict[str, str] = {}
         for login in (*logins, None):
             try:
@@ -305,7 +321,7 @@ def _pull_error(image: str, error: RuntimeFailureError, *, is_here: bool) -> Ima
         message += " (to use the image that is on this machine, set imagePullPolicy: IfNotPresent)"
     if isinstance(error, RegistryUnreachableError | BrokenPullError):
         return ImagePullError("ErrImagePull", message, Fault.REGISTRY_UNREACHABLE)
-    # The answer repeats the image's name, which can have any of the words.
+    # The image's name is taken out of the answer, because it could contain one of the words of `_REFUSALS`.
     answer = re.sub(rf"\b{re.escape(image)}\b", "", error.message)
     fault = next((fault for fault, words in _REFUSALS.items() if re.search(words, answer, re.IGNORECASE)), "")
     return ImagePullError("ErrImagePull", message, fault)
@@ -323,7 +339,7 @@ def credentials(registry: str) -> dict[str, str]:
     """Return the registry's entry in this user's Docker configuration, as a header for the engine. Raises
     RuntimeFailureError if it cannot be read."""
     # The library is imported only if there is a file for it to read. It takes 5 MiB, and most machines have
-    # none.
+    # no such file.
     files = map(os.path.expanduser, ("~/.docker/config.json", "~/.dockercfg"))
     if not os.environ.get("DOCKER_CONFIG") and not any(map(os.path.exists, files)):
         return {}

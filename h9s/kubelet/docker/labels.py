@@ -86,5 +86,6 @@ def container_name(pod: PodIdentity, name: str, attempt: int) -> str:
 
 
 def sandbox_name(pod: PodIdentity, attempt: int) -> str:
-    """Return the sandbox's name in the engine. Container names are never in capitals."""
+    """Return the sandbox's name in the engine. `POD` cannot collide with the name of a pod's container, since
+    those are in lower case."""
     return f"h9s_POD_{pod.name}_{pod.namespace}_{pod.uid}_{attempt}"

@@ -27,6 +27,7 @@ _JSON_FILE = "json-file"
 async def read_log(
     engine: DockerClient, cache: ContainerCache, container_id: str, options: LogOptions
 ) -> AsyncGenerator[bytes, None]:
+    """Yield the container's log in blocks, as `options` ask."""
     inspected = await engine.call("inspect", "GET", f"/containers/{container_id}/json")
     files = await asyncio.to_thread(_files, inspected)
     if not files:
@@ -67,9 +68,10 @@ async def _from_engine(
                 parts = []
                 for frame in block:
                     stream = "stderr" if frame.is_stderr else "stdout"
-                    # The engine splits long lines, and puts a time stamp before each part.
-                    is_stamped = options.timestamps and stream in unfinished
-                    parts.append(frame.data.partition(b" ")[2] if is_stamped else frame.data)
+                    # The engine splits long lines, and puts a time stamp before each part. Only the first
+                    # part keeps it.
+                    has_extra_stamp = options.timestamps and stream in unfinished
+                    parts.append(frame.data.partition(b" ")[2] if has_extra_stamp else frame.data)
                     if frame.data.endswith(b"\n"):
                         unfinished.discard(stream)
                     else:
@@ -107,11 +109,13 @@ class JsonFormatter:
         time stamp."""
         try:
             entry = json.loads(line)
-            text, stream, moment = entry["log"], entry["stream"], entry["time"]
+            text = entry["log"]
+            stream = entry["stream"]
+            moment = entry["time"]
         except (ValueError, KeyError, TypeError):
             # A power loss may damage a line; the engine skips it too.
             return None
-        begins = stream not in self._unfinished
+        begins_line = stream not in self._unfinished
         if text.endswith("\n"):
             self._unfinished.discard(stream)
         else:
@@ -119,7 +123,7 @@ class JsonFormatter:
         if self._options.since is not None and parse_seconds(moment) < self._options.since:
             return None
         piece: bytes = text.encode(errors="replace")
-        return _fixed(moment) + piece if self._options.timestamps and begins else piece
+        return _fixed(moment) + piece if self._options.timestamps and begins_line else piece
 
 
 def _fixed(moment: str) -> bytes:

@@ -1,7 +1,8 @@
-"""Sandboxes that earlier howbelet versions created before there was a pod for them.
+"""Handles legacy sandboxes, which earlier howbelet versions created in advance, before there was a pod for
+them.
 
-One without a pod is removed. One that has a pod stays while its containers run. Its host name is not the
-pod's, so new containers start in it only if work that ends by itself must not be interrupted.
+A legacy sandbox without a pod is removed. One that has a pod stays while its containers run. Its host name is
+not the pod's, so new containers start in it only if work that ends by itself must not be interrupted.
 
 Containers of those versions waited for the right host name. One that still waits is removed, since no
 howbelet sets it any more. Its program has not run: it is created again, even if the pod's restart policy

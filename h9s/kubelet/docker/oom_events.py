@@ -55,9 +55,11 @@ class OomEvents:
             self._settled.pop(container_id, None)
 
     async def is_oom_killed(self, inspected: Mapping[str, Any]) -> bool:
-        """Return whether an inspected container ran out of memory. Waits for a late event, once, if the
-        container has a memory limit, or shares that of all pods, and somebody else has killed it."""
-        container_id, state = inspected["Id"], inspected["State"]
+        """Return whether an inspected container ran out of memory. If the container was killed, but not by
+        the howbelet, the first call waits for a late OOM event. It does so only if a memory limit applies:
+        the container's own, or that of a parent cgroup."""
+        container_id = inspected["Id"]
+        state = inspected["State"]
         if state["OOMKilled"] or state["ExitCode"] != _KILLED:
             return bool(state["OOMKilled"])
         if inspected["HostConfig"].get("Memory") or inspected["HostConfig"].get("CgroupParent"):

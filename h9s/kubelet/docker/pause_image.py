@@ -18,7 +18,8 @@ from h9s.errors import UnsupportedError
 from h9s.syntax.image_names import SANDBOX_IMAGE, SANDBOX_REPOSITORY, SANDBOX_TAG
 
 _BASE_ADDRESS = 0x400000
-_HEADER_SIZE, _PROGRAM_HEADER_SIZE = 64, 56
+_HEADER_SIZE = 64
+_PROGRAM_HEADER_SIZE = 56
 #: By the architecture's name in Docker and in uname: the family, and ELF's number for it.
 _MACHINES = {
     "x86_64": ("x86_64", 62),

@@ -20,10 +20,15 @@ from h9s.clock import Clock, SystemClock
 from h9s.kubelet.docker.client import DockerClient, says_not_running
 from h9s.kubelet.runtime.interface import GoneError, RuntimeFailureError
 
-_ROUNDS, _ROUND_SECONDS = 600, 0.05
-#: A command that was only created may be about to start, or may have been given up by a cancelled probe.
+#: How many times `pause` checks whether all commands have started, before it gives up.
+_ROUNDS = 600
+#: The time between two such checks, and between two tries of a refused request.
+_ROUND_SECONDS = 0.05
+#: A command that was only created may be about to start, or may have been given up by a cancelled probe. So
+#: it holds up a pause for only this many rounds.
 _ROUNDS_FOR_CREATED = 40
-#: How late an event may be. Each command that ends with its output still open holds up the others for 2 s.
+#: How late containerd's event about a change may be. Each command that ends with its output still open delays
+#: the following events by 2 s.
 _DOUBT_SECONDS = 10.0
 
 _T = TypeVar("_T")
@@ -53,7 +58,8 @@ class Pauses:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def start_command(self, container_id: str, start: Callable[[], Awaitable[_T]]) -> _T:
-        """Call `start`, which asks the engine to start a command in the container, between two pauses."""
+        """Call `start`, which asks the engine to start a command in the container. No pause can begin
+        meanwhile."""
         async with self._lock(container_id):
             return await self._insist(container_id, self._changes.get(container_id), start)
 
@@ -96,11 +102,14 @@ class Pauses:
         return found
 
     async def _change(self, action: _Action, container_id: str, *, unless: str) -> None:
+        """Pause or unpause the container. It is no error if the container does not run, or if the refusal
+        contains `unless`, which says that the container is in the wanted state already."""
         if self._recent(self._changes.get(container_id)) == action:
-            # An engine with a stale flag would pass the request on, and containerd would refuse it.
+            # The container is in that state already. An engine with a stale flag would pass the request on,
+            # and containerd would refuse it.
             return
         path = f"/containers/{container_id}/{action}"
-        # If the answer is lost, nobody knows which change was the last.
+        # The last change is forgotten first: if the answer is lost, the container's state is unknown.
         before = self._changes.pop(container_id, None)
         try:
             await self._insist(container_id, before, lambda: self._engine.call(action, "POST", path))
@@ -130,6 +139,7 @@ class Pauses:
         return await self._engine.call("inspect", "GET", f"/containers/{container_id}/json")
 
     def _recent(self, change: _Change | None) -> _Action | None:
+        """Return the action of a change whose event may still be on its way, or else None."""
         return change.action if change and self._clock.monotonic() < change.settled_at else None
 
 

@@ -1,7 +1,8 @@
-"""Keeps a cgroup, version 1 or 2, around the containers of each pod that has resources as a whole.
+"""Keeps a cgroup, version 1 or 2, around the containers of each pod that sets resources for the pod as a
+whole.
 
-Where systemd manages the engine's cgroups, it is a slice. systemd then sets the limits, because it would undo
-those that others set.
+Where systemd manages the engine's cgroups, the pod's cgroup is a slice. systemd then sets the limits, because
+it would undo those that others set.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ logger = logging.getLogger(__name__)
 _SYSTEMD_SECONDS = 20.0
 #: From these versions on, runtimes convert CPU shares along a curve that gives one CPU the weight 100.
 _CURVED_SINCE = {"runc": (1, 3, 2), "crun": (1, 23)}
-_NO_ORDER = "at a shutdown, systemd may stop pods without their preStop hooks: %s"
+_SHUTDOWN_WARNING = "at a shutdown, systemd may stop pods without their preStop hooks: %s"
 _run_program = partial(run_program, seconds=_SYSTEMD_SECONDS)
 
 
@@ -66,8 +67,8 @@ class PodCgroups:
         }
 
     async def outlast_shutdown(self) -> None:
-        """Keep systemd from stopping the slice of all pods at a shutdown, and those that single pods have
-        already. A failure is logged."""
+        """Keep systemd from stopping the slice of all pods at a shutdown, and the existing slices of single
+        pods. A failure is logged."""
         if not self._is_systemd:
             return
         found = await asyncio.to_thread(self._folders, "*")
@@ -79,12 +80,13 @@ class PodCgroups:
                 await self._systemctl("daemon-reload")
         except OSError as error:
             logger.warning(
-                _NO_ORDER, "systemd is not responding" if isinstance(error, TimeoutError) else str(error)
+                _SHUTDOWN_WARNING,
+                "systemd is not responding" if isinstance(error, TimeoutError) else str(error),
             )
 
     async def limit(self, uid: str, size: Size) -> str:
-        """Give the pod its cgroup, and return that as the engine wants it named. Raises OSError unless the
-        kernel has the limits then."""
+        """Give the pod its cgroup, and return the value for the engine's `CgroupParent`. Raises OSError if
+        the limits are not in force afterwards."""
         path = self._path(uid, below_all_pods=self._below_all_pods)
         async with self._lock:
             self.uids.add(uid)
@@ -92,7 +94,7 @@ class PodCgroups:
                 try:
                     await asyncio.to_thread(slices.exempt, path.name, self._units)
                 except OSError as error:
-                    logger.warning(_NO_ORDER, error)
+                    logger.warning(_SHUTDOWN_WARNING, error)
                 await self._systemctl("set-property", "--runtime", path.name, *self._properties(size))
                 await self._systemctl("start", path.name)
             else:
@@ -124,8 +126,8 @@ class PodCgroups:
         return Path(f"{PODS}.slice", f"{PODS}-{name}.slice") if below_all_pods else Path(f"{name}.slice")
 
     def _folders(self, uid: str) -> list[Path]:
-        """Return the folders of the pod's cgroup in all hierarchies. The engine has also created it in those
-        that have no limit."""
+        """Return the folders of the pod's cgroup in all hierarchies. With version 1, the engine creates it
+        also in the hierarchies in which no limit is set here. `uid` may be `*`, for all pods."""
         hierarchies = "" if self._is_version_2 else "*/"
         paths = (self._path(uid, below_all_pods=below) for below in (False, True))
         return [folder for path in paths for folder in self._mount.glob(f"{hierarchies}{path}")]
@@ -135,7 +137,8 @@ class PodCgroups:
 
     def _limits(self, size: Size) -> dict[str, str]:
         """Return the kernel's files, with what they say once the limits are in force."""
-        quota, memory = cpu_quota(size), memory_limit(size) // mmap.PAGESIZE * mmap.PAGESIZE
+        quota = cpu_quota(size)
+        memory = memory_limit(size) // mmap.PAGESIZE * mmap.PAGESIZE
         files = {}
         if quota and self._is_version_2:
             files["cpu.max"] = f"{quota} {CPU_PERIOD_MICROSECONDS}"
@@ -161,27 +164,33 @@ class PodCgroups:
                     subtree_control = self._mount / above / "cgroup.subtree_control"
                     subtree_control.write_text(f"+{controller}", encoding="ascii")
             file.write_text(str(value), encoding="ascii")
-        # Version 1 lets a cgroup at its limit go on in swap; in version 2, no container with a limit has any.
+        # With version 1, a cgroup at its memory limit goes on in swap, so memory and swap together get the
+        # same limit. With version 2 that is not needed, since a container with a limit gets no swap.
         with_swap = self._file(path, "memory.memsw.limit_in_bytes")
         if memory_limit(size) and with_swap.exists():
             with_swap.write_text(str(memory_limit(size)), encoding="ascii")
 
     def _properties(self, size: Size) -> list[str]:
-        found = [f"CPUWeight={self._weight(size)}" if self._is_version_2 else f"CPUShares={cpu_shares(size)}"]
+        properties = [
+            f"CPUWeight={self._weight(size)}" if self._is_version_2 else f"CPUShares={cpu_shares(size)}"
+        ]
         if quota := cpu_quota(size):
-            found.append(f"CPUQuota={quota * 100 / CPU_PERIOD_MICROSECONDS:.1f}%")
+            properties.append(f"CPUQuota={quota * 100 / CPU_PERIOD_MICROSECONDS:.1f}%")
         if memory := memory_limit(size):
-            found.append(f"MemoryMax={memory}")
+            properties.append(f"MemoryMax={memory}")
             if self._is_version_2:
                 # runc does not tell systemd that a container has no swap, so a reload can give it some.
-                found.append("MemorySwapMax=0")
-        return found
+                properties.append("MemorySwapMax=0")
+        return properties
 
     def _verify(self, path: Path, size: Size) -> None:
+        """Raise OSError if a limit is not in force in the kernel."""
         for name, wanted in self._limits(size).items():
             found = self._file(path, name).read_text(encoding="ascii").strip()
-            # systemd may round a quota to whole percents.
-            if found != wanted and (name.startswith("memory") or found.startswith(("max", "-1"))):
+            # systemd may round a CPU quota to whole percents, so a quota is only wrong if it is missing.
+            must_be_exact = name.startswith("memory")
+            is_unlimited = found.startswith(("max", "-1"))
+            if found != wanted and (must_be_exact or is_unlimited):
                 raise OSError(f"{name} of {path} is {found}, not {wanted}")
 
     async def _systemctl(self, *arguments: str) -> str:
@@ -192,8 +201,8 @@ class PodCgroups:
 
 
 def cpu_weight(shares: int, components: Mapping[str, str]) -> int:
-    """Convert shares of 2 to 262,144 to a weight of 1 to 10,000, as an engine with these parts does for its
-    containers, with which the pod's cgroup competes."""
+    """Convert shares of 2 to 262,144 to a weight of 1 to 10,000. The formula is the one that an engine with
+    these components uses for its containers, because the pod's cgroup competes with them."""
     if not _converts_along_curve(components):
         return 1 + (shares - 2) * 9999 // 262142
     bits = math.log2(shares)
@@ -211,6 +220,7 @@ def _converts_along_curve(components: Mapping[str, str]) -> bool:
 
 def _remove_folders(folders: Sequence[Path]) -> None:
     for folder in folders:
-        # Version 1 has several names for one hierarchy, and systemd removes its own.
+        # The folder may be gone already: version 1 has several names for one hierarchy, and systemd removes
+        # the folders that it manages.
         with suppress(FileNotFoundError):
             folder.rmdir()

@@ -24,8 +24,9 @@ class Process(NamedTuple):
 def find_processes(
     container_ids: Collection[str], *, pod_uid: str = "", proc: Path = Path("/proc")
 ) -> Iterator[Process]:
-    """Yield the processes of these containers. With `pod_uid`, also those of its containers whose ids nobody
-    has learned: each has mounted a file for its termination message, which is named after the pod."""
+    """Yield the processes of these containers. With `pod_uid`, also yield those of the pod's other
+    containers, whose ids the caller does not know. They are recognized by the mount of their termination
+    message, a file that is named after the pod."""
     for pid in filter(str.isdigit, os.listdir(proc)):
         try:
             groups = _read(proc, pid, "cgroup")
@@ -39,7 +40,8 @@ def find_processes(
             status = dict(re.findall(r"^(\w+):\t(.*)", _read(proc, pid, "status"), re.MULTILINE))
         except (FileNotFoundError, ProcessLookupError):
             continue
-        # A process whose first thread has ended looks like a zombie too.
+        # Zombies are left out. But a process whose first thread has ended looks like one too, although its
+        # other threads still run.
         if not status["State"].startswith(("Z", "X")) or int(status["Threads"]) > 1:
             yield Process(int(pid), int(status["PPid"]), container_id)
 
@@ -48,7 +50,7 @@ def _read(proc: Path, pid: str, name: str) -> str:
     try:
         return (proc / pid / name).read_text(errors="replace")
     except OSError as error:
-        # The kernel answers so for the mounts of a process that is ending.
+        # The kernel gives this error for the mounts of a process that is ending.
         if error.errno == errno.EINVAL:
             return ""
         raise

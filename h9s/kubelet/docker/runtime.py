@@ -101,7 +101,7 @@ class DockerRuntime:
         #: These are known after `prepare`.
         self.pods_cgroup: PodsCgroup | None = None
         self._pod_cgroups: PodCgroups | None = None
-        #: By pod uid: why its last container was created without the pod's own cgroup.
+        #: Why a pod's last container was created without the pod's own cgroup, by pod uid.
         self._unbounded: dict[str, str] = {}
         self._engine = engine
         self._pauses = Pauses(engine, clock=clock)
@@ -142,8 +142,8 @@ class DockerRuntime:
         return prepared
 
     async def prepare_from(self, memory: EngineMemory, problem: str) -> RuntimeInfo:
-        """Prepare the driver from what it remembers, in place of `prepare`, while the engine is away. The
-        first ping that the engine answers does the rest."""
+        """Prepare the driver from what it remembers, in place of `prepare`, while the engine does not answer.
+        The first successful ping completes the preparation."""
         self.engine.has_answered, self.engine.sees_processes = False, memory.sees_processes
         if self._network is not None:
             self._network.hold()
@@ -167,7 +167,8 @@ class DockerRuntime:
         self._node_memory_bytes = int(info["MemTotal"])
         is_local = _is_local(self._engine.address, info.get("DockerRootDir", ""))
         is_root = os.geteuid() == 0 and "name=rootless" not in (info.get("SecurityOptions") or ())
-        # If this process is protected, a local engine that runs as root has the same privilege.
+        # Protecting a process from the OOM killer needs a privilege. If this process is protected, a local
+        # engine that runs as root has that privilege too.
         self._may_protect = is_local and is_root and oom_scores.is_protected()
         if is_local and is_root and info.get("CgroupDriver") in ("systemd", "cgroupfs"):
             self._use_pods_cgroup(PodsCgroup(info["CgroupDriver"]))
@@ -188,6 +189,7 @@ class DockerRuntime:
         return replace(engine_answers.runtime_info(info), container_folder=folder)
 
     def _use_pods_cgroup(self, group: PodsCgroup) -> None:
+        """Use the common cgroup of all pods, or lift its limits if pods are not to be bounded."""
         if self._bounds_pods:
             self.pods_cgroup = group
             return
@@ -321,12 +323,12 @@ class DockerRuntime:
     async def observe_all(self) -> dict[str, ObservedPod]:
         """Return what the engine has of all pods. Also remove the cgroups of pods that are gone, which the
         engine leaves behind."""
-        # This is noted before the engine's list is read: a pod that gets a cgroup meanwhile may not be in
-        # that list.
-        limited = self._unbounded.keys() | (self._pod_cgroups.uids if self._pod_cgroups else ())
+        # These uids are taken before the engine's list is read. A pod that gets a cgroup meanwhile may be
+        # missing from that list, and its cgroup must not be removed.
+        uids_with_limits = self._unbounded.keys() | (self._pod_cgroups.uids if self._pod_cgroups else ())
         found = await self._cache.observe_all()
         await self.engine.learn(self._creator.info)
-        gone = limited - found.keys()
+        gone = uids_with_limits - found.keys()
         self._unbounded = {uid: why for uid, why in self._unbounded.items() if uid not in gone}
         if self._pod_cgroups is not None:
             await self._pod_cgroups.remove(gone)
@@ -382,15 +384,16 @@ class DockerRuntime:
 
     async def events(self) -> AsyncGenerator[str, None]:
         query = {"filters": engine_requests.event_filters(self._owner.filters(), _EVENTS)}
-        is_away = False
+        is_unreachable = False
         while True:
             try:
                 request = self._engine.stream("GET", "/events", query=query)
                 async with request as response, aclosing(response.json_lines()) as lines:
-                    if is_away:
+                    if is_unreachable:
                         logger.info("the Docker Engine is responding again")
-                        is_away = False
+                        is_unreachable = False
                     self._cache.invalidate_all()
+                    # Events may have been missed, so the caller has to look at all pods again.
                     yield ""
                     async for line in lines:
                         actor = line["Actor"]
@@ -405,9 +408,9 @@ class DockerRuntime:
                             yield old_formats.assigned_pod(attributes["name"])[0].uid
                 logger.warning("the Docker Engine closed the event stream; reconnecting")
             except RuntimeFailureError as error:
-                if not is_away:
+                if not is_unreachable:
                     logger.warning("no events from the Docker Engine: %s; trying again", error.message)
-                    is_away = True
+                    is_unreachable = True
             await asyncio.sleep(_RECONNECT_SECONDS)
 
     # -- into a container

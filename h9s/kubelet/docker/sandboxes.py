@@ -21,7 +21,7 @@ from h9s.kubelet.runtime.interface import (
     SandboxError,
 )
 
-#: The kernel's limit.
+#: The longest host name that the kernel accepts.
 _MAX_HOST_NAME = 64
 #: As in Kubernetes: the kernel kills a sandbox only after all containers of its pod.
 _OOM_SCORE = -998
@@ -52,8 +52,8 @@ class Sandboxes:
         self._may_protect = may_protect
         self._architecture = architecture
         image = await inspect_image(self._engine, pause_image.IMAGE) or {}
-        known = (image.get("Config") or {}).get("Labels") or {}
-        if known.get(pause_image.DIGEST_LABEL) != pause_image.digest(architecture):
+        image_labels = (image.get("Config") or {}).get("Labels") or {}
+        if image_labels.get(pause_image.DIGEST_LABEL) != pause_image.digest(architecture):
             await self._make_image()
         await self._remove_unassigned()
         await self._cache.observe_all()
@@ -62,8 +62,8 @@ class Sandboxes:
         filters = json.dumps({"label": self._owner.filters(**{labels.ROLE: old_formats.ROLE})})
         query = {"all": 1, "filters": filters}
         listed = await self._engine.call("list", "GET", "/containers/json", query=query)
-        untaken = [entry["Id"] for entry in listed if old_formats.is_unassigned(entry["Names"][0])]
-        await asyncio.gather(*(force_remove(self._engine, sandbox_id) for sandbox_id in untaken))
+        unassigned_ids = [entry["Id"] for entry in listed if old_formats.is_unassigned(entry["Names"][0])]
+        await asyncio.gather(*(force_remove(self._engine, sandbox_id) for sandbox_id in unassigned_ids))
 
     async def create(self, config: SandboxConfig) -> str:
         if not config.host_network and len(config.hostname) > _MAX_HOST_NAME:
@@ -88,7 +88,7 @@ class Sandboxes:
         except RuntimeUnavailableError:
             raise
         except RuntimeFailureError as error:
-            self._take_back(address)
+            self._release_address(address)
             raise SandboxError(f"cannot create the pod's sandbox: {error.message}") from error
         try:
             # Inspecting a sandbox connects it. Here the caller needs the reason if that failed.
@@ -99,7 +99,7 @@ class Sandboxes:
             raise
         except RuntimeFailureError as error:
             await self.remove(sandbox_id)
-            self._take_back(address)
+            self._release_address(address)
             raise SandboxError(f"cannot start the pod's sandbox: {error.message}") from error
         return sandbox_id
 
@@ -109,6 +109,7 @@ class Sandboxes:
             return None
         try:
             for port in config.ports:
+                # This only validates the address.
                 engine_answers.host_address(port.host_ip)
             return await self._network.reserve_address()
         except PodNetworkError as error:
@@ -116,7 +117,7 @@ class Sandboxes:
         except ValueError as error:
             raise SandboxError(f"hostIP: {error}") from error
 
-    def _take_back(self, address: IPv4Interface | None) -> None:
+    def _release_address(self, address: IPv4Interface | None) -> None:
         if self._network is not None and address is not None:
             self._network.release_address(address)
 

@@ -1,6 +1,7 @@
 """Labels the howbelet's own files so that containers may use them where the engine uses SELinux.
 
-The engine relabels only `Binds`, and then walks the whole volume at every start.
+The engine is not asked to do it, because it relabels only mounts given as `Binds`, and then walks the whole
+volume at every start.
 """
 
 from __future__ import annotations
@@ -10,8 +11,8 @@ import os
 from contextlib import suppress
 
 _ATTRIBUTE = "security.selinux"
-#: The label has no categories, as with Docker's `:z`, because the pods of a claim differ in theirs. New files
-#: inherit it.
+#: The label has no categories, as with Docker's `:z`, because the pods that share a claim have different
+#: categories. New files inherit the label.
 _TYPE_AND_LEVEL = b":container_file_t:s0"
 _LABEL = b"system_u:object_r" + _TYPE_AND_LEVEL + b"\0"
 
@@ -27,7 +28,7 @@ def share_with_containers(path: str) -> None:
         # The top is labelled last, so that an interrupted walk is repeated.
         os.setxattr(path, _ATTRIBUTE, _LABEL)
     except OSError as error:
-        # Such a file system has one label for all files, which is an option of its mount.
+        # ENOTSUP is ignored: such a file system has one label for all files, which a mount option sets.
         if error.errno != errno.ENOTSUP:
             raise
 

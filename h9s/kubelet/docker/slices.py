@@ -1,8 +1,9 @@
 """Lets the systemd slices of pods outlast the beginning of a shutdown.
 
 By default, systemd stops a slice as soon as the machine shuts down, and with it all containers inside, before
-the howbelet can run their hooks. Docker's own containers escape that in `system.slice`. The drop-ins that
-turn it off are in /run, since the slices last no longer than that.
+the howbelet can run their hooks. Docker's own containers are spared, because they are in `system.slice`. A
+drop-in file turns this default off for a slice. The drop-ins are in /run, since the slices do not survive a
+reboot either.
 """
 
 from __future__ import annotations

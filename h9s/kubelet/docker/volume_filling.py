@@ -1,7 +1,7 @@
 """Gives an empty volume the files, owner and mode that the image has at its mount path, as Docker does.
 
-The engine does this itself when it creates a container with one of its own volumes. So a container is created
-whose volumes are binds of the directories, and removed without having run.
+The engine does this itself when it creates a container with one of its own volumes. So a temporary container
+is created with an engine volume that is bound to the empty directory, and is removed without having run.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ class VolumeFiller:
 async def _holds_nothing(mount: Mount) -> bool:
     if mount.is_directory is None:
         return await asyncio.to_thread(_is_empty, mount.host_path)
-    # The volume is on a server, which could keep a thread forever. So a program looks at it.
+    # The volume is on a file server. If that hangs, a thread would block forever, so a separate program with
+    # a timeout looks at the volume.
     command = ["find", mount.host_path, "-maxdepth", "0", "-type", "d", "-empty"]
     try:
         return bool((await run_program(command, seconds=_SERVER_SECONDS)).output)
@@ -67,7 +68,7 @@ def _is_empty(path: str) -> bool:
         with os.scandir(path) as entries:
             return next(entries, None) is None
     except (NotADirectoryError, PermissionError):
-        # The path is a file, or a directory that a container has made its own.
+        # The path is a file, or a directory whose permissions a container has changed.
         return False
 
 

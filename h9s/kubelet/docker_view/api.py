@@ -38,11 +38,14 @@ _FILTERS = {
 }
 _MAX_FILTER_VALUES = 50
 _MAX_EVENTS = 2000
-#: Traefik lists containers before it asks for events, and after a failover many start in between. So a new
-#: stream begins with what has happened since the earliest list of so many seconds.
+#: Traefik lists containers before it asks for events, and would miss the containers that start in between, as
+#: many do after a failover. So a new event stream begins with the events since the earliest list request of
+#: the last so many seconds.
 _LISTING_SECONDS = 10.0
+#: The options for the regular expressions in filters. Clients supply these, so their memory is limited.
 _PATTERNS = re2.Options()
-_PATTERNS.log_errors, _PATTERNS.max_mem = False, 1 << 18
+_PATTERNS.log_errors = False
+_PATTERNS.max_mem = 1 << 18
 
 
 class CallError(Exception):
@@ -62,14 +65,15 @@ class _Event(NamedTuple):
 
 
 class DockerApi:
-    """The state of one socket. Until its first view, it refuses calls: an empty one would end all routes."""
+    """The state of one socket. Until it has a view, it refuses calls, because empty lists would make a client
+    such as Traefik drop all its routes."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._parts: dict[str, Entries] = {}
         self._entries = no_entries()
         self._events: deque[_Event] = deque(maxlen=_MAX_EVENTS)
-        self._count = 0
+        self._event_count = 0
         #: When containers were last listed, by the number of events until then.
         self._listings: dict[int, float] = {}
         self._changed = asyncio.Event()
@@ -87,9 +91,9 @@ class DockerApi:
                 self._entries[name] |= entries
         if self._refusal is None:
             for action, container in changes(before["containers"], self._entries["containers"]):
-                self._count += 1
+                self._event_count += 1
                 now = self._clock.wall()
-                self._events.append(_Event(self._count, now, _event(action, container, now)))
+                self._events.append(_Event(self._event_count, now, _event(action, container, now)))
         self._refusal = None
         self._wake()
 
@@ -115,7 +119,7 @@ class DockerApi:
             case ["version"]:
                 return _VERSION
             case ["containers", "json"]:
-                self._listings = self._recent_listings() | {self._count: self._clock.monotonic()}
+                self._listings = self._recent_listings() | {self._event_count: self._clock.monotonic()}
                 is_all = query.get("all", "").lower() not in ("", "0", "no", "false", "none")
                 return self._list("containers", ({} if is_all else {"status": ["running"]}) | _filters(query))
             case ["containers", name, "json"]:
@@ -125,8 +129,9 @@ class DockerApi:
             case ["services" | "tasks" | "nodes" | "networks" as kind]:
                 return self._list(kind, _filters(query))
             case ["events"]:
-                since, until = _seconds(query, "since", 0.0), _seconds(query, "until", math.inf)
-                after = 0 if query.get("since") else min(self._recent_listings(), default=self._count)
+                since = _seconds(query, "since", 0.0)
+                until = _seconds(query, "until", math.inf)
+                after = 0 if query.get("since") else min(self._recent_listings(), default=self._event_count)
                 return self._follow(_selector("events", _filters(query)), after, since, until)
         raise CallError(
             HTTPStatus.NOT_IMPLEMENTED,
@@ -142,6 +147,7 @@ class DockerApi:
         return [each.document for each in filter(_selector(kind, filters), self._entries[kind].values())]
 
     def _find(self, kind: str, name: str) -> Entry:
+        """Return the entry with this id, name or id prefix. Raises CallError unless there is exactly one."""
         entries = self._entries[kind]
         if name in entries:
             return entries[name]
@@ -154,9 +160,12 @@ class DockerApi:
     async def _follow(
         self, selects: Callable[[Entry], bool], after: int, since: float, until: float
     ) -> AsyncGenerator[object, None]:
+        """Yield the selected events whose number is above `after` and whose time is from `since` to
+        `until`."""
         while self._refusal is None:
             changed = self._changed
-            new, after = [each for each in self._events if each.number > after], self._count
+            new = [each for each in self._events if each.number > after]
+            after = self._event_count
             for event in new:
                 if since <= event.at <= until and selects(event.entry):
                     yield event.entry.document
@@ -171,7 +180,9 @@ class DockerApi:
 
 
 def _event(action: str, container: Entry, now: float) -> Entry:
-    key, name, image = container.terms["id"][0], container.terms["name"][0], container.document["Image"]
+    key = container.terms["id"][0]
+    name = container.terms["name"][0]
+    image = container.document["Image"]
     document = {
         "Type": "container",
         "Action": action,
@@ -213,8 +224,8 @@ def _selector(kind: str, filters: Mapping[str, list[str]]) -> Callable[[Entry], 
 
 
 def _test(kind: str, name: str, values: list[str]) -> Callable[[Entry], bool]:
-    """Return a test for one filter. An entry needs all values of a filter for labels, and one value of any
-    other."""
+    """Return a test for one filter. An entry must match all values of a label filter, but only one value of
+    any other filter."""
     if name != "label" and name not in _FILTERS[kind]:
         raise CallError(HTTPStatus.BAD_REQUEST, f"invalid filter '{name}'")
     if name.endswith("label"):

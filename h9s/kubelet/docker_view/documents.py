@@ -47,7 +47,8 @@ def entries_of(part: DockerViewPart) -> Entries:
 
 
 def changes(before: Mapping[str, Entry], after: Mapping[str, Entry]) -> Iterator[tuple[str, Entry]]:
-    """Yield the actions of Docker's events that lead from some containers to others."""
+    """Yield the actions of Docker's events that lead from the containers `before` to those `after`, each with
+    its container."""
     for key in {**after, **before}:
         old = before[key].inspection["State"] if key in before else {}
         new = after[key].inspection["State"] if key in after else {}
@@ -84,7 +85,8 @@ def _time(seconds: int) -> str:
 
 
 def _node(node: DockerNode) -> Entry:
-    key, labels = _swarm_id("node", node.name), dict(node.labels)
+    key = _swarm_id("node", node.name)
+    labels = dict(node.labels)
     role = "manager" if SERVER_LABEL in labels else "worker"
     document = {
         "ID": key,
@@ -152,7 +154,7 @@ class _Service:
         yield "services", self._swarm_service()
         for name in self._networks:
             yield "networks", _network(name)
-        # Those that run get the first numbers, and the service's `container_name`.
+        # Running containers get the first numbers, and the service's `container_name`.
         ordered = sorted(self._service.containers, key=lambda each: each.state != "running")
         for slot, container in enumerate(ordered, start=1):
             yield "containers", self._container(container, slot)
@@ -184,7 +186,8 @@ class _Service:
         return Entry(document, self._service_labels, {"id": [self._id], "name": [self._name], "mode": [mode]})
 
     def _task(self, container: DockerContainer, slot: int) -> Entry:
-        key, node = _swarm_id("task", container.pod_uid, self._name), _swarm_id("node", container.node_name)
+        key = _swarm_id("task", container.pod_uid, self._name)
+        node = _swarm_id("node", container.node_name)
         desired, state = "running", "starting"
         if container.state == "exited":
             desired = "shutdown"
@@ -277,7 +280,8 @@ class _Service:
         bindings: Document = dict.fromkeys(container.exposed_ports)
         listed: list[Document] = []
         for port in self._described.ports:
-            key, address = f"{port.target}/{port.protocol}", port.host_ip or "0.0.0.0"
+            key = f"{port.target}/{port.protocol}"
+            address = port.host_ip or "0.0.0.0"
             bindings.setdefault(key, None)
             if port.published:
                 bindings[key] = [*(bindings[key] or ()), {"HostIp": address, "HostPort": str(port.published)}]

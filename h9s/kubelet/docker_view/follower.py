@@ -18,8 +18,8 @@ from h9s.kubelet.docker_view.api import DockerApi
 
 logger = logging.getLogger(__name__)
 
-#: Each question checks the pod's rights, and finds another apiserver if one is lost. An answer without news
-#: has only digests.
+#: How often the view is requested. Each request also checks the pod's rights, and moves to another apiserver
+#: if one is lost. Polling is cheap, because unchanged parts are sent only as digests.
 _POLL_SECONDS = 1.0
 #: How long the clients of a socket wait for an apiserver before they get the view on disk.
 _CONFIRM_SECONDS = 2.0
@@ -46,8 +46,8 @@ class ViewFollower:
         return bool(self._view.parts)
 
     async def confirm(self) -> None:
-        """Ask once before the socket answers, because the pod may have lost its right while no howbelet
-        asked. If no apiserver answers in time, the view on disk stays."""
+        """Update the view once before the socket is served, because the pod may have lost its right to the
+        view while the howbelet was down. If no apiserver answers in time, the view on disk stays."""
         try:
             async with time_limit(_CONFIRM_SECONDS):
                 await self.update()
@@ -81,17 +81,19 @@ class ViewFollower:
 
     async def run(self) -> NoReturn:
         """Update the view until cancelled."""
-        failure: type[H9sError] | None = None
+        last_error_type: type[H9sError] | None = None
         while True:
             try:
                 await self.update()
-                failure = None
+                last_error_type = None
             except H9sError as error:
-                if type(error) is not failure and isinstance(error, RefusedError):
+                # An error that repeats is reported only once.
+                is_new = type(error) is not last_error_type
+                if is_new and isinstance(error, RefusedError):
                     self._context.recorder.record(self._pod, "Warning", "DockerSocketRefused", error.message)
-                elif type(error) is not failure:
+                elif is_new:
                     logger.warning(
                         "the docker.sock of pod %s is not updated: %s", self._pod.metadata.name, error.message
                     )
-                failure = type(error)
+                last_error_type = type(error)
             await sleep_until_next(_POLL_SECONDS)

@@ -1,4 +1,5 @@
-"""HTTP for one socket. Its clients are in a container, so they get only a share of the howbelet."""
+"""Serves HTTP on one docker.sock. Its clients run in a container and are not trusted, so their connections
+are limited and they cannot hold up the howbelet's event loop."""
 
 from __future__ import annotations
 
@@ -23,7 +24,8 @@ _HEADERS = [("Api-Version", API_VERSION), ("Ostype", "linux"), ("Server", "h9s")
 async def serve(listener: socket.socket, api: DockerApi) -> NoReturn:
     """Answer calls until cancelled, and then close all connections. Raises OSError if none can be accepted.
 
-    The event loop's own server would look for the socket's file at its address, where it is not.
+    The event loop's own server is not used. It would look for the socket's file at the address to which the
+    socket was bound, and that path, through /proc/self/fd, is no longer valid.
     """
     tasks: set[asyncio.Task[None]] = set()
     listener.setblocking(False)
@@ -49,8 +51,8 @@ class _Connection:
         self._http = h11.Connection(h11.SERVER)
 
     def start(self, api: DockerApi) -> asyncio.Task[None]:
-        # Nothing is left to send when the task ends, so a client that does not read keeps its place in the
-        # count.
+        # Without a write buffer, the task ends only when all is sent. So a client that does not read its
+        # answer still counts towards `_MAX_CONNECTIONS`.
         self._writer.transport.set_write_buffer_limits(0)
         task = asyncio.create_task(self._run(api), name="a client of a docker.sock")
         task.add_done_callback(
@@ -74,6 +76,7 @@ class _Connection:
             return
 
     async def _next(self) -> object:
+        # Let other tasks run, even if the client has sent many requests at once.
         await asyncio.sleep(0)
         while (event := self._http.next_event()) is h11.NEED_DATA:
             self._http.receive_data(await self._reader.read(_READ_BYTES))

@@ -38,6 +38,7 @@ def take_over(folder: Path) -> socket.socket:
 
 
 def _uncover(folder: Path) -> None:
+    """Unmount the sockets that earlier processes have mounted over the first one."""
     while linux_mounts.mounts_below(folder / NAME):
         linux_mounts.unmount(folder / NAME)
 

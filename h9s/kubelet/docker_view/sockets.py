@@ -55,8 +55,9 @@ class DockerSockets:
                     self._context.recorder.record(pod, "Warning", VolumeError.event_reason, text)
 
     async def mounts(self, pod: Pod, container: Container) -> tuple[Mount, ...]:
-        """Serve a container that is about to be created, if it asks for a socket. It starts only once there
-        is a view. Raises VolumeError, ContainerConfigError."""
+        """Serve a container that is about to be created, if it asks for a socket. The container must not
+        start without a view, so the call fails if none can be had. Raises VolumeError,
+        ContainerConfigError."""
         if not (target := value_of(pod, container, DOCKER_SOCKET)):
             return ()
         if not target.startswith("/"):

@@ -84,7 +84,8 @@ def verify_layers(path: Path, images: Iterable[ArchivedImage]) -> Generator[None
             if magic.startswith(GZIP):
                 content = cast("IO[bytes]", gzip.GzipFile(fileobj=content, mode="rb"))
             elif magic == ZSTD:
-                # Python reads zstd only from 3.14 on. Blobs are named by the digest of what is stored.
+                # Python reads zstd only from 3.14 on. So the compressed layer is checked instead, against its
+                # file name, which is its digest.
                 expected = f"sha256:{posixpath.basename(layer.name)}"
             digest = hashlib.sha256()
             try:
@@ -150,6 +151,7 @@ def _members(file: IO[bytes]) -> dict[str, tarfile.TarInfo]:
                 members[posixpath.normpath(info.name)] = info
             end = tar.offset
     except (tarfile.TarError, ValueError) as error:
+        # A tar archive has its magic word at this offset.
         file.seek(257)
         raise InvalidError(CUT_SHORT if file.read(5) == b"ustar" else NO_ARCHIVE) from error
     # tarfile takes a missing or broken header for the end. The real one is two blocks of zeros.

@@ -1,7 +1,7 @@
 """Puts loaded images into the engine, takes them out again, and remembers both.
 
 The engine may be the one that its user builds with, and other nodes may share it. So a node moves and removes
-only the tags that it has made. Pods do not depend on them: they run a loaded image by its id.
+only the tags that it has made. Pods do not depend on the tags: they run a loaded image by its id.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ class Record:
     """A loaded image in the engine.
 
     `id` is as in the LoadedImage. `engine_id` is the same, unless the engine keeps its images in containerd.
-    `tag` is the tag that this node has made, or "" if the image is somebody else's.
+    `tag` is the tag that this node has made, or "" if it has made none. It is the image's name, or a fallback
+    tag if somebody else's image has that name in the engine.
     """
 
     id: str
@@ -70,27 +71,34 @@ class EngineImages:
         has no such image. With `keep_old`, the previous image stays in the engine, without a name."""
         async with self._changing:
             old = self._records.get(name)
-            same = [each for each in self._records.values() if each.id == image_id]
-            found = await self._loader.find(same[0].engine_id if same else image_id)
-            engine_id = found or await self._load(image_id, archive)
-            named = await self._loader.find(name)
+            records_of_image = [each for each in self._records.values() if each.id == image_id]
+            existing_id = await self._loader.find(
+                records_of_image[0].engine_id if records_of_image else image_id
+            )
+            engine_id = existing_id or await self._load(image_id, archive)
+            id_with_name = await self._loader.find(name)
             # The fallback tag also shows a node that has lost its records that the image is its own.
             is_ours = (
-                found is None
-                or any(each.tag for each in same)
+                existing_id is None
+                or any(each.tag for each in records_of_image)
                 or await self._loader.find(fallback_tag(name)) == engine_id
             )
-            if named is None or (old is not None and (old.tag, old.engine_id) == (name, named)):
+            is_our_name = old is not None and (old.tag, old.engine_id) == (name, id_with_name)
+            if id_with_name is None or is_our_name:
                 tag = name
+            elif is_ours:
+                tag = fallback_tag(name)
             else:
-                tag = fallback_tag(name) if is_ours else ""
+                tag = ""
             new = Record(image_id, engine_id, tag)
             # The record is saved before the tag exists, so that the tag is never forgotten.
             await self._save({**self._records, name: new})
             if tag:
                 await self._loader.tag(engine_id, tag)
-            if old is not None and old != new and not (keep_old and old.tag == tag):
-                await self._release(old)
+            if old is not None and old != new:
+                stays_without_name = keep_old and old.tag == tag
+                if not stays_without_name:
+                    await self._release(old)
 
     async def _load(self, image_id: str, archive: Path) -> str:
         for image in await in_thread(read_images, archive):
@@ -109,6 +117,8 @@ class EngineImages:
             await self._save({key: value for key, value in self._records.items() if key != name})
 
     async def _release(self, record: Record) -> None:
+        """Remove this node's tag of an image. If the tag has moved or is gone, remove the image unless it is
+        used. An image that this node has not tagged is left alone."""
         if not record.tag:
             return
         if await self._loader.find(record.tag) == record.engine_id:

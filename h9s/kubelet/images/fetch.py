@@ -1,7 +1,8 @@
 """Fetches an archive from the nodes that have it.
 
-Each node serves one other at a time, and refuses the rest. These ask again, also the nodes that have got the
-archive meanwhile. So the number of holders doubles with each round.
+A *holder* is a node that has the archive. Each holder serves one node at a time, and refuses the rest. The
+refused nodes retry, and then also ask the nodes that have become holders meanwhile. So the number of holders
+doubles with each round.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ from h9s.kubelet.rpc.peers import peer_channel
 
 logger = logging.getLogger(__name__)
 
-#: The chunks of an archive (by its digest) from an offset on, from a node. Raises H9sError.
+#: Yields the chunks of an archive. Its arguments are a node's name, the archive's digest, and an offset.
+#: Raises H9sError.
 Download: TypeAlias = Callable[[str, str, int], AsyncGenerator[bytes, None]]
 
 #: How long to go on asking while no holder sends anything or says that it is busy.
@@ -52,6 +54,7 @@ class Fetcher:
     async def fetch(self, spec: images_pb2.LoadedImageSpec, holders: Callable[[], Sequence[str]]) -> None:
         """Return when the store has the archive. `holders` returns the other nodes that have it now. Raises
         UnavailableError if none of them delivers it, DiskFullError and OSError."""
+        # The holders that have contributed to an archive with a wrong digest. They are not asked again.
         suspects: set[str] = set()
         while True:
             async with self._store.receiving(spec.size_bytes) as partial:

@@ -1,4 +1,5 @@
-"""Recognizes and removes the compression around an archive, and words what is wrong with one."""
+"""Recognizes and removes the compression around an archive, and describes what is wrong with a bad
+archive."""
 
 from __future__ import annotations
 
@@ -10,7 +11,9 @@ from pathlib import Path
 from h9s.api.images.loaded_images import CHUNK_BYTES
 from h9s.errors import InvalidError
 
-GZIP, ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+#: The first bytes of compressed files.
+GZIP = b"\x1f\x8b"
+ZSTD = b"\x28\xb5\x2f\xfd"
 #: This many bytes suffice to tell the format.
 HEAD_BYTES = 512
 CUT_SHORT = "the archive is truncated: save or copy it again"

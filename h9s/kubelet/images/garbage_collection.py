@@ -26,8 +26,10 @@ from h9s.kubelet.settings.images import ImageGcPolicy
 
 logger = logging.getLogger(__name__)
 
-#: How often the disk is measured, and how often the engine is asked which images are in use.
-_DISK_SECONDS, _LIST_SECONDS = 10.0, 60.0
+#: How often the disk is measured.
+_DISK_SECONDS = 10.0
+#: How often the engine is asked which images are in use.
+_LIST_SECONDS = 60.0
 #: How often a disk that stays full is reported. Events are kept for an hour.
 _REMIND_SECONDS = 1800.0
 _NAMES_IN_EVENT = 5
@@ -99,7 +101,7 @@ class ImageGarbageCollector:
         self._listed_at: float | None = None
         self._warned_at: float | None = None
         self._problem = ""
-        self._turn = asyncio.Lock()
+        self._removal_lock = asyncio.Lock()
         store.follow_use(self._on_use)
 
     async def run(self) -> None:
@@ -121,6 +123,7 @@ class ImageGarbageCollector:
         if usage.percent < self._policy.high_percent:
             self._warned_at = None
         elif is_due or self._warned_at is None:
+            # After a round that could not free enough, the next one waits until a new list is due.
             self._is_collecting = True
         if usage.percent <= self._policy.low_percent:
             self._is_collecting = False
@@ -132,6 +135,7 @@ class ImageGarbageCollector:
                 self._is_collecting = False
                 self._report_shortfall(usage, refusals)
         elif is_due:
+            # Listing the images updates the records of when they were last used.
             await self._candidates()
         # The records are saved last, because a full disk may have no room for them.
         if self._records != self._saved:
@@ -141,17 +145,17 @@ class ImageGarbageCollector:
 
     async def reclaim(self, count: int) -> None:
         """Free `count` bytes because the node is short of disk, unless the policy removes nothing. A failure
-        is logged, since the next remedy must not wait."""
+        is logged, and not raised, so that the caller can go on with its next remedy."""
         try:
             if self._policy.high_percent < 100:
                 goal = (await self._store.disk_usage()).available + count
-                await self._collect(lambda found: max(goal - found.available, 0), 0)
+                await self._collect(lambda found: max(goal - found.available, 0), standby_percent=0)
         except (RuntimeFailureError, OSError) as error:
             logger.warning("unused images cannot be removed: %s", error)
 
     async def make_room(self, count: int) -> bool:
-        """Remove unused images to make room for a standby image of `count` bytes, and return whether it could
-        stay. Raises RuntimeFailureError."""
+        """Remove unused images to make room for a standby image of `count` bytes, and return whether the disk
+        then has room for it. Raises RuntimeFailureError."""
 
         def missing(usage: DiskUsage) -> int:
             percent = min(self._policy.high_percent, _STANDBY_PERCENT)
@@ -160,7 +164,7 @@ class ImageGarbageCollector:
         try:
             usage = await self._store.disk_usage()
             if missing(usage) and self._policy.high_percent <= _STANDBY_PERCENT:
-                usage, _ = await self._collect(missing, math.inf)
+                usage, _ = await self._collect(missing, standby_percent=math.inf)
         except OSError:
             # The engine is on another machine, and will say so if its disk is full.
             return True
@@ -171,23 +175,27 @@ class ImageGarbageCollector:
         return image_id in self._records and bool(self._records[image_id].pulled_as)
 
     def count_as_pulled(self, image_id: str) -> None:
-        """Let an image without a name, which this node has brought, be removed as if the node had pulled
-        it."""
+        """Treat an image that this node has loaded, and that has lost its name, as pulled, so that it may be
+        removed."""
         self._on_use(image_id, image_id, "")
 
     def _on_use(self, image: str, image_id: str, replaced: str | None) -> None:
-        name, now = usual_name(image), self._clock.wall()
+        name = usual_name(image)
+        now = self._clock.wall()
         record = replace(self._records.get(image_id) or ImageRecord(now), last_used=now)
         before = self._records.get(replaced or "")
-        # A name that somebody else has put there stays theirs, whatever is pulled under it.
+        # A name counts as this node's only if it was free before the pull, or this node had pulled its
+        # previous image too. A name that somebody else has created stays theirs.
         is_ours = replaced == "" or (before is not None and name in before.pulled_as)
         if is_ours and name not in record.pulled_as:
             record = replace(record, pulled_as=(*record.pulled_as, name))
         self._records[image_id] = record
 
     async def _candidates(self) -> list[StoredImage]:
+        """List the engine's images, update their records, and return those that may be removed."""
         known = set(self._records)
-        images, now = await self._store.images(), self._clock.wall()
+        images = await self._store.images()
+        now = self._clock.wall()
         self._listed_at = self._clock.monotonic()
         pulled_meanwhile = {key: record for key, record in self._records.items() if key not in known}
         self._records = pulled_meanwhile | updated_records(self._records, images, now)
@@ -198,9 +206,9 @@ class ImageGarbageCollector:
         self, missing: Callable[[DiskUsage], int], standby_percent: float
     ) -> tuple[DiskUsage, list[str] | None]:
         """Remove images until no bytes are missing. Standby images go only while the disk is at least
-        `standby_percent` full. Return the usage after that, and, if the images did not suffice, the engine's
-        refusals."""
-        async with self._turn:
+        `standby_percent` full. Return the usage after that, and None if enough was freed, or else the
+        messages with which the engine has refused removals, of which there may be none."""
+        async with self._removal_lock:
             return await self._remove(await self._store.disk_usage(), missing, standby_percent)
 
     async def _remove(

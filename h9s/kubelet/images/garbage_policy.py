@@ -14,8 +14,8 @@ from h9s.syntax.image_names import short_name
 
 
 def usual_name(image: str) -> str:
-    """Return the one form in which names are compared. A digest makes a tag meaningless; an id stays as it
-    is."""
+    """Return an image's *usual name*, the normalized form in which names are compared. If there is a digest,
+    the tag is dropped; an id stays as it is."""
     name, _, digest = image.partition("@")
     return f"{short_name(name).rpartition(':')[0]}@{digest}" if digest else short_name(name)
 
@@ -70,7 +70,8 @@ def updated_records(
     updated = {}
     for image in images:
         record = records.get(image.id) or ImageRecord(now)
-        # After the clock was set back, an image must not stay young until it has caught up.
+        # After the clock was set back, `first_seen` may be in the future, which would keep the image too
+        # young to be removed.
         record = replace(record, first_seen=min(record.first_seen, now))
         updated[image.id] = replace(record, last_used=now) if image.is_needed else record
     return updated

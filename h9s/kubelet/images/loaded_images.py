@@ -39,7 +39,7 @@ from h9s.syntax.image_names import short_name
 logger = logging.getLogger(__name__)
 
 _BACKOFF = BackoffPolicy(5.0, 300.0)
-#: How soon to clean up again while something is left.
+#: How soon to retry an unfinished clean-up.
 _AGAIN_SECONDS = 10.0
 _NEEDS_DOCKER = "its runtime has no images: running them needs Docker"
 
@@ -70,8 +70,8 @@ class LoadedImages:
         """Create the object.
 
         `loader` is None if the runtime has no images. `away_seconds` is how long pods wait for the first list
-        of images; after that, those of the last run count. `on_loaded` is called with the name of an image
-        that the engine now has.
+        of images; after that, the records of the howbelet's last run are used. `on_loaded` is called with the
+        name of an image that the engine now has.
         """
         self._client = client
         self._on_loaded = on_loaded
@@ -133,9 +133,11 @@ class LoadedImages:
             news = self._news
             if found := await self._engine.find(name, self._own_id(image)):
                 return found
-            report, worker = self._reports.get(image), self._workers.get(name)
+            report = self._reports.get(image)
+            worker = self._workers.get(name)
             if worker is not None and report is not None and report.state in (LOADED, FAILED):
-                # If it is Loaded, somebody has removed it from the engine.
+                # Let the worker try again. If the report says Loaded, somebody has removed the image from the
+                # engine.
                 worker.wakeup.set()
             if report is not None and report.state in (KEPT, FAILED):
                 message = f"the loaded image {name} is not on this node: {report.message}"
@@ -247,11 +249,13 @@ class LoadedImages:
             self.on_replaced(old.engine_id)
 
     async def _is_pinned(self, image_id: str) -> bool:
+        """Return whether an ImagePin refers to the loaded image with this id."""
         pins = (await self._client.list(ImagePin, label_selector=LOADED_LABEL)).items
         images = [image for pin in pins for image in pin.spec.images]
         return any(platform.id == image_id for image in images for platform in image.platforms)
 
     def _own_id(self, image: LoadedImage) -> str:
+        """Return the image's id for this node's platform, or "" if it has none for that platform."""
         return next((each.id for each in image.spec.platforms if each.platform == self.platform), "")
 
     def _holders(self, name: str) -> list[str]:

@@ -96,12 +96,12 @@ class PinnedImages:
         if found is not None:
             return replace(await self.puller.ensure(found.id, NEVER), by_id=True)
         version = (entry.digest or entry.platforms[0].id)[:19]
-        lack = (
+        missing_version = (
             f"this revision runs {entry.image} as it was ({version}), and this node does not have that "
             "version"
         )
         if entry.pull_policy == NEVER:
-            raise ImagePullError("ErrImageNeverPull", f"{lack}, and imagePullPolicy is Never")
+            raise ImagePullError("ErrImageNeverPull", f"{missing_version}, and imagePullPolicy is Never")
         if entry.digest:
             try:
                 return replace(
@@ -111,12 +111,15 @@ class PinnedImages:
                 fault = Details.of_error(error).fault
                 if fault in ("", Fault.IMAGE_NOT_FOUND):
                     fault = Fault.PINNED_IMAGE_GONE
-                raise ImagePullError(error.waiting_reason, f"{lack}: {error.message}", fault) from error
+                raise ImagePullError(
+                    error.waiting_reason, f"{missing_version}: {error.message}", fault
+                ) from error
         problem = ImagePullError(
-            "ErrImagePull", f"{lack}, which did not come from a registry", Fault.PINNED_IMAGE_GONE
+            "ErrImagePull", f"{missing_version}, which did not come from a registry", Fault.PINNED_IMAGE_GONE
         )
         try:
-            # It may have come to the first node as an archive, and be in a registry all the same.
+            # The entry has no digest. But the node that wrote it may have got the image from an archive
+            # although a registry has it too, so a pull by name is worth a try.
             found = None if entry.loaded else await self.puller.ensure(entry.image, "IfNotPresent", logins)
         except ImagePullError as error:
             raise problem from error
@@ -129,13 +132,15 @@ class PinnedImages:
         with containerd's image store have other ids for the same images."""
         if image is None:
             return None
-        names = {
+        identifiers = {
             image.id,
             image.content,
             *(each.id for each in self._loaded.platforms(entry.image, image.id)),
         }
         own = (each for each in entry.platforms if each.platform == self.platform)
-        is_same = any(each.id in names or (each.content and each.content in names) for each in own)
+        is_same = any(
+            each.id in identifiers or (each.content and each.content in identifiers) for each in own
+        )
         return replace(image, by_id=True) if is_same else None
 
 

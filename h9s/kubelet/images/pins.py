@@ -1,9 +1,12 @@
 """Chooses the image of each container, so that the pods of one revision run the same one.
 
 The first node that needs an image looks its tag up, and writes the result into the revision's ImagePin before
-it starts the container. Of several nodes one write succeeds, and the others take that image. Pods that need
-not keep their version do not wait for this: their pin only says what standby nodes should have, and what may
-run while the registry is down.
+it starts the container. If several nodes do so at once, one write succeeds, and the other nodes use that
+image. Pods that need not keep their version (see `image_pins.keeps_version`) start without waiting for a pin.
+Their pin is written afterwards, and only says what standby nodes should have, and what may run while the
+registry is down.
+
+A pin has one *entry* for each image name of the pod, with the image's ids by platform.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
 
 logger = logging.getLogger(__name__)
 
-#: How soon to write again what the apiservers have not taken, as during their upgrade.
+#: How soon to retry a pin that could not be written, for example while the apiservers are upgraded.
 _AGAIN_SECONDS = 10.0
 #: How long a pod that could do without its pin waits for the apiservers.
 _READ_SECONDS = 2.0
@@ -59,7 +62,8 @@ class _PodState:
     revision: _Revision | None
     #: The id of the image that was last seen running.
     seen: dict[str, str] = field(default_factory=dict)
-    #: The id of an image that a tag has just been found to mean.
+    #: With imagePullPolicy Always: the id that the last lookup of the tag has returned. It replaces the image
+    #: in the pin.
     fresh: dict[str, str] = field(default_factory=dict)
 
 
@@ -95,17 +99,18 @@ class ImagePins:
         name, policy, state = container.image, container.image_pull_policy, self._state(pod)
         if container not in image_pins.containers(pod):
             return await self._images.loaded(name) or await self._puller.ensure(name, policy, logins)
-        ran = await self._image_of(last, container)
+        previous_image = await self._image_of(last, container)
         if state.revision and image_pins.keeps_version(pod) and policy != ALWAYS:
-            return replace(ran or await self._pinned(pod, container, logins), by_id=True)
+            return replace(previous_image or await self._pinned(pod, container, logins), by_id=True)
         image = await self._images.loaded(name)
         if image is None and policy == ALWAYS:
-            fallback = ran or await self._last_run_here(pod, container)
+            fallback = previous_image or await self._last_run_here(pod, container)
             image = await self._puller.ensure(name, policy, logins, fallback=fallback)
         elif image is None:
-            is_missing = policy != NEVER and await self._puller.find(name) is None
-            # A standby node has the image without its tag.
-            image = (ran or await self._last_run_here(pod, container)) if is_missing else None
+            is_name_missing = policy != NEVER and await self._puller.find(name) is None
+            if is_name_missing:
+                # The image may be here without its tag, as it is on a standby node.
+                image = previous_image or await self._last_run_here(pod, container)
             return image or await self._puller.ensure(name, policy, logins)
         if policy == ALWAYS and not image.warning:
             state.fresh[container.name] = image.id
@@ -133,7 +138,7 @@ class ImagePins:
         return await self._puller.ensure(name, policy, logins)
 
     async def _image_of(self, run: ObservedContainer | None, container: Container) -> Image | None:
-        """Return the image of a run, if it is still here, and the container has not been given another
+        """Return the image of a run, if it is still here, and the container's image name has not changed
         since."""
         if run is None or not run.image_id or run.image not in (container.image, run.image_id):
             return None
@@ -157,8 +162,8 @@ class ImagePins:
         return None if entry is None else await self._images.find(entry)
 
     def _known_entry(self, pod: Pod, container: Container) -> PinnedImage | None:
-        """Return the container's entry as far as it is known without asking an apiserver, which is all there
-        is in a failover."""
+        """Return the container's entry as far as it is known without asking an apiserver, because none may be
+        reachable in a failover."""
         revision, key = self._state(pod).revision, image_pins.pin_key(pod)
         if revision is None or key is None:
             return None
@@ -167,17 +172,20 @@ class ImagePins:
         return next((each for each in found if covers(each, self._images.platform)), None)
 
     async def _pinned(self, pod: Pod, container: Container, logins: Sequence[Login]) -> Image:
+        """Return the image that the pin names for the container. If the pin has none for this platform yet,
+        look the tag up and write the result into the pin first."""
         if entry := self._known_entry(pod, container):
             return await self._images.provide(entry, logins)
-        own: Image | None = None
+        looked_up_image: Image | None = None
 
         async def settle(read: tuple[ImagePin, ImagePin | None]) -> PinnedImage:
-            nonlocal own
-            pin, before = copy.deepcopy(read[0]), read[1]
+            nonlocal looked_up_image
+            pin = copy.deepcopy(read[0])
+            before = read[1]
             entry = entry_of(pin, container)
             if entry is None or not covers(entry, self._images.platform):
-                own = own or await self._look_up(pod, container, logins, before)
-                entry = _put(pin, container, self._images.describe(container, own))
+                looked_up_image = looked_up_image or await self._look_up(pod, container, logins, before)
+                entry = _put(pin, container, self._images.describe(container, looked_up_image))
             await self._save(pod, pin, read[0])
             return entry
 
@@ -188,14 +196,15 @@ class ImagePins:
         except H9sError as error:
             if is_retriable(error):
                 raise RuntimeFailureError(f"cannot agree on its image: {error.message}") from error
-            if own is None:
+            if looked_up_image is None:
                 raise RuntimeFailureError(f"cannot read which image it runs: {error.message}") from error
             # The pin cannot be stored. The image is recorded as soon as that is possible.
             return replace(
-                own, warning=f"other pods may get a different version of {container.image}: {error.message}"
+                looked_up_image,
+                warning=f"other pods may get a different version of {container.image}: {error.message}",
             )
         image = await self._images.provide(entry, logins)
-        return own if own is not None and own.id == image.id else image
+        return looked_up_image if looked_up_image is not None and looked_up_image.id == image.id else image
 
     async def _look_up(
         self, pod: Pod, container: Container, logins: Sequence[Login], before: ImagePin | None
@@ -209,24 +218,28 @@ class ImagePins:
         if policy == NEVER or (entry is None and NEW_IMAGE not in pod.metadata.annotations):
             return await self._puller.ensure(name, policy, logins)
         since = before.metadata.creation_timestamp.seconds if before else 0
-        ran = await self._images.find(entry) if entry else None
-        here = _current(await self._puller.find(name), ran, since)
-        if here is None:
+        previous_image = await self._images.find(entry) if entry else None
+        local_image = _current(await self._puller.find(name), previous_image, since)
+        if local_image is None:
             return await self._puller.ensure(name, policy, logins)
         # A pull must not take the name from an image that was built or tagged here. With containerd's image
         # store, such an image has a digest too, which is its id.
-        digest = digest_of(here, name)
-        is_tagged_anew = ran is not None and ran.id != here.id and here.tagged_at >= since
-        if here.id_is_digest:
-            is_from_registry = self._was_pulled(here.id)
+        digest = digest_of(local_image, name)
+        is_tagged_anew = (
+            previous_image is not None
+            and previous_image.id != local_image.id
+            and local_image.tagged_at >= since
+        )
+        if local_image.id_is_digest:
+            is_from_registry = self._was_pulled(local_image.id)
         else:
             is_from_registry = bool(digest) and not is_tagged_anew
         if "@" in name or not is_from_registry:
-            return here
+            return local_image
         try:
             return await self._puller.pull(name, logins)
         except ImagePullError as error:
-            return replace(here, warning=f"the image on this machine is used: {error.message}")
+            return replace(local_image, warning=f"the image on this machine is used: {error.message}")
 
     # -- pins
 
@@ -267,6 +280,7 @@ class ImagePins:
         return stored or new, next(iter(others), None)
 
     async def _save(self, pod: Pod, pin: ImagePin, read: ImagePin) -> None:
+        """Write `pin` if it is new or differs from `read`, the version that was read, and remember it."""
         revision = self._state(pod).revision
         assert revision is not None
         if pin != read or not pin.metadata.uid:
@@ -306,37 +320,45 @@ class ImagePins:
                     if error.message != problem:
                         problem = error.message
                         logger.info("cannot record yet which images pods run: %s", problem)
-                    # The others would probably fail too. They come first in the next round.
+                    # The remaining runs would probably fail too, so this round ends. This run moves to the
+                    # end, so that it cannot hold up the others forever.
                     self._unrecorded[key] = self._unrecorded.pop(key)
                     break
                 if self._unrecorded[key] is run:
                     del self._unrecorded[key]
 
     async def _record(self, uid: str, run: ObservedContainer) -> None:
+        """Put the image of a run into its pod's pin unless the pin has one. Record a Warning event if the pod
+        should keep its version, but runs another image than the pin names."""
         pod = self._context.desired.get(uid)
         if pod is None or not pods.is_active(pod) or image_pins.pin_key(pod) is None:
             return
         container = next(each for each in image_pins.containers(pod) if each.name == run.name)
-        state, image = self._state(pod), await self._image_of(run, container)
+        state = self._state(pod)
+        image = await self._image_of(run, container)
         if image is None or state.revision is None:
             return
-        own, is_fresh = self._images.describe(container, image), state.fresh.get(run.name) == image.id
-        own.any_build = not (image_pins.keeps_version(pod) or own.loaded or own.pull_policy == ALWAYS)
+        own_entry = self._images.describe(container, image)
+        is_fresh = state.fresh.get(run.name) == image.id
+        own_entry.any_build = not (
+            image_pins.keeps_version(pod) or own_entry.loaded or own_entry.pull_policy == ALWAYS
+        )
 
         def is_recorded(pin: ImagePin) -> bool:
             entry = entry_of(pin, container)
             if entry is None or not covers(entry, self._images.platform):
                 return False
-            return not is_fresh or _are_same(entry, own)
+            return not is_fresh or _are_same(entry, own_entry)
 
         async def write(read: tuple[ImagePin, ImagePin | None]) -> None:
             pin = copy.deepcopy(read[0])
             if not pin.metadata.uid:
-                # What runs counts, not what the revision before has run.
+                # A new pin may have inherited an entry from the previous revision. It is dropped, because the
+                # pin must name the image that really runs.
                 with suppress(ValueError):
-                    pin.spec.images.remove(entry_of(pin, container) or own)
+                    pin.spec.images.remove(entry_of(pin, container) or own_entry)
             if not is_recorded(pin):
-                _put(pin, container, own)
+                _put(pin, container, own_entry)
             await self._save(pod, pin, read[0])
 
         if state.revision.pin is None or not is_recorded(state.revision.pin):
@@ -345,8 +367,8 @@ class ImagePins:
         if (
             entry
             and image_pins.keeps_version(pod)
-            and own.pull_policy != ALWAYS
-            and not _are_same(entry, own)
+            and own_entry.pull_policy != ALWAYS
+            and not _are_same(entry, own_entry)
         ):
             message = (
                 f"container {run.name} runs a different version of {container.image} than its revision, "
@@ -356,14 +378,19 @@ class ImagePins:
 
 
 def _current(tagged: Image | None, ran: Image | None, since: float) -> Image | None:
-    """Return the image that has the name on this node, unless that is a leftover: older than the one that
-    ran, and not given the name since then."""
+    """Choose between `tagged`, the image that has the name on this node, and `ran`, the image that ran
+    before.
+
+    `tagged` is preferred unless it is a leftover: it was built before `ran`, and got its name before the time
+    `since`.
+    """
     if tagged is None or ran is None:
         return tagged or ran
     return ran if tagged.created_at < ran.created_at and tagged.tagged_at < since else tagged
 
 
 def _are_same(entry: PinnedImage, own: PinnedImage) -> bool:
+    """Return whether a pin's entry stands for the same image as `own`, the entry for this node's image."""
     here = own.platforms[0]
     return bool(own.digest and own.digest == entry.digest) or any(
         each.id == here.id or each.content == here.content or each in own.platforms
@@ -377,7 +404,8 @@ def _put(pin: ImagePin, container: Container, own: PinnedImage) -> PinnedImage:
     if entry is None:
         pin.spec.images.append(own)
         return own
-    if entry.pull_policy == ALWAYS and (own.digest or own.loaded or covers(entry, own.platforms[0].platform)):
+    is_for_all_platforms = bool(own.digest) or own.loaded
+    if entry.pull_policy == ALWAYS and (is_for_all_platforms or covers(entry, own.platforms[0].platform)):
         entry.CopyFrom(own)
     else:
         entry.platforms.append(own.platforms[0])

@@ -15,7 +15,7 @@ from h9s.errors import ConflictError, H9sError, NotFoundError
 
 logger = logging.getLogger(__name__)
 
-#: All nodes write to the same object, at about the same time.
+#: The jitter is high, because all nodes write to the same object at about the same time.
 _RETRY = RetryPolicy(initial=0.05, factor=1.5, maximum=5.0, jitter=0.9)
 
 

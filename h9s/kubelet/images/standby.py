@@ -23,8 +23,10 @@ from h9s.kubelet.runtime.configs import Login
 
 logger = logging.getLogger(__name__)
 
-#: How often the engine is asked whether it still has the images, and how soon a failed round is repeated.
-_CHECK_SECONDS, _AGAIN_SECONDS = 120.0, 5.0
+#: How often the engine is asked whether it still has the images.
+_CHECK_SECONDS = 120.0
+#: How soon a failed round is repeated.
+_AGAIN_SECONDS = 5.0
 #: Few pulls run at a time, so that starting pods do not have to share the network and the disk. With two, one
 #: that stalls holds up no others.
 _MOST_PULLS = 2
@@ -96,13 +98,15 @@ class StandbyImages:
     async def _reconcile(self, group: asyncio.TaskGroup) -> float | None:
         """Update the status, start the pulls that are due, and return in how many seconds to look again."""
         stored = await self._watches.get(StandbyImageSet, "", self._name, user=self._name)
-        wanted = {image_pins.standby_key(each): each for each in (stored.spec.images if stored else ())}
+        listed_images = stored.spec.images if stored else ()
+        wanted = {image_pins.standby_key(each): each for each in listed_images}
         for key in self._entries.keys() - wanted.keys():
             if pull := self._entries.pop(key).pull:
                 pull.cancel()
         if stored is None:
             return None
-        now, status = self._clock.monotonic(), StandbyImageSetStatus()
+        now = self._clock.monotonic()
+        status = StandbyImageSetStatus()
         for key, each in wanted.items():
             entry = self._entries.setdefault(key, _Entry(each))
             entry.wanted = each
@@ -124,7 +128,8 @@ class StandbyImages:
         return self._start_pulls(group)
 
     def _start_pulls(self, group: asyncio.TaskGroup) -> float:
-        now, entries = self._clock.monotonic(), self._entries.values()
+        now = self._clock.monotonic()
+        entries = self._entries.values()
         free = _MOST_PULLS - sum(each.pull is not None for each in entries)
         missing = [each for each in entries if not each.image_id and each.pull is None]
         due = sorted((each for each in missing if each.retry_at <= now), key=lambda each: each.retry_at)
@@ -146,7 +151,8 @@ class StandbyImages:
             if not entry.problem:
                 message = f"{wanted.image.image} is not ready for a failover: {error.message}"
                 self._context.recorder.record(self._context.node, "Warning", "StandbyImageMissing", message)
-            # A failed pull is worded anew each time, with another port for example.
+            # The first message is kept, unless the disk lacks or lacked room. The text of a failed pull
+            # differs each time, in a port for example, and each change would cause a write of the status.
             if not entry.problem or Fault.NO_ROOM in (entry.fault, error.fault):
                 entry.problem, entry.fault = error.message[:500], error.fault
             entry.failures += 1

@@ -115,7 +115,7 @@ class ArchiveStore:
             with path.open("wb", buffering=0) as file:
                 yield PartialArchive(path, file, self.require_room)
         finally:
-            await in_thread(path.unlink, True)
+            await in_thread(path.unlink, True)  # missing_ok
 
     async def keep(self, partial: PartialArchive, *, is_upload: bool = False) -> None:
         """Store the file under its digest, so that it survives a loss of power."""
@@ -123,18 +123,21 @@ class ArchiveStore:
         path = self.path(partial.digest)
         # There is no await between the marker and the file, so that `discard_unneeded` sees both or none.
         if is_upload:
-            marker, now = path.with_suffix(".new"), self._clock.wall()
+            marker = path.with_suffix(".new")
+            now = self._clock.wall()
             marker.touch()
             os.utime(marker, (now, now))
         partial.path.replace(path)
         await in_thread(sync_paths, self.folder)
 
     def discard_unneeded(self, needed: Collection[str]) -> tuple[list[Path], bool]:
-        """Give up all archives but those with these digests, and recent uploads. Return the files that are
-        left to delete, which takes long, and whether an upload still waits for its LoadedImage."""
+        """Discard all archives but those with these digests, and recent uploads. They are only renamed,
+        because deleting takes long. Return the files for the caller to delete, and whether an upload still
+        waits for its LoadedImage."""
         discarded, is_waiting = [], False
         for path in sorted(self.folder.glob("*.tar")):
-            marker, is_needed = path.with_suffix(".new"), f"sha256:{path.stem}" in needed
+            marker = path.with_suffix(".new")
+            is_needed = f"sha256:{path.stem}" in needed
             age = abs(self._clock.wall() - marker.stat().st_mtime) if marker.exists() else None
             if not is_needed and age is not None and age < UPLOAD_GRACE_SECONDS:
                 is_waiting = True

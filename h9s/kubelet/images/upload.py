@@ -24,7 +24,8 @@ async def receive(
     """Keep the archive, and return a spec for each of its names. Raises InvalidError, DiskFullError and
     OSError, and then leaves no file."""
     async with AsyncExitStack() as files:
-        archive, head = await files.enter_async_context(store.receiving(start.size_bytes)), b""
+        archive = await files.enter_async_context(store.receiving(start.size_bytes))
+        head = b""
         async for chunk in chunks:
             if len(head) < HEAD_BYTES:
                 head += chunk[:HEAD_BYTES]
@@ -33,7 +34,8 @@ async def receive(
                     compression_of(head)
             await archive.write(chunk)
         if compression := compression_of(head):
-            compressed, archive = archive, await files.enter_async_context(store.receiving())
+            compressed = archive
+            archive = await files.enter_async_context(store.receiving())
             async with aclosing(steps_in_thread(decompressed(compressed.path, compression))) as plain:
                 async for chunk in plain:
                     await archive.write(chunk)
@@ -52,12 +54,14 @@ def specs_of(
 ) -> list[images_pb2.LoadedImageSpec]:
     """Return a spec for each name in an archive. `name`, if given, replaces the archive's own. `platforms`
     are those of the nodes. Raises InvalidError."""
+    # One name can stand for one image on each platform.
     if name and len({(image.platform, image.id) for image in images}) > len({i.platform for i in images}):
         raise InvalidError("the archive has several images, and --name is for one")
-    ids: dict[str, dict[str, str]] = {}
-    named = {image.id for image in images if image.names}
+    # For each name, the id of its image by platform.
+    ids_by_name: dict[str, dict[str, str]] = {}
+    ids_with_names = {image.id for image in images if image.names}
     for image in images:
-        if not name and image.id not in named:
+        if not name and image.id not in ids_with_names:
             raise InvalidError(
                 f"the image {image.id[7:19]} has no name: save it by its name (docker save shop:1.4), or"
                 " give it one with --name"
@@ -66,12 +70,12 @@ def specs_of(
         for each in names:
             if problem := loaded_images.name_problem(each):
                 raise InvalidError(problem)
-            ids.setdefault(short_name(each), {}).setdefault(image.platform, image.id)
-    if len(ids) > MAX_NAMES:
+            ids_by_name.setdefault(short_name(each), {}).setdefault(image.platform, image.id)
+    if len(ids_by_name) > MAX_NAMES:
         raise InvalidError(
-            f"the archive has {len(ids)} names, and at most {MAX_NAMES} can be loaded at a time"
+            f"the archive has {len(ids_by_name)} names, and at most {MAX_NAMES} can be loaded at a time"
         )
-    for each, by_platform in ids.items():
+    for each, by_platform in ids_by_name.items():
         if platforms and not by_platform.keys() & {*platforms}:
             raise InvalidError(
                 f"{each} is for {', '.join(by_platform)}, and the nodes are {', '.join(platforms)}: build it"
@@ -84,5 +88,5 @@ def specs_of(
                 images_pb2.PlatformImage(platform=key, id=value) for key, value in by_platform.items()
             ],
         )
-        for each, by_platform in sorted(ids.items())
+        for each, by_platform in sorted(ids_by_name.items())
     ]

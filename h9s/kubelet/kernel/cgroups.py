@@ -27,7 +27,8 @@ class Cgroup:
         pids = mount / path if self._is_version_2 else mount / "pids" / path
         self.memory_limit_file = memory / ("memory.max" if self._is_version_2 else "memory.limit_in_bytes")
         self.pid_limit_file = pids / "pids.max"
-        self._memory_stat, self._memory_current = memory / "memory.stat", memory / "memory.current"
+        self._memory_stat = memory / "memory.stat"
+        self._memory_current = memory / "memory.current"
         self._pids_current = pids / "pids.current"
 
     def memory_limit(self) -> int | None:
@@ -35,7 +36,8 @@ class Cgroup:
         return _number(self.memory_limit_file)
 
     def memory_used(self) -> int | None:
-        """Return the bytes that the kernel cannot reclaim: no cached files, but what is in a tmpfs."""
+        """Return the bytes that the kernel cannot reclaim: cached files do not count, but files in a tmpfs
+        do."""
         words = _read(self._memory_stat).split()
         if not words:
             return None
@@ -67,32 +69,39 @@ class PodsCgroup(Cgroup):
         self.memory_bytes = self.pids = 0
         #: The limit of one container, so that it cannot take the last pids of the others.
         self.container_pids = 0
-        self._told: set[Path] = set()
+        self._warned_files: set[Path] = set()
 
     def lift(self) -> None:
-        """Take away the limits of an earlier run, which nobody would watch. Raises OSError."""
+        """Remove the limits that an earlier howbelet has set, if this one does not maintain them. Raises
+        OSError."""
         if self.memory_limit() is not None:
             self.memory_limit_file.write_text("max" if self._is_version_2 else "-1", encoding="ascii")
         if self.pid_limit() is not None:
             self.pid_limit_file.write_text("max", encoding="ascii")
 
     def enforce(self, *, must_exist: bool = False) -> None:
-        """Set the limits where they differ: systemd resets them when it reloads. A limit that pods exceed
-        already waits until eviction has made room, since the kernel would kill at once."""
+        """Set the limits where they differ, since systemd resets them when it reloads.
+
+        A limit that the pods exceed already is not set until eviction has made room, because the kernel would
+        kill at once. A missing cgroup is skipped, unless `must_exist` makes it a failure. A failure is logged
+        once.
+        """
         memory = self.memory_bytes // mmap.PAGESIZE * mmap.PAGESIZE
         for file, wanted, used in (
             (self.memory_limit_file, memory, self.memory_used),
             (self.pid_limit_file, self.pids, self.pids_used),
         ):
-            if wanted <= 0 or _number(file) == wanted or not (must_exist or file.exists()):
+            if wanted <= 0 or _number(file) == wanted:
+                continue
+            if not must_exist and not file.exists():
                 continue
             try:
                 if (used() or 0) < wanted:
                     with file.open("r+", encoding="ascii") as opened:
                         opened.write(str(wanted))
             except OSError as error:
-                if file not in self._told:
-                    self._told.add(file)
+                if file not in self._warned_files:
+                    self._warned_files.add(file)
                     logger.warning("only eviction keeps pods out of the reserve, not the kernel: %s", error)
 
 
@@ -104,7 +113,7 @@ def remove_pods_cgroup(mount: Path = MOUNT) -> None:
         try:
             group.rmdir()
         except FileNotFoundError:
-            # Version 1 has several names for one hierarchy.
+            # Version 1 has several names for one hierarchy, so the cgroup may be removed already.
             continue
         except OSError as error:
             logger.warning("the cgroup of pods stays until the machine restarts: %s", error)

@@ -42,6 +42,7 @@ def interfaces(process: Path) -> tuple[Interface, ...]:
     for line in _lines(process / "net/dev")[2:]:
         name, _, rest = line.rpartition(":")
         numbers = [int(word) for word in rest.split()]
+        # Eight columns count what was received, and the next eight what was transmitted.
         found.append(Interface(name.strip(), Traffic(*numbers[:4]), Traffic(*numbers[8:12])))
     return tuple(interface for interface in found if interface.name != "lo")
 
@@ -71,5 +72,6 @@ def file_system(path: str | Path) -> FileSystem | None:
 
 
 def _lines(file: Path) -> list[str]:
-    # A privileged pod can give an interface any name.
+    # A privileged pod can give an interface any name, so the text need not be valid UTF-8, and only "\n" ends
+    # a line.
     return file.read_text(encoding="utf-8", errors="replace").rstrip("\n").split("\n")

@@ -23,7 +23,7 @@ def disk_use(directories: Iterable[str | Path]) -> DiskUse:
     """Return the disk use of what is in these directories. Links are not followed. What vanishes meanwhile,
     or may not be read, is left out."""
     blocks = inodes = 0
-    linked: set[tuple[int, int]] = set()
+    counted_hard_links: set[tuple[int, int]] = set()
     for top in directories:
         try:
             device = os.stat(top).st_dev
@@ -34,17 +34,17 @@ def disk_use(directories: Iterable[str | Path]) -> DiskUse:
             with suppress(OSError), os.scandir(waiting.pop()) as entries:
                 for entry in entries:
                     try:
-                        found = entry.stat(follow_symlinks=False)
+                        status = entry.stat(follow_symlinks=False)
                     except OSError:
                         continue
-                    if stat.S_ISDIR(found.st_mode):
-                        if found.st_dev != device:
+                    if stat.S_ISDIR(status.st_mode):
+                        if status.st_dev != device:
                             continue
                         waiting.append(entry.path)
-                    elif found.st_nlink > 1:
-                        if (device, found.st_ino) in linked:
+                    elif status.st_nlink > 1:
+                        if (device, status.st_ino) in counted_hard_links:
                             continue
-                        linked.add((device, found.st_ino))
-                    blocks += found.st_blocks
+                        counted_hard_links.add((device, status.st_ino))
+                    blocks += status.st_blocks
                     inodes += 1
     return DiskUse(blocks * _BLOCK_BYTES, inodes)

@@ -13,8 +13,10 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import NamedTuple
 
-#: Killed processes take a moment to end, and may have started others just before: wait five seconds at most.
-_ROUNDS, _ROUND_SECONDS = 500, 0.01
+#: Killed processes take a moment to end, and may have started others just before. So killing is repeated this
+#: many times, for five seconds in all.
+_ROUNDS = 500
+_ROUND_SECONDS = 0.01
 
 
 class _Process(NamedTuple):
@@ -36,7 +38,7 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
         if not members:
             return True
         # A process with a session of its own may start a child before it is killed, and leave an orphan in
-        # that session.
+        # that session. So the sessions of all killed processes are searched in later rounds too.
         killed.update(members)
         # First kill the leader's descendants, so that it can still reap them: a container's main process
         # often does not.

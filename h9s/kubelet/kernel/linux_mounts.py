@@ -10,10 +10,16 @@ from pathlib import Path
 #: Where NFS and SMB volumes are mounted, in the howbelet's data directory.
 NFS_FOLDER = "nfs"
 
-_MS_NOSUID, _MS_NODEV, _MS_REMOUNT, _MS_BIND = 2, 4, 32, 4096
+#: Flags of mount(2) and umount2(2).
+_MS_NOSUID = 2
+_MS_NODEV = 4
+_MS_REMOUNT = 32
+_MS_BIND = 4096
 _MS_SHARED = 1 << 20
 _MNT_DETACH = 2
-CAP_NET_ADMIN, CAP_SYS_ADMIN = 12, 21
+#: Numbers of capabilities(7).
+CAP_NET_ADMIN = 12
+CAP_SYS_ADMIN = 21
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -55,8 +61,10 @@ def share(folder: Path) -> None:
     """Let later mounts in a folder reach the containers that mount a part of it as slaves. Raises OSError."""
     resolved = folder.resolve()
     options = {_unescaped(each[4]): each[5].partition(" - ")[0] for each in _mount_table()}
-    nearest = next((options[str(each)] for each in (resolved, *resolved.parents) if str(each) in options), "")
-    if " shared:" not in nearest:
+    options_of_enclosing_mount = next(
+        (options[str(each)] for each in (resolved, *resolved.parents) if str(each) in options), ""
+    )
+    if " shared:" not in options_of_enclosing_mount:
         bind(str(folder), folder)
         _mount("", str(folder), "", _MS_SHARED, "")
 
@@ -88,6 +96,11 @@ def file_system_types() -> dict[str, str]:
 
 
 def _mount_table() -> list[list[str]]:
+    """Return the lines of /proc/self/mountinfo, each split into six fields.
+
+    Field 2 is the device's number, and field 4 the mount point. Field 5 is the rest of the line: the mount's
+    options, " - ", and then the type of the file system.
+    """
     table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="surrogateescape")
     return [line.split(" ", 5) for line in table.splitlines()]
 

@@ -8,9 +8,12 @@ from pathlib import Path
 
 logger = logging.getLogger(__name__)
 
-#: Kubernetes' numbers: of the kubelet, and of pods by their QoS class.
-_OWN, _GUARANTEED, _BEST_EFFORT = -999, -997, 1000
-_LOWEST_BURSTABLE, _HIGHEST_BURSTABLE = 3, 999
+#: The scores are Kubernetes': that of the kubelet itself, and those of pods by their QoS class.
+_OWN = -999
+_GUARANTEED = -997
+_BEST_EFFORT = 1000
+_LOWEST_BURSTABLE = 3
+_HIGHEST_BURSTABLE = 999
 OWN_FILE = Path("/proc/self/oom_score_adj")
 
 

@@ -12,8 +12,11 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from h9s.api.nodes.node_addresses import TUNNEL_PREFIX
 
-#: The first bytes of hardware addresses: locally administered, of pods and of machines, and of bridges.
-_OF_ADDRESS, _OF_BRIDGE = "0a:68", "0a:69"
+#: The first bytes of a hardware address that is derived from the IP address of a pod or machine. Like the
+#: next prefix, it is locally administered.
+_OF_ADDRESS = "0a:68"
+#: The first bytes of a bridge's hardware address.
+_OF_BRIDGE = "0a:69"
 _POD_DEVICE = "h9p"
 
 
@@ -23,9 +26,10 @@ def gateway(pods: IPv4Network) -> IPv4Interface:
 
 
 def choose(pods: IPv4Network, used: Collection[IPv4Address], *, after: IPv4Address) -> IPv4Address | None:
-    """Return the next free address after `after`, starting again at the end of the range, or None if all are
+    """Return the next free address after `after`, wrapping around at the end of the range, or None if all are
     in use. So an address that has just become free is used last."""
-    first, last = int(pods.network_address) + 2, int(pods.broadcast_address) - 1
+    first = int(pods.network_address) + 2
+    last = int(pods.broadcast_address) - 1
     count = last - first + 1
     begin = int(after) + 1 - first if first <= int(after) <= last else 0
     candidates = (IPv4Address(first + (begin + offset) % count) for offset in range(max(count, 0)))

@@ -11,6 +11,7 @@ from h9s.kubelet.kernel.linux_mounts import CAP_NET_ADMIN, CAP_SYS_ADMIN, has_ca
 from h9s.network import wireguard
 from h9s.network.nftables import Nftables, NftablesError
 
+#: The answer to SO_PEERCRED: a pid, a uid and a gid.
 _CREDENTIALS = struct.Struct("=3i")
 
 
@@ -26,7 +27,7 @@ def unavailable_reason(engine_address: str) -> str:
     scheme, _, path = engine_address.partition("://")
     if scheme != "unix":
         return f"the engine at {engine_address} may be on another machine"
-    return _distance(path)
+    return _namespace_problem(path)
 
 
 def transport_features() -> list[str]:
@@ -37,7 +38,9 @@ def transport_features() -> list[str]:
     return features
 
 
-def _distance(path: str) -> str:
+def _namespace_problem(path: str) -> str:
+    """Return why the engine behind this Unix socket may not share this process's PID and network namespaces,
+    or "" if it does."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
             probe.connect(path)

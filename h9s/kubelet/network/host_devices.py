@@ -26,11 +26,14 @@ from h9s.network.netlink_watch import WatchFilter
 
 #: The pod's end of its veth pair.
 POD_DEVICE = "eth0"
+#: The name prefixes of the bridge, the overlay (VXLAN), the tunnel (WireGuard), and the pods' veth devices.
 _OWN_DEVICES = ("h9s-", "h9v-", "h9w-", "h9p")
 #: The routing table for packets with TUNNEL_MARK, and the priority of its rule.
 _TUNNEL_TABLE = 8473
-#: How long the kernel may take to notice that both ends are up; it takes a millisecond.
-_LOOKS, _LOOK_SECONDS = 2000, 0.001
+#: How many times, and at which interval, to check whether the kernel has noticed that both ends of a veth
+#: pair are up. That usually takes a millisecond.
+_LOOKS = 2000
+_LOOK_SECONDS = 0.001
 
 
 class HostDevices:
@@ -95,8 +98,8 @@ class HostDevices:
             self._kernel.set_link(bridge.index, mtu=mtu)
         if not bridge.is_up:
             self._kernel.set_up(bridge.index)
-        present = {address for index, address in self._kernel.addresses() if index == bridge.index}
-        for gateway in set(gateways) - present:
+        bridge_addresses = {address for index, address in self._kernel.addresses() if index == bridge.index}
+        for gateway in set(gateways) - bridge_addresses:
             self._kernel.add_address(bridge.index, gateway)
         _set("net/ipv4/ip_forward", "1")
         # Ports on the host's loopback address may be forwarded to a pod.
@@ -181,11 +184,11 @@ class HostDevices:
             machines, gateways = peer_routes.overlay.machines, peer_routes.overlay.gateways
             self._kernel.set_overlay_entries(overlay.index, machines=machines, gateways=gateways)
         wanted = {route for one in peer_routes.routes if (route := self._kernel_route(one)) is not None}
-        present = self._routes_within(pods)
-        for route in wanted - present:
+        existing = self._routes_within(pods)
+        for route in wanted - existing:
             self._kernel.replace_route(route, protocol=ROUTE_PROTOCOL)
         destinations = {route.destination for route in wanted}
-        for route in present - wanted:
+        for route in existing - wanted:
             if route.destination not in destinations:
                 self._kernel.remove_route(route, protocol=ROUTE_PROTOCOL)
 
@@ -213,7 +216,7 @@ class HostDevices:
 
     def _ensure_overlay(self, overlay: Overlay) -> Link:
         link = self._kernel.link(overlay.name)
-        if link is not None and not _is_as(link, overlay):
+        if link is not None and not _matches_fixed_settings(link, overlay):
             self._kernel.remove_link(overlay.name)
             link = None
         if link is None:
@@ -249,7 +252,8 @@ class HostDevices:
         """Configure the overlay or the tunnel, and bring it up. `address` is the source of what the host
         itself sends through it."""
         _set(f"net/ipv6/conf/{link.name}/disable_ipv6", "1")
-        # Packets may arrive on another path than the answers take.
+        # The reverse path filter must be loose, because packets may arrive on another path than the answers
+        # take.
         _set(f"net/ipv4/conf/{link.name}/rp_filter", "2")
         if link.mtu != mtu:
             self._kernel.set_link(link.index, mtu=mtu)
@@ -274,6 +278,7 @@ class HostDevices:
                     self._kernel.remove_link(addresses.pod_device(address))
             for gateway in gateways:
                 self._kernel.remove_address(bridge.index, gateway)
+            # An address that is left on the bridge belongs to another howbelet of this host.
             if any(index == bridge.index for index, _ in self._kernel.addresses()):
                 if overlay is not None:
                     for gateway in gateways:
@@ -306,8 +311,8 @@ def _configure_pod(address: IPv4Address, gateway: IPv4Address, gateway_hardware_
     )
 
 
-def _is_as(link: Link, overlay: Overlay) -> bool:
-    """Return whether those settings agree that cannot be changed on an existing device."""
+def _matches_fixed_settings(link: Link, overlay: Overlay) -> bool:
+    """Return whether the device agrees with the overlay in the settings that cannot be changed later."""
     return (link.kind, link.number, link.local, link.port, link.hardware_address) == (
         "vxlan",
         overlay.number,

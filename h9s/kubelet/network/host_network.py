@@ -65,6 +65,7 @@ class DesiredNetwork:
 class _Applied:
     """The state that was applied last."""
 
+    #: The text of the nftables rules, and the kernel's listing of them just after they were applied.
     ruleset: str = ""
     listing: str = ""
     ports: set[HostPort] = field(default_factory=set)
@@ -102,40 +103,40 @@ class HostNetwork:
     def connect(self, sandbox: ConnectedSandbox) -> int:
         """Connect a sandbox. Return the index of the host's end of its veth pair. Raises FileNotFoundError if
         the sandbox has ended."""
-        machine = self._devices()
+        host_devices = self._devices()
         gateways = {addresses.gateway(sandbox.address.network)}
-        bridge = machine.bridge() if gateways <= self._applied.gateways else 0
-        bridge = bridge or machine.ensure_bridge(gateways, mtu=self._applied.mtu)
-        return machine.connect_sandbox(
+        bridge = host_devices.bridge() if gateways <= self._applied.gateways else 0
+        bridge = bridge or host_devices.ensure_bridge(gateways, mtu=self._applied.mtu)
+        return host_devices.connect_sandbox(
             sandbox.process_id, sandbox.address, bridge=bridge, mtu=self._applied.mtu
         )
 
     def reconcile(self, wanted: DesiredNetwork) -> None:
         """Correct everything. The nftables rules are only compared with the last ones that were applied."""
-        machine, own = self._devices(), wanted.own
+        host_devices, own = self._devices(), wanted.own
         # The rules come first, so that nothing is open before it is protected.
         self.apply_rules(wanted, check=False)
-        devices = machine.devices()
+        devices = host_devices.devices()
         self._applied.mtu = peer_routes.pod_mtu(own.address, devices, own.transport)
         gateways = wanted.gateways()
-        bridge = machine.ensure_bridge(gateways, mtu=self._applied.mtu)
-        self._remove_others(gateways, wanted.peers, machine, devices)
+        bridge = host_devices.ensure_bridge(gateways, mtu=self._applied.mtu)
+        self._remove_former_gateways(gateways, wanted.peers, host_devices, devices)
         self._filter_bridge({gateway.network for gateway in gateways})
-        connected = machine.connected_sandboxes(bridge)
+        connected = host_devices.connected_sandboxes(bridge)
         indexes = {link.index for link in connected.values()}
         for sandbox in wanted.connected_sandboxes:
             if (link := connected.get(sandbox.address.ip)) is not None:
-                self._resize(sandbox, link, machine)
+                self._resize(sandbox, link, host_devices)
             elif sandbox.is_alive():
                 logger.warning("the veth pair of %s is missing: creating it again", sandbox.address.ip)
                 indexes.add(
-                    machine.connect_sandbox(
+                    host_devices.connect_sandbox(
                         sandbox.process_id, sandbox.address, bridge=bridge, mtu=self._applied.mtu
                     )
                 )
         if wanted.peers is not None:
-            self._apply_routes(wanted.peers, machine, own, devices)
-        machine.watch(self.watch_filter, indexes)
+            self._apply_routes(wanted.peers, host_devices, own, devices)
+        host_devices.watch(self.watch_filter, indexes)
         self._allow_forwarding(own.ranges.pods)
 
     def awaits_handshake(self) -> bool:
@@ -143,24 +144,25 @@ class HostNetwork:
         now = self._clock.monotonic()
         return any(heard.silent_from <= now for heard in self._applied.heard.values())
 
-    def _resize(self, sandbox: ConnectedSandbox, link: Link, machine: HostDevices) -> None:
+    def _resize(self, sandbox: ConnectedSandbox, link: Link, host_devices: HostDevices) -> None:
         if link.mtu == self._applied.mtu or not sandbox.is_alive():
             return
         try:
-            machine.resize_sandbox(sandbox.process_id, link, self._applied.mtu)
+            host_devices.resize_sandbox(sandbox.process_id, link, self._applied.mtu)
         except OSError as error:
             if sandbox.is_alive():
                 logger.warning("cannot change the MTU of pod %s: %s", sandbox.address.ip, error)
 
-    def _remove_others(
+    def _remove_former_gateways(
         self,
         gateways: set[IPv4Interface],
         peers: tuple[Peer, ...] | None,
-        machine: HostDevices,
+        host_devices: HostDevices,
         devices: Collection[Device],
     ) -> None:
         """Remove gateways of former pod ranges from the bridge, unless another node of this host uses them
-        now. Another host may get these ranges, and would be unreachable."""
+        now. Another host may get such a range, and its pods would be unreachable from here while the bridge
+        has the gateway."""
         former = self._applied.gateways - gateways
         if peers is not None:
             former |= self._former - gateways
@@ -169,15 +171,16 @@ class HostNetwork:
                 addresses.gateway(peer.pods) for peer in peer_routes.peers_on_this_host(peers, devices)
             }
         for gateway in former:
-            machine.remove_gateway(gateway)
+            host_devices.remove_gateway(gateway)
         self._applied.gateways = gateways
 
     def _apply_routes(
-        self, peers: Collection[Peer], machine: HostDevices, own: NodeRange, devices: list[Device]
+        self, peers: Collection[Peer], host_devices: HostDevices, own: NodeRange, devices: list[Device]
     ) -> None:
         if own.transport == WIREGUARD:
-            # A node at another site may have one of this host's addresses.
-            local = machine.local_addresses()
+            # Leave out the nodes of this host. They are recognized by their gateway, because a node at
+            # another site may have the same address as this host.
+            local = host_devices.local_addresses()
             elsewhere = (peer for peer in peers if str(addresses.gateway(peer.pods).ip) not in local)
             peers = [peer for peer in elsewhere if not peer.address.is_loopback]
         computed = peer_routes.compute_routes(
@@ -191,30 +194,35 @@ class HostNetwork:
             tunnel=self._tunnel,
         )
         if own.transport == WIREGUARD and peers:
-            self._apply_tunnel([peer for peer in peers if peer.key], machine, own)
+            self._apply_tunnel([peer for peer in peers if peer.key], host_devices, own)
         else:
-            machine.remove_tunnel()
+            host_devices.remove_tunnel()
             self._applied.heard = {}
-        machine.apply(computed, pods=own.ranges.pods)
+        host_devices.apply(computed, pods=own.ranges.pods)
         if computed.unreachable and computed.unreachable != self._applied.unreachable:
             why = "without a WireGuard key of theirs" if own.private_key else "from this node's address"
             logger.warning("no route to the pods of %s %s", ", ".join(computed.unreachable), why)
         self._applied.unreachable = computed.unreachable
 
-    def _apply_tunnel(self, peers: Collection[Peer], machine: HostDevices, own: NodeRange) -> None:
-        device = machine.ensure_tunnel(addresses.gateway(own.pods).ip, mtu=self._applied.mtu)
-        found, now = device.read(), self._clock.monotonic()
-        is_renewed = (found.private_key, found.port) != (own.private_key, wireguard.PORT)
-        # A new key ends all sessions. Peers that are added anew begin a handshake at once.
-        kept = {} if is_renewed else found.peers
-        heard = tunnel_peers.update_heard(self._applied.heard, [peer.key for peer in peers], kept, now)
-        wanted = tunnel_peers.compute_peers(peers, found.peers, heard, now)
-        for key in found.peers.keys() - (kept.keys() & wanted.keys()):
+    def _apply_tunnel(self, peers: Collection[Peer], host_devices: HostDevices, own: NodeRange) -> None:
+        device = host_devices.ensure_tunnel(addresses.gateway(own.pods).ip, mtu=self._applied.mtu)
+        current = device.read()
+        now = self._clock.monotonic()
+        has_new_key_or_port = (current.private_key, current.port) != (own.private_key, wireguard.PORT)
+        # A new key ends all sessions. So all peers are then removed and added again, which makes them begin a
+        # handshake at once.
+        kept_peers = {} if has_new_key_or_port else current.peers
+        heard = tunnel_peers.update_heard(self._applied.heard, [peer.key for peer in peers], kept_peers, now)
+        wanted = tunnel_peers.compute_peers(peers, current.peers, heard, now)
+        for key in current.peers.keys() - (kept_peers.keys() & wanted.keys()):
             device.set_peer(key, None)
-        if is_renewed:
+        if has_new_key_or_port:
             device.listen(own.private_key)
         for key, peer in wanted.items():
-            if key not in kept or (kept[key].ranges, kept[key].endpoint) != (peer.ranges, peer.endpoint):
+            if key not in kept_peers or (kept_peers[key].ranges, kept_peers[key].endpoint) != (
+                peer.ranges,
+                peer.endpoint,
+            ):
                 device.set_peer(key, peer)
         self._applied.heard = heard
 
@@ -289,9 +297,9 @@ class HostNetwork:
 
     def close(self) -> None:
         """Close this thread's connections; the network stays. Call this in both threads."""
-        machine = self._devices_by_thread.pop(threading.get_ident(), None)
-        if machine is not None:
-            machine.close()
+        host_devices = self._devices_by_thread.pop(threading.get_ident(), None)
+        if host_devices is not None:
+            host_devices.close()
         if not self._devices_by_thread and self._nftables is not None:
             self._nftables.close()
 

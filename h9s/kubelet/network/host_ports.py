@@ -83,10 +83,10 @@ def is_stale(flow: Flow, ports: Iterable[HostPort], *, local: Collection[str]) -
     """Return whether a UDP flow to the host goes elsewhere than the ports say."""
     if flow.destination not in local:
         return False
-    led = {
+    targets = {
         str(port.host_address): (str(port.pod), port.pod_port)
         for port in ports
         if port.protocol == "udp" and port.host_port == flow.destination_port
     }
-    endpoint = led.get(flow.destination) or led.get(str(EVERY_ADDRESS))
+    endpoint = targets.get(flow.destination) or targets.get(str(EVERY_ADDRESS))
     return (flow.endpoint, flow.endpoint_port) != (endpoint or (flow.destination, flow.destination_port))

@@ -42,9 +42,9 @@ from h9s.network.source_address import source_towards
 
 logger = logging.getLogger(__name__)
 
-#: Many nodes change together: apply changes within this time at once.
+#: Many nodes often change together, so changes within this time are applied in one batch.
 _BATCH_SECONDS = 0.02
-#: Keys age, and the machine's addresses may change, without an event.
+#: How often to update without an event, because keys age and the machine's addresses may change.
 _LOOK_SECONDS = 60.0
 _RETRY_SECONDS = 2.0
 
@@ -85,8 +85,9 @@ class NetworkSyncer:
         self._changed = asyncio.Event()
         self._applied: tuple[IPv4Network, ClusterRanges] | None = None
         self._peers: list[Peer] | None = None
-        #: The Node with the annotations that it should have, unless it has them. It keeps the version for
-        #: which they were chosen, so that it cannot undo a later change, such as the removal of a key.
+        #: This Node with the annotations that are still to be written, or None. It has the resource version
+        #: for which they were chosen, so that writing it cannot undo a later change, such as the removal of a
+        #: key.
         self._unpublished: core_pb2.Node | None = None
         self._must_publish = asyncio.Event()
 
@@ -123,18 +124,18 @@ class NetworkSyncer:
             await asyncio.to_thread(self._file.save_peers, peers)
         if node is None or pods is None or spec is None:
             return
-        found = (pods, ranges_of(spec))
-        if found != self._applied:
+        current_ranges = (pods, ranges_of(spec))
+        if current_ranges != self._applied:
             try:
-                self._file.save(*found)
+                self._file.save(*current_ranges)
             except OSError as error:
                 # A full disk must not prevent pods from being connected.
                 logger.warning("cannot save this node's pod range: %s", error)
-            self._applied = found
+            self._applied = current_ranges
         key = ""
         if spec.transport == WIREGUARD:
             key = await asyncio.to_thread(self._keys.follow, node.metadata.annotations.get(WIREGUARD_KEY, ""))
-        self._set_range(*found, port=node.status.daemon_endpoints.kubelet_endpoint.port)
+        self._set_range(*current_ranges, port=node.status.daemon_endpoints.kubelet_endpoint.port)
         sources = self._sources(peers) if spec.transport in ("", DIRECT) else ""
         wanted = _annotated(node, {WIREGUARD_KEY: key, SOURCE_ADDRESSES: sources})
         self._unpublished = wanted if wanted != node else None

@@ -1,8 +1,9 @@
 """The nftables tables of one howbelet, as text. The functions are pure.
 
-The first masquerades traffic from pods to outside the cluster, forwards host ports to pods, and keeps others
-from pods and cluster IPs. A change replaces the whole table in one transaction. The second filters what pods
-send to the bridge. Each howbelet of a host has its own tables; rules that are in several tables do no harm.
+The first table (family `ip`) masquerades traffic from pods to outside the cluster, forwards host ports to
+pods, and keeps outsiders away from pods and cluster IPs. A change replaces the whole table in one
+transaction. The second table (family `bridge`) filters what pods send to the bridge. Each howbelet of a host
+has its own tables; rules that are in several tables do no harm.
 """
 
 from __future__ import annotations
@@ -20,9 +21,10 @@ from h9s.kubelet.network.tunnel_peers import tunnelled_addresses
 EVERY_ADDRESS = IPv4Address(0)
 #: The bit in the mark of packets that take the tunnel to another node's own address.
 TUNNEL_MARK = 0x2000
-#: Pods that were started without the pod network are connected there.
+#: Pods that the engine has connected, instead of the howbelet, are on this bridge.
 _BRIDGE_OF_THE_ENGINE = "docker0"
-#: The proxy protects its client tunnel, whose packets then take the transport.
+#: The devices of the proxy's client tunnel. These rules accept its packets, because the proxy protects that
+#: tunnel itself, and its packets then travel over the cluster's transport.
 _CLIENT_TUNNEL = f"{client_addresses.DEVICE_PREFIX}*"
 
 
@@ -47,19 +49,24 @@ def ruleset(
 ) -> str:
     """Return the nft commands that create the first table. `peers` is None if the other nodes are not
     known."""
-    ranges, bridge, tunnel = own.ranges, addresses.bridge_name(cluster), addresses.tunnel_name(cluster, node)
+    ranges = own.ranges
+    bridge = addresses.bridge_name(cluster)
+    tunnel = addresses.tunnel_name(cluster, node)
     overlay = addresses.overlay_name(cluster)
     # If two pods have the same port, only one gets it: nftables would refuse duplicate entries.
     owners = {
         (one.host_address, one.protocol, one.host_port): one for one in sorted(host_ports, reverse=True)
     }
     ports = sorted(owners.values())
-    everywhere = [port for port in ports if port.host_address == EVERY_ADDRESS]
-    somewhere = [port for port in ports if port.host_address != EVERY_ADDRESS]
-    any_map = [f"{port.protocol} . {port.host_port} : {_target(port)}" for port in everywhere]
+    on_all_addresses = [port for port in ports if port.host_address == EVERY_ADDRESS]
+    on_one_address = [port for port in ports if port.host_address != EVERY_ADDRESS]
+    any_map = [f"{port.protocol} . {port.host_port} : {_target(port)}" for port in on_all_addresses]
     one_map = [
-        f"{port.host_address} . {port.protocol} . {port.host_port} : {_target(port)}" for port in somewhere
+        f"{port.host_address} . {port.protocol} . {port.host_port} : {_target(port)}"
+        for port in on_one_address
     ]
+    # A pod that reaches itself through its own host port must be masqueraded, or it would answer itself
+    # directly.
     themselves = sorted({f"{port.pod} . {port.pod}" for port in ports})
     target = "ipv4_addr . inet_service"
     transport_rules = ""
@@ -101,9 +108,9 @@ table ip {addresses.table_name(cluster, node)} {{
 def _drop_outsiders(
     own: NodeRange, peers: Collection[Peer] | None, *, bridge: str, inside: Iterable[str]
 ) -> str:
-    """Return the rules that drop what others send to pods and cluster IPs. They come before any address is
-    translated, so they see neither what is published nor the answers to pods: both are sent to other
-    addresses."""
+    """Return the rules that drop what outsiders send to pods and cluster IPs. They come before any address is
+    translated, so they do not affect packets to published ports or answers to pods, which are still addressed
+    to the machine at that point."""
     pods, is_direct = own.ranges.pods, own.transport == DIRECT
     # A server that holds the virtual address may send from that one.
     nodes: set[IPv4Address] = set()
@@ -145,7 +152,8 @@ def _drop_outsiders(
 
 def _encapsulation(own: NodeRange, device: str) -> str:
     """Return the chain that gives what enters the overlay or tunnel a source of this node's range, so that
-    the answer returns the same way. It follows the proxy's chains, which would be skipped after it."""
+    the answer returns the same way. Its priority puts it after the proxy's NAT chains, which the kernel would
+    skip once this chain has translated a packet."""
     return f"""\
 \tchain encapsulated {{
 \t\ttype nat hook postrouting priority 102; policy accept;

@@ -1,7 +1,8 @@
 """Tries the real paths of this node's pods: to the DNS, and with full-size packets to the other nodes' pods.
 
-Each node has a probe that is connected like a pod, asks the others, and answers them. A problem counts
-once it has lasted: programs restart, and a lost machine is Ready for some more seconds.
+Each node has a probe that is connected like a pod, asks the others, and answers them. A problem is reported
+only once it has lasted for a while, because programs restart, and a lost machine is Ready for some more
+seconds.
 """
 
 from __future__ import annotations
@@ -45,8 +46,8 @@ class ProbeTiming:
     #: The pause between two rounds, and the shorter one while something is undecided.
     interval: float = 10.0
     retry: float = 1.0
-    #: How long an answer may take. This is longer than the 3 s after which another machine says that it has
-    #: no probe.
+    #: How long an answer may take. This is longer than the 3 s after which another machine reports that
+    #: nobody has the probe's address.
     answer: float = 4.0
     #: How long a problem has to last. A node whose howbelet has stopped stays Ready for 40 s.
     timeout: float = 50.0
@@ -67,8 +68,8 @@ def probed_nodes(nodes: Iterable[core_pb2.Node], *, own_name: str) -> dict[str, 
 
 
 def _has_probe(node: core_pb2.Node | None) -> bool:
-    told = conditions.get(node.status.conditions, POD_NETWORK_READY) if node is not None else None
-    return told is not None and told.reason != _NO_PROBE
+    condition = conditions.get(node.status.conditions, POD_NETWORK_READY) if node is not None else None
+    return condition is not None and condition.reason != _NO_PROBE
 
 
 class PathProbe:
@@ -116,7 +117,9 @@ class PathProbe:
                     pause = await self._round(endpoint, now)
                     await asyncio.sleep(pause)
             except* (PodNetworkError, OSError) as errors:
-                self._tell(undecided(_NO_PROBE, f"the paths of pods are not tried: {errors.exceptions[0]}"))
+                self._set_condition(
+                    undecided(_NO_PROBE, f"the paths of pods are not tried: {errors.exceptions[0]}")
+                )
             finally:
                 endpoint.close()
                 self._network.disconnect_probe()
@@ -128,7 +131,7 @@ class PathProbe:
         if node is None:
             return self._timing.retry
         if not _has_probe(node) and (self._condition is None or self._condition.reason == _NO_PROBE):
-            self._tell(undecided("Probing", "the paths of pods are being tried"))
+            self._set_condition(undecided("Probing", "the paths of pods are being tried"))
         began = self._clock.monotonic()
         self._problems = await self._try_all(endpoint, own)
         has_failed = self._condition is not None and self._condition.status == "False"
@@ -139,9 +142,10 @@ class PathProbe:
         lasting = {
             n: self._problems[n] for n, since in self._since.items() if began - since >= self._timing.timeout
         }
-        # A path that has just begun to fail does not keep an old problem in the condition.
+        # While all problems are too young to count, the condition stays as it is. A failed condition is
+        # updated anyway, so that a young problem does not keep an old one in it.
         if lasting or not self._problems or has_failed:
-            self._tell(condition_of(lasting))
+            self._set_condition(condition_of(lasting))
         return self._timing.interval if len(lasting) == len(self._problems) else self._timing.retry
 
     async def _try_all(self, endpoint: ProbeEndpoint, own: NodeRange) -> dict[str, PathProblem]:
@@ -169,28 +173,37 @@ class PathProbe:
     async def _try_node(
         self, endpoint: ProbeEndpoint, pods: IPv4Network, routes: list[MainRoute], last: PathProblem | None
     ) -> PathProblem | None:
+        """Return what is wrong with the path to the node with the pod range `pods`, or None.
+
+        A full-size packet is tried first. If it does not get through, a small one shows whether the path is
+        blocked or only its MTU is too low. `last` is the problem of the previous round, which saves measuring
+        that MTU again.
+        """
         address, seconds = probe_address(pods), self._timing.answer
         assert address is not None
         route = next((each for each in routes if address in each.destination), None)
         if route is None:
             return PathProblem(Cause.NO_ROUTE)
-        full = await endpoint.full_size(address)
-        if await endpoint.echo(address, full, seconds=seconds) in (Outcome.ANSWERED, Outcome.NOBODY_THERE):
+        full_size = await endpoint.full_size(address)
+        if await endpoint.echo(address, full_size, seconds=seconds) in (
+            Outcome.ANSWERED,
+            Outcome.NOBODY_THERE,
+        ):
             return None
-        small, machine_answers = await asyncio.gather(
+        small_outcome, machine_answers = await asyncio.gather(
             endpoint.echo(address, _SMALL_BYTES, seconds=seconds),
             endpoint.ping(addresses.gateway(pods).ip, seconds=seconds),
         )
-        if small is Outcome.NOBODY_THERE:
+        if small_outcome is Outcome.NOBODY_THERE:
             return None
-        if small is Outcome.REJECTED:
+        if small_outcome is Outcome.REJECTED:
             return PathProblem(Cause.NOT_FORWARDED)
-        if small is Outcome.LOST:
+        if small_outcome is Outcome.LOST:
             return PathProblem(cause_of_silence(route.device, machine_answers=machine_answers))
-        if last is not None and last.full == full:
+        if last is not None and last.full == full_size:
             return last
-        passes = await self._largest(endpoint, address, full)
-        return PathProblem(Cause.MTU, full, passes) if passes < full else None
+        passing_size = await self._largest(endpoint, address, full_size)
+        return PathProblem(Cause.MTU, full_size, passing_size) if passing_size < full_size else None
 
     async def _largest(self, endpoint: ProbeEndpoint, address: IPv4Address, full: int) -> int:
         """Return the size of the largest packet that passes, up to `full`."""
@@ -203,7 +216,7 @@ class PathProbe:
                 lost = size
         return passes
 
-    def _tell(self, condition: meta_pb2.Condition) -> None:
+    def _set_condition(self, condition: meta_pb2.Condition) -> None:
         if condition != self._condition:
             logger.log(
                 logging.WARNING if condition.status == "False" else logging.INFO, "%s", condition.message

@@ -80,6 +80,7 @@ class PathProblem:
 def cause_of_silence(device: str, *, machine_answers: bool) -> Cause:
     """Return why not even small packets reach another node's pods. `device` is that of the route to them.
     `machine_answers` says that their gateway answers, so that the way between the machines is open."""
+    # The device names begin with h9s- for the bridge, h9v- for the overlay, and h9w- for the tunnel.
     if machine_answers or device.startswith("h9s-"):
         return Cause.NOT_FORWARDED
     return {"h9v-": Cause.VXLAN, "h9w-": Cause.WIREGUARD}.get(device[:4], Cause.DIRECT)

@@ -2,7 +2,7 @@
 
 With the transport `direct`, a node on the same link is reached by a route through its address. All others,
 and all nodes with `vxlan`, are reached through an overlay, whose entries follow from the nodes' addresses.
-Several howbelets on one host compute the same. With `wireguard`, all routes lead into the tunnel.
+Several howbelets on one host compute the same routes. With `wireguard`, all routes lead into the tunnel.
 """
 
 from __future__ import annotations
@@ -121,7 +121,8 @@ def peers_of(nodes: Iterable[core_pb2.Node], *, own_name: str) -> list[Peer]:
     first one gets it."""
     found: dict[IPv4Network, Peer] = {}
     for node in sorted(nodes, key=lambda one: one.metadata.name):
-        pods, address = range_of(node), _address(node, "InternalIP")
+        pods = range_of(node)
+        address = _address(node, "InternalIP")
         if node.metadata.name != own_name and pods is not None and address is not None:
             found.setdefault(pods, _peer(node, address, pods))
     return list(found.values())
@@ -174,14 +175,14 @@ def compute_routes(
     """Return the routes to the pods of other hosts. `devices` are the host's devices without h9s's own. Nodes
     with one of the host's addresses are on this host, except with WireGuard, whose device is `tunnel`."""
     peers = list(peers)
-    near = peers_on_this_host(peers, devices) if transport != WIREGUARD else []
+    on_this_host = peers_on_this_host(peers, devices) if transport != WIREGUARD else []
     routes: set[Route] = set()
     machines: set[tuple[str, IPv4Address]] = set()
     gateways: set[tuple[IPv4Address, str]] = set()
     unreachable: list[str] = []
     uplink = next((device for device in devices if device.address.ip == own_address), None)
     for peer in peers:
-        if peer in near or peer.pods == own_pods:
+        if peer in on_this_host or peer.pods == own_pods:
             continue
         device = _device_towards(peer.address, devices) if transport == DIRECT else None
         if device is not None:
@@ -208,7 +209,7 @@ def compute_routes(
             machines=frozenset(machines),
             gateways=frozenset(gateways),
         )
-    local_peers = frozenset((peer.name, peer.address) for peer in near if peer.address != own_address)
+    local_peers = frozenset((peer.name, peer.address) for peer in on_this_host if peer.address != own_address)
     return PeerRoutes(frozenset(routes), overlay, tuple(unreachable), local_peers)
 
 

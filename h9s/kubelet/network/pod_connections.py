@@ -26,12 +26,12 @@ async def connect_inside(namespace: Path, address: str, port: int) -> socket.soc
     ipv4, ipv6 = _LOOPBACK
     hosts = [ipv4, address, ipv6] if address else [ipv4, ipv6]
     sockets = await asyncio.to_thread(run_inside, namespace, lambda: _sockets(hosts))
-    return await _first_taken(sockets, port)
+    return await _first_connected(sockets, port)
 
 
 async def connect(address: str, port: int) -> socket.socket:
     """Connect from this process's own network. Raises OSError as connect(2) does."""
-    return await _first_taken(_sockets([address]), port)
+    return await _first_connected(_sockets([address]), port)
 
 
 def _sockets(hosts: Sequence[str]) -> list[tuple[str, socket.socket]]:
@@ -47,7 +47,7 @@ def _sockets(hosts: Sequence[str]) -> list[tuple[str, socket.socket]]:
     return made
 
 
-async def _first_taken(sockets: Sequence[tuple[str, socket.socket]], port: int) -> socket.socket:
+async def _first_connected(sockets: Sequence[tuple[str, socket.socket]], port: int) -> socket.socket:
     """Return the first socket that connects, and close the others. If none connects, raise the first
     error."""
     with contextlib.ExitStack() as stack:

@@ -39,13 +39,17 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: The interval between checks without events, and after a failure.
-_LOOK_SECONDS, _RETRY_SECONDS = 30.0, 2.0
-#: Concurrent changes are handled by one check, and checks keep a minimum distance.
-_SETTLE_SECONDS, _DISTANCE_SECONDS = 0.05, 1.0
+#: The interval between checks without events.
+_LOOK_SECONDS = 30.0
+#: The interval after a failure, and while a peer of the tunnel is silent.
+_RETRY_SECONDS = 2.0
+#: A check waits this long after an event, so that it handles concurrent changes together.
+_SETTLE_SECONDS = 0.05
+#: The shortest time between two checks, once the network is ready.
+_DISTANCE_SECONDS = 1.0
 #: While pods change, the pause between checks is this many times as long as the last check: a host with many
 #: links takes long to check.
-_REST = 5
+_PAUSE_FACTOR = 5
 #: How long a new pod waits for the node's pod range before it fails.
 _RANGE_SECONDS = 10.0
 #: After this time, an address that no sandbox uses is free again.
@@ -71,8 +75,9 @@ class PodNetwork:
         #: This is None until the other nodes are known, and no routes are removed until then.
         self._peers: tuple[Peer, ...] | None = None
         self._connected: dict[str, ConnectedSandbox] = {}
+        #: When the reservation of each address ends.
         self._reserved: dict[IPv4Address, float] = {}
-        self._last = IPv4Address(0)
+        self._last_assigned = IPv4Address(0)
         self._host_ports = HostPorts()
         self._connecting = asyncio.Lock()
         self._wake = asyncio.Event()
@@ -109,8 +114,8 @@ class PodNetwork:
     # -- sandboxes
 
     def hold(self) -> None:
-        """Leave the network as the last howbelet has left it, until `resume`. Its sandboxes are not known
-        yet, and would lose their host ports and addresses."""
+        """Leave the network as the last howbelet has left it, until `resume`. The sandboxes of that howbelet
+        are not known yet, so a check would take away their host ports and addresses."""
         self._is_held = True
         self._set_problem("")
 
@@ -130,10 +135,10 @@ class PodNetwork:
         used = {sandbox.address.ip for sandbox in self._connected.values()} | self._reserved.keys()
         if (of_probe := probe_address(own.pods)) is not None:
             used.add(of_probe)
-        address = addresses.choose(own.pods, used, after=self._last)
+        address = addresses.choose(own.pods, used, after=self._last_assigned)
         if address is None:
             raise PodNetworkError(f"all addresses of this node's range {own.pods} are in use")
-        self._last = address
+        self._last_assigned = address
         self._reserved[address] = self._clock.monotonic() + _RESERVATION_SECONDS
         return IPv4Interface((address, own.pods.prefixlen))
 
@@ -164,6 +169,7 @@ class PodNetwork:
             self.disconnect(holder)
         if (namespace := namespace_number(process_id)) is None:
             return
+        # Only a new sandbox has a reserved address. An older one runs already, so a failure must not end it.
         is_new = address.ip in self._reserved
         try:
             await self._in(self._connecting_thread, lambda: self._host_ports.hold(sandbox_id, ports))
@@ -246,20 +252,23 @@ class PodNetwork:
                 link_is_up.clear()
                 self._wake.clear()
                 began = self._clock.monotonic()
-                pause = await self._keep()
+                pause = await self._check()
                 looked_at = self._clock.monotonic()
                 if not await is_set_within(self._wake, pause):
                     continue
                 distance = (
-                    max(_DISTANCE_SECONDS, _REST * (looked_at - began)) if self._ready.is_set() else 0.0
+                    max(_DISTANCE_SECONDS, _PAUSE_FACTOR * (looked_at - began))
+                    if self._ready.is_set()
+                    else 0.0
                 )
                 await asyncio.sleep(_SETTLE_SECONDS)
-                # After a link was down, no other node is reached until the check.
+                # A link that comes up cuts the pause short, because no other node is reached until the check
+                # has restored the routes.
                 await is_set_within(link_is_up, max(looked_at + distance - self._clock.monotonic(), 0.0))
         finally:
             watch.close()
 
-    async def _keep(self) -> float:
+    async def _check(self) -> float:
         """Check and correct everything. Return the seconds until the next check."""
         self._drop_dead()
         if (wanted := self._wanted()) is None:

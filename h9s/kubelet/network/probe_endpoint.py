@@ -1,7 +1,8 @@
 """The probe's end of the pod network: a network namespace like a pod's, and the packets that it exchanges.
 
 A thread of the howbelet holds the namespace, so it needs no process and ends with the howbelet. Each question
-has a socket of its own: a firewall lets a flow that it knows pass, whatever its rules say.
+has a socket of its own, and so a new flow, because a firewall lets a flow that it knows pass whatever its
+rules say.
 """
 
 from __future__ import annotations
@@ -23,19 +24,26 @@ from h9s.network import namespaces
 logger = logging.getLogger(__name__)
 
 _PORT = 7460
-_QUESTION, _ANSWER = b"h9s?", b"h9s!"
+#: The first bytes of a probe's packets.
+_QUESTION = b"h9s?"
+_ANSWER = b"h9s!"
 #: The size of the IP and UDP headers.
 _HEADER_BYTES = 28
 _LARGEST = 65535
-#: A new node's first packets often come just before a firewall lets them in. Linux sends no more than one
-#: ICMP error a second to an address.
+#: How soon a question is sent again. It is repeated because a new node's first packets often come just before
+#: a firewall lets them in, and not sooner because Linux sends at most one ICMP error a second to an address.
 _RESEND_SECONDS = 1.0
 #: Options of ip(7).
-_IP_RECVERR, _IP_MTU = 11, 14
+_IP_RECVERR = 11
+_IP_MTU = 14
 #: sock_extended_err of ip(7), of which only the ICMP type and code matter, and the address of its sender.
 _ERROR = struct.Struct("=5xBB9x4x4s")
-#: The ICMP type of undeliverable packets, its code for a missing host, and the codes that firewalls send.
-_UNREACHABLE, _NO_HOST, _REJECTIONS = 3, 1, (3, 9, 10, 13)
+#: The ICMP type of undeliverable packets.
+_UNREACHABLE = 3
+#: Its code for a missing host.
+_NO_HOST = 1
+#: Its codes that firewalls send.
+_REJECTIONS = (3, 9, 10, 13)
 #: An ICMP echo request without data, with its checksum.
 _PING = bytes.fromhex("0800f7ff00000000")
 
@@ -64,8 +72,8 @@ class ProbeEndpoint:
         self._answering: socket.socket | None = None
 
     async def open(self) -> int:
-        """Create the namespace, and answer other probes there. Return the id of its thread, which serves
-        where a process id does."""
+        """Create the namespace, and answer other probes there. Return the id of its thread, which can be used
+        in place of a process id."""
         loop = asyncio.get_running_loop()
         await loop.run_in_executor(self._thread, namespaces.enter_new)
         self._answering = await self._socket()

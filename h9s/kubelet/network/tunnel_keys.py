@@ -1,4 +1,4 @@
-"""A node's WireGuard key: made on the node, stored only there, and renewed by itself.
+"""A node's WireGuard key: the node generates it, stores it only on its own disk, and renews it automatically.
 
 A new key is stored first, then published in the Node, and used only when the Node shows it. So a node that
 cannot reach a majority of the servers keeps the key that the others know.
@@ -24,7 +24,8 @@ LIFETIME_SECONDS = 30 * 24 * 3600.0
 
 @dataclass(frozen=True)
 class _Keys:
-    """The node's private keys. `since` is the wall-clock time from which `current` is used."""
+    """The node's private keys. `since` is the wall-clock time from which `current` is used. `coming` is its
+    successor while that waits to be published, or ""."""
 
     current: str = field(default="", repr=False)
     coming: str = field(default="", repr=False)
@@ -46,7 +47,8 @@ class TunnelKeys:
 
     def follow(self, published: str) -> str:
         """Return the public key that the Node should have, given the one that it has ("" if none). That is a
-        new one if the key is old, or if somebody has removed or changed it."""
+        new one if the key is old, or if somebody has removed or changed it. Once the Node shows the new key,
+        this call makes it the current one."""
         keys, now = self._keys, self._clock.wall()
         if keys.coming and published == public_key(keys.coming):
             logger.info("this node's WireGuard key is %s now", published)
@@ -64,7 +66,7 @@ class TunnelKeys:
 
     def _store(self, keys: _Keys) -> None:
         self._keys = keys
-        # After a failure the tunnels go on, and the next start makes a new key.
+        # If saving fails, the key in memory is still used, and the next start makes a new key.
         self._file.try_save(asdict(keys), "this node's WireGuard key")
 
 
@@ -86,5 +88,6 @@ def public_key(private_key: str) -> str:
 def _parse(stored: Any) -> _Keys:
     keys = _Keys(stored["current"], stored["coming"], float(stored["since"]))
     for key in filter(None, (keys.current, keys.coming)):
+        # This raises ValueError for a damaged key.
         public_key(key)
     return keys

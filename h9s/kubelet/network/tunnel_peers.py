@@ -1,7 +1,8 @@
 """Computes the peers of a node's WireGuard device. The functions are pure.
 
 WireGuard answers to wherever a peer's packets come from, so it is enough that one of two nodes reaches the
-other. If neither does, as behind two NATs, both send through the same server until they hear each other.
+other. If neither does, as behind two NATs, both send through the same server, a *relay*, until they hear each
+other. A peer is *silent* if it has no current session with this node.
 """
 
 from __future__ import annotations
@@ -31,21 +32,21 @@ class Heard:
 def update_heard(
     before: Mapping[str, Heard], keys: Collection[str], present: Mapping[str, WireGuardPeer], now: float
 ) -> dict[str, Heard]:
-    """Return what is known of the peers with these keys, now that the device has `present`. A handshake's own
-    time is not used, since the wall clock may jump."""
-    found = {}
+    """Return what is known of the peers with these keys, now that the device has the peers `present`. A
+    handshake's own time is not used, since the wall clock may jump."""
+    updated = {}
     for key in keys:
         handshake = present[key].handshake if key in present else 0
         if key in before and before[key].handshake == handshake:
-            found[key] = before[key]
+            updated[key] = before[key]
         else:
-            found[key] = Heard(handshake, now + (_SESSION_SECONDS if handshake else 0.0))
-    return found
+            updated[key] = Heard(handshake, now + (_SESSION_SECONDS if handshake else 0.0))
+    return updated
 
 
 def tunnelled_addresses(peers: Collection[Peer]) -> set[IPv4Address]:
-    """Return the nodes' own addresses that the tunnel leads to. Nodes behind two NATs may have the same
-    one."""
+    """Return the nodes' own addresses that the tunnel leads to. An address that several nodes have, as they
+    may behind different NATs, is left out."""
     counts = Counter(peer.address for peer in peers if peer.key)
     return {address for address, count in counts.items() if count == 1}
 
@@ -56,13 +57,14 @@ def compute_peers(
     """Return what the device should have for these nodes, which have keys and are sorted by name."""
     wanted = {peer.key: WireGuardPeer(endpoint=_endpoint(peer, present, heard, now)) for peer in peers}
     addresses = tunnelled_addresses(peers)
-    # Without a majority, a server that is lost stays Ready.
+    # A relay must also not be silent, because without a majority of servers a lost one stays Ready.
     relays = [peer for peer in peers if peer.can_relay and heard[peer.key].silent_from > now]
     for peer in peers:
         ranges = {peer.pods}
         if peer.address in addresses:
             ranges.add(IPv4Network(peer.address))
         via = peer
+        # Use a relay once there has been time to try both the peer's internal and its external address.
         if now - heard[peer.key].silent_from >= 2 * _ATTEMPT_SECONDS:
             via = next(iter(relays), peer)
         wanted[via.key] = replace(wanted[via.key], ranges=wanted[via.key].ranges | ranges)
@@ -72,13 +74,20 @@ def compute_peers(
 def _endpoint(
     peer: Peer, present: Mapping[str, WireGuardPeer], heard: Mapping[str, Heard], now: float
 ) -> tuple[str, int]:
+    """Return the host and port to which the peer's packets are sent.
+
+    The endpoint that the device knows is kept until the peer has been silent for `_ATTEMPT_SECONDS`. After
+    that, the peer's internal and external addresses are tried in turn.
+    """
     attempt = int((now - heard[peer.key].silent_from) // _ATTEMPT_SECONDS)
-    # A node with a new key is where it was with the old one.
+    # A node with a new key is found by its pod range, and keeps the endpoint that it had with the old key.
     known = present.get(peer.key) or next(
         (one for key, one in present.items() if key not in heard and peer.pods in one.ranges), None
     )
     if attempt < 1 and known is not None and known.endpoint is not None:
-        # The ranges still have the node's former address. If both nodes have moved, neither hears the other.
+        # If the node has changed its address, the device's ranges still have the former one. Switch to the
+        # new address at once: if both nodes have moved, neither would ever hear the other at the old
+        # endpoint.
         host = known.endpoint[0]
         has_moved = host != str(peer.address) and f"{host}/32" in map(str, known.ranges)
         is_new = IPv4Network(peer.address) not in known.ranges

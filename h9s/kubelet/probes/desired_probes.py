@@ -50,8 +50,12 @@ def desired_probes(
         has_to_end = pod.metadata.HasField("deletion_timestamp") or sync_state.shutdown_at is not None
         is_stopping = has_to_end or run.id in sync_state.stops
         for kind, probe, result in _probes(container, health):
-            if readiness.has_started(container, run, sync_state) == (kind is ProbeKind.STARTUP):
+            has_started = readiness.has_started(container, run, sync_state)
+            if kind is ProbeKind.STARTUP and has_started:
                 continue
+            if kind is not ProbeKind.STARTUP and not has_started:
+                continue
+            # The failure of a startup or liveness probe is final: the container will be stopped.
             if result is ProbeResult.FAILURE and kind is not ProbeKind.READINESS:
                 continue
             if is_stopping and kind is not ProbeKind.READINESS:

@@ -30,10 +30,11 @@ logger = logging.getLogger(__name__)
 _OUTPUT_BYTES = 10 * 1024
 #: How long the runtime may take to start a probe's command. This does not count towards the probe's timeout.
 _START_SECONDS = 10.0
-#: A runtime that needs longer to kill a command was held up, and may have kept the command's answer back.
+#: A runtime that needs longer to kill a command was stalled. It may then have delayed the command's answer
+#: too, so the timeout does not count as a failure.
 _KILL_SECONDS = 3.0
 #: Raised by system calls for an invalid host, port or command.
-_NONSENSE = (ValueError, OverflowError)
+_INVALID_ARGUMENT_ERRORS = (ValueError, OverflowError)
 #: Probes never use the host's HTTP proxy settings.
 _CHANNEL_OPTIONS = (("grpc.enable_http_proxy", 0),)
 _HEALTH_CHECK = "/grpc.health.v1.Health/Check"
@@ -55,7 +56,8 @@ class ProbedContainer:
 async def run_probe(
     runtime: Runtime, target: ProbedContainer, probe: probes_pb2.Probe, *, timeout_seconds: float
 ) -> None:
-    """Run a probe once, and return if it succeeds in time. The time of a command begins when it runs.
+    """Run a probe once, and return if it succeeds in time. For a command, the timeout counts from when it
+    really starts.
 
     Raises ProbeError if the probe fails, and GoneError or RuntimeUnavailableError if it could not run.
     """
@@ -67,7 +69,7 @@ async def run_probe(
                 await _probe_once(target, probe)
     except TimeoutError:
         raise ProbeTimeoutError(f"no answer within {timeout_seconds:g}s") from None
-    except _NONSENSE as error:
+    except _INVALID_ARGUMENT_ERRORS as error:
         raise ProbeError(f"cannot run the probe: {error}") from error
 
 
@@ -84,7 +86,7 @@ async def _probe_once(target: ProbedContainer, probe: probes_pb2.Probe) -> None:
 
 async def run_hook(runtime: Runtime, target: ProbedContainer, handler: probes_pb2.LifecycleHandler) -> None:
     """Run a lifecycle hook. Any HTTP answer counts as success. Raises ProbeError if it fails, and
-    RuntimeUnavailableError if nobody knows."""
+    RuntimeUnavailableError if its outcome is unknown."""
     try:
         if handler.HasField("exec"):
             await run_command(runtime, target, handler.exec)
@@ -98,7 +100,7 @@ async def run_hook(runtime: Runtime, target: ProbedContainer, handler: probes_pb
         raise
     except RuntimeFailureError as error:
         raise ProbeError(error.message) from error
-    except _NONSENSE as error:
+    except _INVALID_ARGUMENT_ERRORS as error:
         raise ProbeError(f"cannot run the hook: {error}") from error
 
 
@@ -111,7 +113,7 @@ async def run_command(
 ) -> None:
     """Run a command in the container. Raises ProbeError unless it exits with 0, and TimeoutError if it
     runs too long. Raises GoneError or RuntimeUnavailableError if it could not run, also if a command with
-    a time limit does not start soon. The command never stays behind."""
+    a time limit does not start soon. A command that has not ended by then is killed."""
     code, is_held_up = None, False
     try:
         session = await _begin(runtime, target, action, is_bounded=timeout_seconds is not None)
@@ -214,7 +216,8 @@ async def http_get(target: ProbedContainer, action: probes_pb2.HTTPGetAction) ->
 
 async def connect(target: ProbedContainer, action: probes_pb2.TCPSocketAction) -> None:
     """Open a TCP connection, and close it again. Raises ProbeError."""
-    host, port = action.host or target.address, port_number(target.container, action.port)
+    host = action.host or target.address
+    port = port_number(target.container, action.port)
     try:
         _, writer = await asyncio.open_connection(host, port)
     except OSError as error:

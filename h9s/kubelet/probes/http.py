@@ -1,4 +1,5 @@
-"""A small HTTP GET for probes, of which only the status counts. It runs thousands of times.
+"""A small HTTP GET for probes, of which only the status counts. It is kept light, because it runs for every
+probe.
 
 Certificates are not verified, as in Kubernetes. A redirect is followed on the same host; any other counts
 as an answer.
@@ -90,7 +91,7 @@ async def _get_once(request: HttpRequest) -> HttpAnswer:
     headers = {name.lower(): (name, value) for name, value in (*own.items(), *request.headers)}
     sendable = (header for name, header in headers.items() if _is_sendable(name, header[1]))
     path = request.path if request.path.startswith("/") else f"/{request.path}"
-    tls = _trusting() if request.is_secure else None
+    tls = _unverified_tls() if request.is_secure else None
     try:
         async with exchange.get(request.host, request.port, path, sendable, ssl=tls) as sent:
             return await _answer(sent)
@@ -103,8 +104,8 @@ async def _get_once(request: HttpRequest) -> HttpAnswer:
 
 
 def _is_sendable(name: str, value: str) -> bool:
-    """Return whether a header can be sent. The API accepts headers that HTTP does not, and they are no reason
-    to restart a container."""
+    """Return whether a header can be sent. The API accepts headers that HTTP does not. They are left out,
+    because they are no reason to fail the probe and restart a container."""
     if name == "content-length":
         return value.strip().isdecimal()
     return name.isascii() and name not in ("connection", "transfer-encoding")
@@ -114,7 +115,8 @@ async def _answer(sent: exchange.Exchange) -> HttpAnswer:
     try:
         head = await sent.read_head(is_final=False)
     except exchange.NotHttpError:
-        # A script that writes its headers carelessly is no reason to restart a container.
+        # An answer with malformed headers still counts if it has a status line, so that a careless script
+        # does not get its container restarted.
         if status := _STATUS_LINE.match(sent.beginning):
             named = _LOCATION.search(sent.beginning.partition(b"\r\n\r\n")[0])
             return HttpAnswer(int(status[1]), named[1].decode("latin-1") if named else "", "")
@@ -128,7 +130,7 @@ async def _answer(sent: exchange.Exchange) -> HttpAnswer:
     return HttpAnswer(head.status_code, location.decode("latin-1"), text.decode(errors="replace"))
 
 
-def _trusting() -> ssl.SSLContext:
+def _unverified_tls() -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

@@ -36,7 +36,7 @@ from h9s.kubelet.runtime.observed import ObservedPod
 _HOOK_RETRY_SECONDS = 1.0
 #: How long a failed probe waits for the runtime to say whether the container has ended.
 _OBSERVE_SECONDS = 1.0
-#: A command's timeout counts only if the engine answers within this time afterwards.
+#: A command's timeout counts as a failure only if the engine answers within this time afterwards.
 _ENGINE_SECONDS = 3.0
 #: A timer that is so late shows that the howbelet itself was not running, and may have missed the answer.
 _STALL_SECONDS = 1.0
@@ -77,7 +77,8 @@ class ProbeManager:
         await self._group.__aexit__(kind, error, trace)
 
     def take_reported_results(self, pod: core_pb2.Pod, observed: ObservedPod) -> None:
-        """Take the reported results of containers that are not known yet, and drop those of ended ones."""
+        """Start each newly seen container with the results in the pod's status, and drop the results and
+        hooks of containers that have ended."""
         running = {run.id for run in observed.running}
         for gone in self.health.keys() - running:
             del self.health[gone]
@@ -118,7 +119,7 @@ class ProbeManager:
         timings = Timings.of(wanted.probe)
         target = wanted.target
         has_succeeded = wanted.result is ProbeResult.SUCCESS
-        # The start time comes from another clock, or this clock was set back: it must not be in the future.
+        # The start time may lie in the future, if it comes from another clock or this clock was set back.
         age = max(self._clock.wall() - wanted.started_at, 0.0)
         await run_prober(
             partial(self._run_probe, pod, target, wanted.probe, timings.timeout_seconds),
@@ -127,7 +128,7 @@ class ProbeManager:
             history=ProbeHistory(wanted.result, has_succeeded=has_succeeded),
             first_in_seconds=timings.initial_delay_seconds - age,
             clock=self._clock,
-            on_answer=partial(self._take, pod, key, target.container.name),
+            on_answer=partial(self._on_answer, pod, key, target.container.name),
         )
 
     async def _run_probe(
@@ -165,9 +166,10 @@ class ProbeManager:
             return all(run.id != target.container_id for run in observed.running)
         return False
 
-    def _take(
+    def _on_answer(
         self, pod: core_pb2.Pod, key: ProbeKey, name: str, history: ProbeHistory, error: ProbeError | None
     ) -> None:
+        """Count an answer, record an event for a failure, and wake the worker if the result has changed."""
         if error or history.successes:
             names = pod.metadata.namespace, pod.metadata.name, pod.metadata.uid, name
             self._counts[ProbeSeries(*names, key.kind.value, "failed" if error else "successful")] += 1

@@ -1,8 +1,8 @@
 """Computes a probe's result from its answers, and when it runs next. The functions are pure.
 
 The result changes after as many equal answers in a row as the probe's thresholds require. Until a
-container has succeeded once, the probe runs more often, at growing intervals up to its period. Additional
-failures do not count, so that the container has as much time as its probe allows.
+container has succeeded once, the probe runs more often, at growing intervals up to its period. The failures
+of these extra runs do not count, so that the container has as much time as its probe allows.
 """
 
 from __future__ import annotations
@@ -79,6 +79,7 @@ def record_answer(history: ProbeHistory, timings: Timings, *, is_success: bool, 
             has_succeeded=True,
             failed_at=None,
         )
+    # At most one failure counts in each period.
     if (
         history.failed_at is not None
         and now - history.failed_at < timings.period_seconds - _TOLERANCE_SECONDS

@@ -1,8 +1,8 @@
 """Assigns each pod its own address in 127.0.0.0/8, unique on this machine.
 
 The address follows from the pod's uid. All users share a directory with one file per address, which
-resolves conflicts between pods of different howbelets. The file names the pod's directory, and is stale
-when that is gone.
+resolves conflicts between pods of different howbelets. The file contains the path of the pod's directory, the
+*holder* of the address. The address is free again when that directory is gone.
 """
 
 from __future__ import annotations

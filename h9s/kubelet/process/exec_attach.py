@@ -43,7 +43,9 @@ class ProcessExec:
 
     def __init__(self) -> None:
         self._process: asyncio.subprocess.Process | None = None
+        #: The descriptor of this side of the command's terminal, or -1 if it has none.
         self._terminal = -1
+        #: None marks the end of the output.
         self._outputs: asyncio.Queue[ExecOutput | None] = asyncio.Queue(maxsize=64)
         self._readers: list[asyncio.Task[None]] = []
 
@@ -52,7 +54,7 @@ class ProcessExec:
         cls, options: ExecOptions, *, env: Mapping[str, str], cwd: Path, oom_score: int | None = None
     ) -> ProcessExec:
         """Run the command. If it cannot run, the session's output says so, and its exit code is 127, as in a
-        shell. Without `oom_score`, it has the howbelet's."""
+        shell. Without `oom_score`, the command inherits the howbelet's score."""
         session = cls()
         prepare = None if oom_score is None else partial(OWN_FILE.write_bytes, b"%d" % oom_score)
         try:
@@ -131,6 +133,7 @@ class ProcessExec:
 
     async def close_stdin(self) -> None:
         if self._terminal >= 0:
+            # On a terminal, Ctrl-D ends the input.
             await self.write(b"\x04")
         elif self._process is not None and self._process.stdin is not None:
             self._process.stdin.close()
@@ -143,6 +146,7 @@ class ProcessExec:
         if self._process is None:
             return _CANNOT_RUN
         code = await self._process.wait()
+        # A negative code is the signal that ended the process. Shells report 128 plus its number.
         return 128 - code if code < 0 else code
 
     async def kill(self) -> None:
@@ -183,6 +187,7 @@ class ProcessExec:
             await self._outputs.put(ExecOutput(piece, is_stderr=is_stderr))
 
     async def _finish(self) -> None:
+        """Mark the end of the output once the readers of stdout and stderr are done."""
         await asyncio.gather(*self._readers[:2])
         await self._outputs.put(None)
 

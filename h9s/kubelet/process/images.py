@@ -41,8 +41,8 @@ def find(image: str) -> Program | None:
 
 
 def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
-    """Return the command that does the work of `stack_volumes.ARCHIVE`. Without images, there are no VOLUMEs
-    to list."""
+    """Return the command that does the work of `stack_volumes.ARCHIVE`. LIST prints nothing, because without
+    images there are no VOLUMEs. Unpacking first prints the names of the existing files."""
     if verb == LIST:
         return ("true",)
     if verb == PACK:

@@ -25,7 +25,7 @@ class LineFormatter:
         moment, _, rest = line.rstrip(b"\n").partition(b" ")
         stream, _, rest = rest.partition(b" ")
         tag, _, text = rest.partition(b" ")
-        begins = stream not in self._unfinished
+        begins_line = stream not in self._unfinished
         if tag == b"P":
             self._unfinished.add(stream)
         else:
@@ -33,7 +33,7 @@ class LineFormatter:
         if self._options.since is not None and parse_seconds(moment.decode("ascii")) < self._options.since:
             return None
         ended = text if tag == b"P" else text + b"\n"
-        return moment + b" " + ended if self._options.timestamps and begins else ended
+        return moment + b" " + ended if self._options.timestamps and begins_line else ended
 
 
 def read_log(directory: Path, options: LogOptions) -> AsyncGenerator[bytes, None]:

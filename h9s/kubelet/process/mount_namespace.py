@@ -21,9 +21,14 @@ if TYPE_CHECKING:
     from typing import Any
 
 CLONE_NEWNS = 0x00020000
-MS_RDONLY, MS_REMOUNT, MS_BIND, MS_REC, MS_PRIVATE = 1, 32, 4096, 16384, 1 << 18
-#: The flags of a mount that statvfs reports with the same bits that mount takes: no set-uid, no devices, no
-#: programs.
+#: Flags of mount(2).
+MS_RDONLY = 1
+MS_REMOUNT = 32
+MS_BIND = 4096
+MS_REC = 16384
+MS_PRIVATE = 1 << 18
+#: The flags that must be kept when a mount is made read-only: nosuid, nodev and noexec. statvfs reports them
+#: with the same bits that mount takes.
 KEPT_FLAGS = 2 | 4 | 8
 RUN = "/run"
 libc = ctypes.CDLL(None, use_errno=True)
@@ -36,20 +41,24 @@ def enter(mounts: list[dict[str, Any]], scratch: str) -> None:
     mount("none", "/", "", MS_REC | MS_PRIVATE)
     mount("tmpfs", scratch, "tmpfs", 0, "mode=755")
     work = os.open(scratch, os.O_PATH)
-    # A mount may hide the source of another one.
-    wanted = [(one, os.open(one["host_path"], os.O_PATH)) for one in mounts]
+    # All sources are opened before anything is mounted, because a mount may hide the source of another one.
+    mounts_and_sources = [(one, os.open(one["host_path"], os.O_PATH)) for one in mounts]
+    # If a mount needs a top-level directory that the host lacks, it must be created in a copy of the root.
     if not all(os.path.lexists("/" + one["container_path"].split("/")[1]) for one in mounts):
         copy_root(work)
-    own: list[str] = []
-    for number, (one, source) in enumerate(wanted):
+    # The paths in which changes do not reach the host.
+    private_paths: list[str] = []
+    for number, (one, source) in enumerate(mounts_and_sources):
         target = os.path.realpath(one["container_path"])
         is_directory = stat.S_ISDIR(os.fstat(source).st_mode)
-        own.append(make_target(target, is_directory, f"/proc/self/fd/{work}/{number}", own))
+        private_paths.append(
+            make_target(target, is_directory, f"/proc/self/fd/{work}/{number}", private_paths)
+        )
         mount(f"/proc/self/fd/{source}", target, "", MS_BIND | MS_REC)
         if one["read_only"]:
             kept = os.statvfs(target).f_flag & KEPT_FLAGS
             mount("none", target, "", MS_BIND | MS_REMOUNT | MS_RDONLY | kept)
-        own.append(target)
+        private_paths.append(target)
         os.close(source)
     os.close(work)
 
@@ -81,33 +90,33 @@ def bind_entries(directory: str, copy: str) -> None:
             continue
 
 
-def make_target(target: str, is_directory: bool, work: str, own: list[str]) -> str:
+def make_target(target: str, is_directory: bool, work: str, private_paths: list[str]) -> str:
     """Create the mount point `target` if it is missing. Return the topmost path that belongs to the process
     alone.
 
-    It is created in a directory that is among the process's `own` already, in a copied root, or else in a
-    copy of the deepest existing directory above it.
+    The host must not see it. So it is created in a directory that is among the `private_paths` already, in a
+    copied root, or else in a copy of the deepest existing directory above it.
     """
     if os.path.exists(target):
         return target
-    above, first = os.path.dirname(target), target
+    above, topmost = os.path.dirname(target), target
     while not os.path.isdir(above):
-        above, first = os.path.dirname(above), above
-    if above == RUN and RUN not in own:
+        above, topmost = os.path.dirname(above), above
+    if above == RUN and RUN not in private_paths:
         cover_run(work)
-    elif above != "/" and not is_own(above, own):
+    elif above != "/" and not is_private(above, private_paths):
         cover(above, work)
-        first = above
+        topmost = above
     os.makedirs(target if is_directory else os.path.dirname(target), exist_ok=True)
     if not is_directory:
         os.close(os.open(target, os.O_CREAT, 0o644))
-    return first
+    return topmost
 
 
-def is_own(directory: str, own: list[str]) -> bool:
-    """Return whether the directory is in one of `own`, and not in a mount of the host that is shown below
-    that."""
-    while directory not in own:
+def is_private(directory: str, private_paths: list[str]) -> bool:
+    """Return whether the directory is in one of `private_paths`, and not in a mount of the host that is shown
+    below that."""
+    while directory not in private_paths:
         if os.path.ismount(directory):
             return False
         directory = os.path.dirname(directory)
@@ -115,8 +124,8 @@ def is_own(directory: str, own: list[str]) -> bool:
 
 
 def cover_run(work: str) -> None:
-    """Mount a copy over /run, where nearly every container gets its token. Through an overlay, nobody could
-    connect to the sockets there."""
+    """Mount a copy over /run, where nearly every container gets its token. The copy consists of bind mounts,
+    because through an overlay nobody could connect to the sockets in /run."""
     os.mkdir(work)
     os.chmod(work, 0o755)
     bind_entries(RUN, work)
@@ -143,7 +152,8 @@ def mounts_below(directory: str) -> list[str]:
     for path in paths:
         is_below = path.startswith(f"{directory}/")
         is_nested = any(path.startswith(f"{one}/") for one in found)
-        # Names with blanks are written in another way, so `is_there` leaves them out.
+        # mountinfo escapes blanks in names, so such paths do not exist as written, and `is_there` leaves them
+        # out.
         if is_below and not is_nested and is_there(path):
             found.append(path)
     return found
@@ -160,7 +170,7 @@ def is_there(path: str) -> bool:
 
 
 def join(pid: str) -> None:
-    """Enter the mount namespace and root directory of this process. Raises OSError."""
+    """Enter the mount namespace and root directory of the process `pid`. Raises OSError."""
     root = os.open(f"/proc/{pid}/root", os.O_PATH)
     namespace = os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY)
     call("setns", libc.setns(namespace, CLONE_NEWNS))

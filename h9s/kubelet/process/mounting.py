@@ -1,8 +1,8 @@
 """Container mounts for the process driver, whose containers see the machine's own files. The functions are
 pure.
 
-As root, each container with volumes gets its own mount namespace (see `mount_namespace`). Otherwise
-volumes are refused: a program that writes to one would write to the machine.
+As root, each container with volumes gets its own mount namespace (see `mount_namespace`). Without root,
+volumes are refused, because a program that writes to the mount path would write to the machine's own files.
 """
 
 from __future__ import annotations

@@ -13,19 +13,21 @@ from pathlib import Path
 from h9s.kubelet.kernel.kill_session import session_members
 from h9s.kubelet.process.records import is_alive, read_json
 
-#: Resumes the containers whose directories follow.
+#: The command that resumes containers. Their directories are its arguments.
 RESUME = (sys.executable, "-P", "-m", __name__)
-#: A process stops only when its system call is over: wait ten seconds at most.
-_ROUNDS, _ROUND_SECONDS = 1000, 0.01
-#: A parent waits in vfork(2), uninterruptibly, until its stopped child goes on. After a second of that, it
-#: counts as stopped.
+#: A process stops only when its system call is over: `pause` checks this many times, for ten seconds in all.
+_ROUNDS = 1000
+_ROUND_SECONDS = 0.01
+#: A parent waits in vfork(2), uninterruptibly (state D), until its stopped child goes on, and so never stops.
+#: After this many rounds, a process in that state counts as stopped.
 _ROUNDS_FOR_WAITING = 100
 
 
 def main_and_shim(directory: Path) -> tuple[int, int] | None:
     """Return the pids of a container's main process and shim, or None if the container with this directory
     does not run."""
-    main, shim = read_json(directory / "start.json"), read_json(directory / "shim.json")
+    main = read_json(directory / "start.json")
+    shim = read_json(directory / "shim.json")
     if main is None or shim is None or not is_alive(main):
         return None
     return int(main["pid"]), int(shim["pid"])
@@ -49,7 +51,7 @@ def kill(main: int, shim: int) -> None:
     """Kill all processes, even while the main one cannot end. They are stopped first, so that none forks."""
     stopped: set[int] = set()
     while new := _processes(main, shim) - stopped:
-        # Without root, a setuid program is out of reach. That must not save the others.
+        # Without root, a setuid program cannot be signalled. The other processes must be killed all the same.
         _signal(new, signal.SIGSTOP, PermissionError)
         stopped |= new
     _signal(stopped, signal.SIGKILL, PermissionError)
@@ -63,13 +65,13 @@ def resume(main: int, shim: int) -> None:
 def _processes(main: int, shim: int) -> set[int]:
     """Return the container's processes: the main one, its session and its descendants. If the container has a
     mount namespace of its own, add all processes in it, which includes daemons and the commands of `exec`."""
-    found = set(session_members(main))
+    pids = set(session_members(main))
     namespace = _mount_namespace(main)
-    others = {_mount_namespace(pid) for pid in (shim, os.getpid())}
-    if namespace and "" not in others and namespace not in others:
+    outside_namespaces = {_mount_namespace(pid) for pid in (shim, os.getpid())}
+    if namespace and "" not in outside_namespaces and namespace not in outside_namespaces:
         everyone = (int(name) for name in os.listdir("/proc") if name.isdecimal())
-        found |= {pid for pid in everyone if _mount_namespace(pid) == namespace}
-    return found
+        pids |= {pid for pid in everyone if _mount_namespace(pid) == namespace}
+    return pids
 
 
 def _mount_namespace(pid: int) -> str:

@@ -36,7 +36,7 @@ class ContainerId(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> ContainerId:
-        """Parse the text."""
+        """Return the parts of a container id that is given as text."""
         uid, name, attempt = text.rsplit(".", 2)
         return cls(uid, name, int(attempt))
 
@@ -107,6 +107,7 @@ def is_alive(record: dict[str, Any]) -> bool:
     except (FileNotFoundError, ProcessLookupError):
         return False
     fields = stat.rpartition(b")")[2].split()
+    # Of the fields after the process's name, the first is its state, and the twentieth its start time.
     return int(fields[19]) == record["start_ticks"] and fields[0] not in (b"Z", b"X")
 
 
@@ -138,7 +139,8 @@ def observed_container(
     )
     if shim_is_alive is None:
         return created
-    ended, started = read_json(directory / "exit.json"), read_json(directory / "start.json")
+    ended = read_json(directory / "exit.json")
+    started = read_json(directory / "start.json")
     started_at = started["at"] if started is not None else None
     if ended is None and shim_is_alive:
         return replace(created, state=State.RUNNING, started_at=started_at)

@@ -90,6 +90,7 @@ class ProcessRuntime:
     async def prepare(self) -> RuntimeInfo:
         """Take over the containers that an earlier howbelet has started."""
         self._root.mkdir(parents=True, exist_ok=True, mode=0o700)
+        # As `Runtime.events` promises, the first event says that events may have been missed.
         self._events.put_nowait("")
         await self.observe_all()
         for pod in records.pod_directories(self._root):
@@ -117,25 +118,27 @@ class ProcessRuntime:
         )
 
     def unsupported(self, sandbox: SandboxConfig, container: ContainerConfig) -> list[str]:
-        found = mounting.unsupported(container, may_mount=self._may_mount)
+        caveats = mounting.unsupported(container, may_mount=self._may_mount)
         if container.cpu_limit_millis or container.memory_limit_bytes:
-            found.append(_NO_LIMITS)
+            caveats.append(_NO_LIMITS)
         if container.devices.files:
-            found.append("the process runtime does not keep other containers from its devices")
+            caveats.append("the process runtime does not keep other containers from its devices")
         extras = container.extras
         asked = {"ulimits": extras.ulimits, "devices": extras.devices, "dns": extras.name_servers}
-        found += [f"the process runtime ignores h9s.io/{name}" for name, value in asked.items() if value]
+        caveats += [f"the process runtime ignores h9s.io/{name}" for name, value in asked.items() if value]
         if extras.tmpfs:
-            found.append("the process runtime ignores h9s.io/tmpfs: such a folder outlives a restart")
+            caveats.append("the process runtime ignores h9s.io/tmpfs: such a folder outlives a restart")
         if sandbox.ports:
-            found.append("the process runtime does not support host ports: use the pod's own address")
+            caveats.append("the process runtime does not support host ports: use the pod's own address")
         if container.security != Security():
-            found.append("the process runtime runs everything as its own user: securityContext has no effect")
+            caveats.append(
+                "the process runtime runs everything as its own user: securityContext has no effect"
+            )
         if sandbox.host_network or sandbox.host_pid or sandbox.host_ipc:
-            found.append("the process runtime does not support hostNetwork, hostPID and hostIPC")
+            caveats.append("the process runtime does not support hostNetwork, hostPID and hostIPC")
         if container.shared_processes:
-            found.append("the process runtime always lets containers see each other's processes")
-        return found
+            caveats.append("the process runtime always lets containers see each other's processes")
+        return caveats
 
     # -- sandboxes
 
@@ -302,18 +305,18 @@ class ProcessRuntime:
         return {each: ContainerSample(one.cpu_nanos, one.working_set_bytes) for each, one in stats.items()}
 
     async def stats(self, container_ids: Sequence[str]) -> dict[str, ContainerStats]:
-        mains = {}
+        main_pids = {}
         for container_id in container_ids:
             parsed = ContainerId.parse(container_id)
             pod = PodDirectory(self._root, parsed.pod_uid)
             started = read_json(pod.container(parsed.name, parsed.attempt) / "start.json")
             if started is not None and records.is_alive(started):
-                mains[container_id] = int(started["pid"])
-        return await asyncio.to_thread(lambda: process_usage.stats(mains, process_usage.processes()))
+                main_pids[container_id] = int(started["pid"])
+        return await asyncio.to_thread(lambda: process_usage.stats(main_pids, process_usage.processes()))
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """Return the disk use of the logs, and of the working directory. What programs write elsewhere stays
-        after them, and does not count."""
+        """Return the disk use of the logs, and of the working directory. What programs write elsewhere is not
+        removed with the pod, and does not count."""
         own = PodDirectory(self._root, pod.identity.uid)
         folders = {"": own.work} | {run.id: own.container(run.name, run.attempt) for run in pod.containers}
         return await asyncio.to_thread(lambda: {key: directories.disk_use([folders[key]]) for key in folders})
@@ -363,7 +366,7 @@ class ProcessRuntime:
         return ProcessAttach(self._directory(container_id), options)
 
     async def connect(self, sandbox_id: str, port: int) -> socket.socket:
-        """Connect to the pod's own address. All pods share 127.0.0.1."""
+        """Connect to the pod's own address, and not to 127.0.0.1, which all pods share."""
         uid, _, attempt = sandbox_id.rpartition(".")
         record = read_json(PodDirectory(self._root, uid).sandbox(int(attempt)))
         if record is None:

@@ -29,11 +29,16 @@ if TYPE_CHECKING:
     from typing import Any, NoReturn
 
 LOG_BYTES = 10 * 1024 * 1024
+#: A longer line is written in parts.
 LINE_BYTES = 16 * 1024
-#: How often to look whether everything that was killed is gone: two seconds at most.
-REAP_ROUNDS, REAP_SECONDS = 400, 0.005
+#: How many times to check whether all killed processes are gone, and the pause in between: two seconds in
+#: all.
+REAP_ROUNDS = 400
+REAP_SECONDS = 0.005
 READ_BYTES = 64 * 1024
-PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
+#: Options of prctl(2).
+PR_SET_PDEATHSIG = 1
+PR_SET_CHILD_SUBREAPER = 36
 CANNOT_RUN = "ContainerCannotRun"
 
 
@@ -104,7 +109,8 @@ def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
     problem_read, problem_write = os.pipe()
     if config["tty"]:
         master, slave = os.openpty()
-        child_ends, outputs = (slave, slave, slave), {master: "stdout"}
+        child_ends = (slave, slave, slave)
+        outputs = {master: "stdout"}
     else:
         out, child_out = os.pipe()
         err, child_err = os.pipe()
@@ -113,7 +119,8 @@ def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
             # Nobody writes to this pipe, but it does not end either, so a shell that reads it keeps running.
             os.close(child_in)
             child_in, _ = os.pipe()
-        child_ends, outputs = (child_in, child_out, child_err), {out: "stdout", err: "stderr"}
+        child_ends = (child_in, child_out, child_err)
+        outputs = {out: "stdout", err: "stderr"}
     pid = os.fork()
     if pid == 0:
         become(config, child_ends, problem_write)
@@ -134,7 +141,8 @@ def set_oom_score(score: int) -> None:
         with open("/proc/self/oom_score_adj", "wb", buffering=0) as file:
             file.write(b"%d" % score)
     except PermissionError:
-        # Lowering takes a privilege. So the inherited score is higher, and protects nothing.
+        # Only lowering the score needs a privilege. So the inherited score is higher than the wanted one, and
+        # keeping it gives the container no extra protection.
         return
 
 
@@ -194,7 +202,7 @@ def drain(outputs: dict[int, str], log: Log) -> None:
 
 
 def read(descriptor: int) -> bytes | None:
-    """Return the available data, None if there is none at the moment, or no bytes at the end."""
+    """Return the available data, None if there is none at the moment, or b"" at the end of the stream."""
     try:
         return os.read(descriptor, READ_BYTES)
     except BlockingIOError:
@@ -206,8 +214,8 @@ def read(descriptor: int) -> bytes | None:
 
 def reap(pid: int) -> int:
     """Kill the processes that the main process has left: its group, and the orphans that this shim has
-    inherited. Return the main process's wait status. It is not waited for earlier, so that its pid is not
-    reused."""
+    inherited. Return the main process's wait status. The main process is waited for only after its group is
+    killed, so that its pid, which names the group, cannot be reused before."""
     try:
         os.killpg(pid, signal.SIGKILL)
     except OSError:
@@ -242,7 +250,10 @@ class Log:
         self.file = os.open("log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         self.size = 0
         self.rest = {"stdout": b"", "stderr": b""}
-        self.last, self.second, self.prefix = 0, -1, ""
+        #: The last time stamp, in nanoseconds.
+        self.last = 0
+        #: `prefix` caches the formatted date and time of `second`.
+        self.second, self.prefix = -1, ""
 
     def add(self, stream: str, piece: bytes) -> None:
         """Write all complete lines; keep the rest until its line is complete."""
@@ -280,8 +291,8 @@ class Log:
         return b"%s %s %s %s\n" % (self.stamp(), stream.encode(), tag, text)
 
     def stamp(self) -> bytes:
-        """Return the time in nanoseconds. Each line has a different one, so that a reader can continue after
-        a line."""
+        """Return a time stamp with nanoseconds. Each line has a different one, so that a reader can continue
+        after a line."""
         self.last = max(time.time_ns(), self.last + 1)
         second, fraction = divmod(self.last, 1_000_000_000)
         if second != self.second:

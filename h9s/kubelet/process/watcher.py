@@ -14,6 +14,7 @@ class ProcessWatcher:
     """Waits for the end of processes with pidfds. It belongs to one event loop."""
 
     def __init__(self) -> None:
+        #: The pidfd of each watched process, by its pid and start time.
         self._watched: dict[tuple[int, int], int] = {}
 
     def watch(self, record: dict[str, Any], on_end: Callable[[], None]) -> bool:

@@ -22,7 +22,8 @@ _GENERATION = ContextVar("generation", default=0)
 
 
 class OwnGeneration(grpc.aio.ServerInterceptor):
-    """Tells `require_apiserver` in all services of a server which generation the node belongs to."""
+    """Tells `require_apiserver` in all services of a server which generation of the cluster the node belongs
+    to. A new generation begins each time that the cluster is restored from a backup."""
 
     def __init__(self, config: Callable[[], ClientConfig]) -> None:
         self._config = config

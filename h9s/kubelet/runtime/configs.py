@@ -41,11 +41,13 @@ class Mount:
     container_path: str
     read_only: bool = False
     propagation: str = "private"
-    #: If it is empty, it first gets what the image has at `container_path`.
+    #: Whether an empty `host_path` is first filled with what the image has at `container_path`.
     fill_from_image: bool = False
-    #: Given for a path that the howbelet must not look at, since its server may not answer.
+    #: Whether the path is a directory. It is given only for a path that the howbelet must not look at, since
+    #: its file server may not answer.
     is_directory: bool | None = None
-    #: The howbelet has made it for pods, so it may be relabelled. Never true for a hostPath or NFS.
+    #: Whether the howbelet has created the path for pods, so that it may be relabelled for SELinux. It is
+    #: never true for a hostPath or NFS.
     is_ours: bool = False
 
 
@@ -90,7 +92,7 @@ class Security:
     seccomp: str = "RuntimeDefault"
     #: RuntimeDefault, Unconfined, or the name of a profile that the node has loaded.
     apparmor: str = "RuntimeDefault"
-    #: Those of user, role, type and level that were given, by name.
+    #: The SELinux options that were given, as pairs of a name (user, role, type or level) and a value.
     selinux: tuple[tuple[str, str], ...] = ()
     #: Whether /proc also shows the parts that are hidden by default.
     unmasked_proc: bool = False
@@ -144,7 +146,7 @@ class ContainerConfig:
     cpu_request_millis: int = 0
     memory_limit_bytes: int = 0
     memory_request_bytes: int = 0
-    #: What it shares with the pod's other containers; None: the pod has no resources as a whole.
+    #: The resources that it shares with the pod's other containers, or None if the pod sets none as a whole.
     pod_size: Size | None = None
     #: Guaranteed, Burstable or BestEffort.
     qos_class: str = "BestEffort"
@@ -165,9 +167,10 @@ class ContainerConfig:
     tty: bool = False
     spec_hash: str = ""
     grace_seconds: int = 30
-    #: As signal(7) names it; "": the image's, or SIGTERM.
+    #: The stop signal, as signal(7) names it. If it is "", the image's own is used, or else SIGTERM.
     stop_signal: str = ""
-    #: With these settings, the image's health check runs: see `stacks.HEALTH_CHECK`.
+    #: The settings for the image's health check, or None if the check is not to run; see
+    #: `stacks.HEALTH_CHECK`.
     health_check: Mapping[str, int] | None = None
     #: The pod's host name.
     hostname: str = ""

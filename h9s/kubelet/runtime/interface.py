@@ -97,7 +97,8 @@ class RuntimeInfo:
     warning: str = ""
     #: A directory on the disk of the images and containers; "" if that is not on this machine.
     container_folder: str = ""
-    #: Why the runtime does not answer; "" if it does. The rest is then what an earlier howbelet has learned.
+    #: Why the runtime does not answer; "" if it does. While it does not, the other fields have what an
+    #: earlier howbelet has saved.
     problem: str = ""
 
 
@@ -246,8 +247,8 @@ class ImageLoader(Protocol):
 
 
 class Engine(Protocol):
-    """The daemon behind a runtime. Containers may outlast it, so only `ping` needs it. Every method may raise
-    RuntimeFailureError."""
+    """The daemon behind a runtime. Containers may keep running while the daemon is down, so all methods but
+    `ping` work without it. Every method may raise RuntimeFailureError."""
 
     async def ping(self, *, thorough: bool = False) -> None:
         """Return when the engine answers, however many operations wait. With `thorough`, also check all that
@@ -260,7 +261,8 @@ class Engine(Protocol):
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
         """Send these and all other containers of the pod their stop signal, once, or SIGKILL. Return whether
-        they had no process left, which proves something only if `ended` can see them."""
+        they had no process left, which proves their end only if this howbelet can see their processes, that
+        is, if `ended` does not return None."""
         ...
 
 
@@ -372,8 +374,8 @@ class Runtime(Protocol):
         ...
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """Return the disk use that ends with each of the pod's containers, by id. What they share is under
-        ""."""
+        """Return the disk space that is freed when each of the pod's containers is removed, by id. What the
+        containers share is under the key ""."""
         ...
 
     async def interfaces(self, sandbox_ids: Sequence[str]) -> dict[str, tuple[Interface, ...]]:

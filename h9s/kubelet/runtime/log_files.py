@@ -45,11 +45,12 @@ async def read_log(
         while block := await asyncio.to_thread(_next_block, kept):
             yield block
         while options.follow:
-            ends = await has_ended()
+            # This is asked before reading, so that the last lines are not missed.
+            is_last_round = await has_ended()
             fresh = _formatted(file.new_lines(), formatter)
             while block := await asyncio.to_thread(_next_block, fresh):
                 yield block
-            if ends:
+            if is_last_round:
                 return
             await asyncio.sleep(_POLL_SECONDS)
 
@@ -101,7 +102,8 @@ class _RotatedFile:
                 self._file = self._open_after(None)
             if self._file is None:
                 return
-            # Checked before reading: nothing is written to a file after it was renamed.
+            # This is checked before reading. Nothing is written to a file after it was renamed, so a file
+            # that was not the newest by then is read to its real end.
             is_newest = _is_at(self._file, self._files[0])
             while (line := self._file.readline()).endswith(b"\n"):
                 yield line
@@ -112,21 +114,21 @@ class _RotatedFile:
             self._file.close()
             self._file = following
 
-    def _open_after(self, read: BinaryIO | None) -> BinaryIO | None:
-        """Open the file that follows `read`, or the oldest one if `read` is deleted. Return None if there is
-        none."""
+    def _open_after(self, current: BinaryIO | None) -> BinaryIO | None:
+        """Open the next newer file after `current`, or the oldest one if `current` is None or was deleted.
+        Return None if there is none."""
         # Open the newest first: a file that is renamed meanwhile is found twice, never missed.
-        found = [file for path in self._files if (file := _open(path)) is not None]
+        opened = [file for path in self._files if (file := _open(path)) is not None]
         positions = [
             place
-            for place, file in enumerate(found)
-            if read is not None and os.path.sameopenfile(file.fileno(), read.fileno())
+            for place, file in enumerate(opened)
+            if current is not None and os.path.sameopenfile(file.fileno(), current.fileno())
         ]
-        wanted = positions[0] - 1 if positions else len(found) - 1
-        for place, file in enumerate(found):
+        wanted = positions[0] - 1 if positions else len(opened) - 1
+        for place, file in enumerate(opened):
             if place != wanted:
                 file.close()
-        return found[wanted] if wanted >= 0 else None
+        return opened[wanted] if wanted >= 0 else None
 
 
 def _open(path: Path) -> BinaryIO | None:

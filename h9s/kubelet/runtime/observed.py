@@ -53,8 +53,8 @@ class ObservedSandbox:
     ready: bool
     address: str = ""
     created_at: float = 0.0
-    #: Running containers may stay in it; new ones need a new sandbox, unless that would interrupt work that
-    #: ends by itself.
+    #: Whether an earlier howbelet version created it with the wrong host name. Running containers may stay in
+    #: it; new ones need a new sandbox, unless that would interrupt work that ends by itself.
     is_outdated: bool = False
 
 
@@ -83,7 +83,8 @@ class ObservedContainer:
     #: While EXITED: Completed, Error, OOMKilled, ContainerCannotRun or ContainerStatusUnknown.
     reason: str = ""
     message: str = ""
-    #: While EXITED: it, or its sandbox, was told to stop. So exit code 0 does not mean that its work is done.
+    #: While EXITED: whether it, or its sandbox, was told to stop. If so, exit code 0 does not mean that its
+    #: work is done.
     was_stopped: bool = False
     #: While RUNNING: what its image's health check says, if that runs; and why it is unhealthy.
     health: str = ""

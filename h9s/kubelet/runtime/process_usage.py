@@ -32,7 +32,7 @@ def processes(proc: Path = _PROC) -> list[Process]:
     for entry in os.scandir(proc):
         if entry.name.isdecimal():
             try:
-                # This uses neither a Path nor a text file, which would take longer than the reading.
+                # Creating a Path or a text file object would take longer than the read itself.
                 with io.FileIO(f"{entry.path}/stat") as file:
                     text = file.read(_MAX_STAT_BYTES).decode(errors="replace")
             except OSError:
@@ -45,7 +45,7 @@ def parse_stat(text: str) -> Process:
     """Parse a line of /proc/PID/stat. The name in it may contain any character."""
     head, _, tail = text.rpartition(")")
     fields = tail.split()
-    # The third field of proc(5) is the first here.
+    # `fields` begins after the name, so index 0 is field 3 of proc(5).
     return Process(
         pid=int(head.split(None, 1)[0]),
         parent=int(fields[1]),
@@ -66,8 +66,9 @@ def stats(mains: Mapping[str, int], table: Iterable[Process]) -> dict[str, Conta
         by_pid[process.pid] = process
         children[process.parent].append(process)
         groups[process.group].append(process)
-    tick_nanos, page_bytes = 10**9 // os.sysconf("SC_CLK_TCK"), os.sysconf("SC_PAGE_SIZE")
-    found = {}
+    tick_nanos = 10**9 // os.sysconf("SC_CLK_TCK")
+    page_bytes = os.sysconf("SC_PAGE_SIZE")
+    usage = {}
     for container_id, main in mains.items():
         members: dict[int, Process] = {}
         waiting = [by_pid[main], *groups[main]] if main in by_pid else []
@@ -77,9 +78,9 @@ def stats(mains: Mapping[str, int], table: Iterable[Process]) -> dict[str, Conta
                 members[process.pid] = process
                 waiting += children[process.pid]
         if members:
-            found[container_id] = ContainerStats(
+            usage[container_id] = ContainerStats(
                 cpu_nanos=sum(process.ticks for process in members.values()) * tick_nanos,
                 working_set_bytes=sum(process.pages for process in members.values()) * page_bytes,
                 threads=sum(process.threads for process in members.values()),
             )
-    return found
+    return usage

@@ -55,6 +55,8 @@ def surplus(files: Sequence[StoredFile], *, limit: int) -> list[StoredFile]:
     by_workload = defaultdict(list)
     for each in sorted(files, key=lambda each: each.saved_at, reverse=True):
         by_workload[each.name.rpartition(".")[0]].append(each)
+    # Each file is ranked by the room that its workload takes with this file and all newer ones. The highest
+    # ranks are deleted first, and of equal ranks the oldest.
     ranked = []
     for newest_first in by_workload.values():
         taken = 0
@@ -94,7 +96,8 @@ class SavedLogFolder:
             self.prune(now=now)
 
     def headers(self, namespace: str) -> Iterator[SavedLogHeader]:
-        """Yield the headers of all logs of namespaces with this name, in no order."""
+        """Yield the headers of all logs of this namespace, in no order. They may include those of a deleted
+        namespace of the same name."""
         for name in self._names():
             if name.partition(".")[0] == namespace and (found := self._read(name, with_text=False)):
                 yield found[0]

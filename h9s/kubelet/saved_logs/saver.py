@@ -91,12 +91,13 @@ class LogSaver:
 
         def matches(header: SavedLogHeader) -> bool:
             log = header.log
+            started_in_time = not request.until_ms or log.started_ms <= request.until_ms
             return (
                 _is_visible(header, request.created, request.pod)
                 and request.owner in ("", *log.owners)
                 and selector.matches(header.pod_labels)
                 and log.ended_ms >= request.since_ms
-                and (not request.until_ms or log.started_ms <= request.until_ms)
+                and started_in_time
             )
 
         def search() -> FindSavedLogsResponse:
@@ -175,14 +176,14 @@ def selected_lines(text: bytes, options: LogOptions) -> bytes:
     lines, moment = [], 0.0
     *whole, rest = text.split(b"\n")
     for line in filter(None, [*(each + b"\n" for each in whole), rest]):
-        stamp, _, words = line.partition(b" ")
+        stamp, _, without_stamp = line.partition(b" ")
         try:
             moment = parse_seconds(stamp.decode("ascii"))
         except (ValueError, OverflowError):
             # The rest of a long line has no time stamp.
-            words = line
+            without_stamp = line
         if options.since is None or moment >= options.since:
-            lines.append(line if options.timestamps else words)
+            lines.append(line if options.timestamps else without_stamp)
     wanted = len(lines) if options.tail_lines is None else options.tail_lines
     return b"".join(lines[max(len(lines) - wanted, 0) :])
 
@@ -213,7 +214,9 @@ def _header(pod: core_pb2.Pod, run: ObservedContainer, now: float) -> SavedLogHe
 def _is_visible(header: SavedLogHeader, created: NamespaceCreation, pod: str) -> bool:
     """Return whether the log is of this pod, if one is named, and of the namespace that has the name now.
 
-    Only the revision is exact, since times are whole seconds. It is missing after a restart of the howbelet.
+    The logs of a deleted namespace must not be shown to the users of a new one with the same name. So a log
+    is hidden if its pod is older than the namespace. Times are whole seconds, so revisions are compared too.
+    The pod's revision is 0 if it is unknown, as after a restart of the howbelet.
     """
     is_older = header.pod_created.seconds < created.time.seconds or 0 < header.pod_revision < created.revision
     return pod in ("", header.log.pod) and not is_older

@@ -31,7 +31,8 @@ _ON_NETWORK = frozenset(
         *(f"fuse.{name}" for name in ("juicefs", "mfs", "moosefs", "lizardfs", "seaweedfs", "goofys")),
     }
 )
-#: A tree of more folders than this was not left by Docker, which creates those that are missing.
+#: Docker creates missing mount points, so a few empty folders are no content. A tree with more entries than
+#: this counts as content.
 _MOST_EMPTY_FOLDERS = 200
 
 
@@ -40,8 +41,9 @@ class FoldersServer(host_folders_pb2_grpc.LocalFoldersServicer):
 
     def __init__(self, *, is_secure: bool) -> None:
         self._is_secure = is_secure
-        #: A disk that hangs keeps one thread, and not one for each deploy.
-        self._turn = asyncio.Lock()
+        #: One request is served at a time, so that a disk that hangs blocks one thread, and not one for each
+        #: deploy.
+        self._lock = asyncio.Lock()
 
     async def LookAtFolders(self, request: LookAtFoldersRequest, context: Context) -> NodeFolders:
         """Return the state of each path."""
@@ -50,9 +52,10 @@ class FoldersServer(host_folders_pb2_grpc.LocalFoldersServicer):
                 require_apiserver(context, "look at folders")
         except H9sError as error:
             await abort(context, error)
-        await self._turn.acquire()
+        await self._lock.acquire()
         looking = asyncio.ensure_future(asyncio.to_thread(_look_at_all, list(request.paths)))
-        looking.add_done_callback(lambda _: self._turn.release())
+        # The lock is released when the thread ends, even if the caller has given up before.
+        looking.add_done_callback(lambda _: self._lock.release())
         return await asyncio.shield(looking)
 
 
@@ -96,7 +99,8 @@ def _has_files(folder: str) -> bool:
                         return True
                     waiting.append(entry.path)
         except PermissionError:
-            # A howbelet without root cannot read a folder that a container has made its own, as databases do.
+            # A howbelet without root cannot read a folder whose permissions a container has changed, as
+            # databases do. So such a folder counts as filled.
             return True
         except FileNotFoundError:
             continue

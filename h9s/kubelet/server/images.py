@@ -43,6 +43,7 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
         """Keep an archive, if it is whole."""
 
         async def next_request() -> images_pb2.UploadImageRequest:
+            # An empty response asks the caller for its next message.
             await context.write(images_pb2.UploadImageResponse())
             return await anext(aiter(requests), images_pb2.UploadImageRequest())
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from h9s.api.nodes.scrape_ports import KUBELET_PORT, spare_port
 from h9s.syntax.addresses import is_ip
 
-#: The services of other kubelets. They fail without their port, and after a reboot they may start later than
-#: h9s.
+#: The systemd services of other kubelets. If one is enabled, the usual port is left to it even while it is
+#: free: such a kubelet fails without its port, and after a reboot it may start later than h9s.
 _KUBELETS = ("k3s", "k3s-agent", "kubelet", "rke2-agent", "rke2-server")
 _ENABLED_UNITS = Path("/etc/systemd/system/multi-user.target.wants")
 
@@ -27,7 +27,8 @@ def open_scrape_port(
         )
 
     if not is_ip(address) or ip_address(address).is_loopback:
-        # Several nodes share this address. At the usual port, one would be counted for all of them.
+        # Several nodes may share this address. If one had the usual port, Prometheus would take its metrics
+        # for those of each of them. So a free port is used.
         return listen(0), ""
     owner = next((name for name in _KUBELETS if os.path.lexists(units / f"{name}.service")), "")
     if owner:

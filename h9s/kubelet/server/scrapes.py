@@ -1,7 +1,7 @@
 """Answers Prometheus as a kubelet does: over HTTPS, for a token with `get` on `nodes/metrics`.
 
-It has none of a kubelet's other paths. An apiserver judges each request, so a revoked token ends at once.
-Until the first connection there is only a listening socket.
+It serves none of a kubelet's other paths. An apiserver checks the token of each request, so a revoked token
+stops working at once. The TLS certificate is requested only when the first connection comes.
 """
 
 from __future__ import annotations
@@ -28,14 +28,17 @@ from h9s.pki import make_csr
 logger = logging.getLogger(__name__)
 
 PATHS = ("metrics", "metrics/cadvisor", "metrics/probes", "metrics/resource")
-#: A further connection ends the oldest one.
+#: With more connections than this, the oldest one is closed.
 MAX_CONNECTIONS = 32
 _MAX_HEAD_BYTES = 32 * 1024
 _CONNECTION_SECONDS = 60.0
-#: Two calls fit into Prometheus' default timeout, so that it shows the reason of a failure.
+#: The timeout of a call to an apiserver. A scrape makes up to two, which must fit into Prometheus' default
+#: timeout, so that Prometheus can show the reason of a failure.
 _CALL_SECONDS = 4.0
-#: The certificate is valid for a day.
-_RENEW_SECONDS, _RETRY_SECONDS = 6 * 3600.0, 10.0
+#: When the certificate for metrics is renewed. It is valid for a day.
+_RENEW_SECONDS = 6 * 3600.0
+#: How soon to ask again if no certificate could be had.
+_RETRY_SECONDS = 10.0
 #: The pause between two connections, so that a flood of them leaves time for heartbeats.
 _PAUSE_SECONDS = 0.01
 
@@ -69,8 +72,8 @@ class ScrapeServer:
                 await asyncio.sleep(_PAUSE_SECONDS)
 
     async def _context(self) -> ssl.SSLContext:
-        """Return the TLS context, with a new certificate if one is due. The node's own certificate changes
-        when the cluster's authority does, and this one follows."""
+        """Return the TLS context, with a new certificate if one is due. One is also due when the node's own
+        certificate has changed, because the cluster's certificate authority may have changed with it."""
         config, now = self._client.config, self._client.clock.wall()
         if self._tls is None or self._tls[1] != config.certificate or now >= self._tls[2]:
             key, request = make_csr("metrics")
@@ -105,7 +108,8 @@ class ScrapeServer:
         except Exception:  # a failed measurement must not end the node
             logger.exception("unexpected error in a request for metrics")
         finally:
-            # The transport owns a copy: event loops differ in what they close after a failure.
+            # The transport got a duplicate of the socket, because event loops differ in what they close after
+            # a failure. So the original is always closed here.
             connection.close()
             if transport is not None:
                 transport.abort()

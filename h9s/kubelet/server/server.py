@@ -147,7 +147,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
                     pass
                 case [stack_volumes.PACK, _] if stack_volumes.is_helper(pod):
                     pass
-                case [stack_volumes.PACK, path] if is_stopped and not _is_of_others(pod, path):
+                case [stack_volumes.PACK, path] if is_stopped and not _has_other_volume_at(pod, path):
                     if runs[-1].state is State.RUNNING:
                         raise RefusedError(f"pod {start.pod!r} has not stopped yet")
                 case [stack_volumes.UNPACK, _] if stack_volumes.is_helper(pod):
@@ -165,18 +165,21 @@ class PodsServer(api_pb2_grpc.PodsServicer):
     async def _replace(
         self, start: api_pb2.ExecRequest.Start, requests: AsyncIterator[api_pb2.ExecRequest], context: Context
     ) -> None:
-        """Replace the content of a claim with the caller's archive. The pod shows that the caller may write
-        to the whole claim, and keeps its volume on this node."""
+        """Replace the content of a claim with the caller's archive. The call names a helper pod of the
+        transfer. That pod proves that the caller may write to the whole claim, and it keeps the claim's
+        volume on this node."""
         pod = self._pod(start.namespace, start.pod)
         claim = next(storage.claim_names(pod), "")
         runs = await self._runs(start.namespace, start.pod, start.container)
-        if self._pushes is None or not (runs and claim and stack_volumes.is_helper(pod)):
+        is_transfer_pod = bool(runs and claim and stack_volumes.is_helper(pod))
+        if self._pushes is None or not is_transfer_pod:
             raise RefusedError(f"pod {start.pod!r} {stack_volumes.NOT_FOR_TRANSFER}")
         await context.write(api_pb2.ExecResponse(stdout=b"\n"))
         try:
             await self._pushes.replace((start.namespace, claim), whole_input(requests))
         except (H9sError, OSError) as error:
-            # A call that ends while its caller writes would only look broken.
+            # The error is sent as output, because a call that is aborted while its caller still writes would
+            # only show as a broken connection.
             await context.write(api_pb2.ExecResponse(stderr=str(error).encode(errors="replace")))
             await context.write(api_pb2.ExecResponse(exit_code=1))
         else:
@@ -300,7 +303,8 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         return started[-2]
 
     async def _saved_log(self, request: api_pb2.LogsRequest) -> bytes:
-        pod, options = self._pod(request.namespace, request.pod), self._options(request)
+        pod = self._pod(request.namespace, request.pod)
+        options = self._options(request)
         if self._saved_logs is not None:
             container = _choose(pod, request.container)
             text = await self._saved_logs.of_pod(pod, container, options, previous=request.previous)
@@ -362,13 +366,13 @@ class MetricsServer(api_pb2_grpc.MetricsServicer):
             return await abort(context, error)
 
 
-def _is_of_others(pod: core_pb2.Pod, path: str) -> bool:
-    """Return whether one of the pod's containers has more than an emptyDir or its image's VOLUME at this
-    path."""
-    own = {each.name for each in pod.spec.volumes if each.HasField("empty_dir")}
+def _has_other_volume_at(pod: core_pb2.Pod, path: str) -> bool:
+    """Return whether one of the pod's containers mounts a volume at this path that is not an emptyDir. Unlike
+    an emptyDir or an image's VOLUME, such a volume may hold the data of others."""
+    empty_dirs = {each.name for each in pod.spec.volumes if each.HasField("empty_dir")}
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     return any(
-        posixpath.normpath(f"/{m.mount_path.lstrip('/')}") == path for m in mounts if m.name not in own
+        posixpath.normpath(f"/{m.mount_path.lstrip('/')}") == path for m in mounts if m.name not in empty_dirs
     )
 
 
@@ -388,6 +392,8 @@ def _reason(error: OSError) -> str:
 
 
 def _choose(pod: core_pb2.Pod, container: str) -> str:
+    """Return the name of the container that a request means, which may be left out if the pod has only one.
+    Raises InvalidError."""
     names = [one.name for one in pods.all_containers(pod)]
     if not container and len(pod.spec.containers) == 1:
         return pod.spec.containers[0].name
@@ -401,6 +407,8 @@ def _choose(pod: core_pb2.Pod, container: str) -> str:
 async def _relay_exec(
     session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest], context: Context, *, keep_open: bool
 ) -> None:
+    """Relay the session's streams, and close it. With `keep_open`, then wait until the caller ends the
+    call."""
     try:
         await relay_exec(session, requests, context)
     except H9sError as error:

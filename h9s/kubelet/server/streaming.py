@@ -56,8 +56,8 @@ async def drain_requests(requests: AsyncIterator[api_pb2.ExecRequest]) -> None:
 
 
 async def whole_input(requests: AsyncIterator[api_pb2.ExecRequest]) -> AsyncIterator[bytes]:
-    """Yield the caller's input. Raises RefusedError if the call ends before the caller has said that it
-    is all."""
+    """Yield the caller's input. Raises RefusedError if the call ends before the caller has said that the
+    input is complete."""
     async for request in requests:
         if request.stdin_eof:
             return

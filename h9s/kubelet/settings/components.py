@@ -27,7 +27,8 @@ def parse_components(texts: Iterable[str]) -> tuple[Component, ...]:
         match = _SPEC.fullmatch(text)
         if match is None or not is_address(match["address"]):
             raise UsageError(f"--component-metrics: {text!r} is not of the form JOB[/NAME]=HOST:PORT")
-        job, name = match["job"], match["name"] or match["job"]
+        job = match["job"]
+        name = match["name"] or match["job"]
         if (job, name) in found:
             raise UsageError(f"--component-metrics: {job}/{name} is named twice")
         found[job, name] = Component(job, name, match["address"])

@@ -13,7 +13,8 @@ from h9s.errors import InvalidError, UsageError
 from h9s.syntax import quantity
 from h9s.syntax.durations import parse_duration
 
-MI, GI = 1 << 20, 1 << 30
+MI = 1 << 20
+GI = 1 << 30
 DEFAULT_TRANSITION_PERIOD = "1m"
 #: With "pods", the kernel keeps all pods together out of the reserve.
 ENFORCEMENTS = ("pods", "none")
@@ -35,7 +36,8 @@ RESOURCE_SIGNALS = {"memory": Signal.MEMORY, "ephemeral-storage": Signal.NODE_BY
 
 
 class Amount(NamedTuple):
-    """A share of a capacity, but no more than `at_most`. `at_least` holds up to a third of the capacity."""
+    """A share of a capacity, but no more than `at_most` and no less than `at_least`. On a small machine,
+    `at_least` is lowered to a third of the capacity."""
 
     share: Fraction
     at_most: Fraction | float = math.inf
@@ -46,9 +48,10 @@ class Amount(NamedTuple):
         return max(int(min(self.share * capacity, self.at_most)), min(self.at_least, capacity // 3))
 
 
-# A share alone would call a large disk full that has room for months. On a small one, a pod has to be gone
-# before the apiserver is down to its own reserve of 256 MiB.
-_DISK, _INODES = Amount(Fraction(1, 10), 5 * GI, GI), Amount(Fraction(1, 20), 100_000, 50_000)
+# The upper bounds keep a large disk that has room for months from counting as full. The lower bounds are for
+# small disks, where a pod has to be evicted before the apiserver is down to its own reserve of 256 MiB.
+_DISK = Amount(Fraction(1, 10), 5 * GI, GI)
+_INODES = Amount(Fraction(1, 20), 100_000, 50_000)
 _PIDS = Amount(Fraction(1, 4), 4096)
 _THRESHOLDS = {
     Signal.MEMORY: Amount(Fraction(1, 5), 100 * MI),
@@ -90,8 +93,8 @@ class EvictionPolicy:
             case "memory":
                 # The reserve includes the programs' code: if that is pushed out of the cache, heartbeats
                 # stall. A larger machine runs more pods, and the engine has processes for each.
-                more = min(max(capacity - GI, 0) // 20, 2 * GI) // MI * MI
-                return min((640 if self.is_server else 512) * MI + more, capacity * 3 // 5)
+                extra_for_size = min(max(capacity - GI, 0) // 20, 2 * GI) // MI * MI
+                return min((640 if self.is_server else 512) * MI + extra_for_size, capacity * 3 // 5)
             case "pid":
                 return _PIDS.of(capacity)
         return min(GI, capacity // 10)
@@ -107,6 +110,7 @@ class EvictionPolicy:
         return left if resource in ("cpu", "pid") else left // MI * MI
 
     def _margin(self, resource: str, capacity: int) -> int:
+        """Return the eviction threshold of a resource, or 0 if it has none."""
         return self.threshold(RESOURCE_SIGNALS[resource], capacity) if resource in RESOURCE_SIGNALS else 0
 
 
@@ -142,6 +146,8 @@ def eviction_policy(
 
 
 def _amounts(setting: str, text: str, sign: str, names: Collection[str]) -> dict[str, Amount]:
+    """Parse a list of `NAME{sign}AMOUNT`, separated by commas. `setting` names the option in messages. Raises
+    UsageError."""
     found = {}
     for entry in filter(None, map(str.strip, text.split(","))):
         name, has_sign, value = (part.strip() for part in entry.partition(sign))

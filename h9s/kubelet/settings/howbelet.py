@@ -47,7 +47,7 @@ class HowbeletSettings:
     port: int
     worker: WorkerSettings
     external_address: str = ""
-    #: Where it answers Prometheus; 0: nowhere.
+    #: The port on which it answers Prometheus, or 0 for none.
     scrape_port: int = 0
     resync_seconds: float = 10.0
     #: For how long after the first start pods wait for the cluster's DNS to answer here.
@@ -56,9 +56,10 @@ class HowbeletSettings:
     unhealthy_seconds: float = 20.0
     node_refresh_seconds: float = 60.0
     local_path_directory: str = ""
-    #: The client configuration for DRBD's handler; None: the node takes no copies of replicated volumes.
+    #: The client configuration for DRBD's handler. If it is None, the node takes no copies of replicated
+    #: volumes.
     fence_config: Path | None = None
-    #: The absolute path under which the logs of containers are linked; None: nowhere.
+    #: The absolute path under which the logs of containers are linked, or None for no links.
     log_dir: Path | None = None
     #: How long all pods together may take to end when the machine shuts down, and how much of that is for
     #: critical pods alone.

@@ -1,4 +1,4 @@
-"""The settings that say when unused images are removed. Pure."""
+"""The settings that say when unused images are removed. The functions are pure."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ from h9s.syntax.durations import parse_duration
 
 #: "all" is every image of the engine, and "pulled" only those that this howbelet has brought there.
 SCOPES = ("all", "pulled")
-DEFAULT_HIGH_PERCENT, DEFAULT_LOW_PERCENT, DEFAULT_MINIMUM_AGE = 85, 80, "2m"
+DEFAULT_HIGH_PERCENT = 85
+DEFAULT_LOW_PERCENT = 80
+DEFAULT_MINIMUM_AGE = "2m"
 
 
 @dataclass(frozen=True)

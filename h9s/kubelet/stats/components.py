@@ -18,8 +18,10 @@ logger = logging.getLogger(__name__)
 
 _CONTROLLER_MANAGER = "controller-manager"
 _SAMPLE = re.compile(r"(?P<name>[^{ ]+)(?:\{(?P<labels>.*)\})? (?P<value>[^{}]+)")
-#: How long a component may take, in seconds: for its own metrics, and for the states of all objects.
-_TIMEOUT, _STATES_TIMEOUT = 2.0, 25.0
+#: How long a component may take for its own metrics, in seconds.
+_TIMEOUT = 2.0
+#: How long the controller manager may take for the states of all objects, in seconds.
+_STATES_TIMEOUT = 25.0
 
 
 async def all_metrics(node_name: str, own: str, components: Sequence[Component]) -> str:
@@ -35,17 +37,19 @@ def merged(texts: Mapping[tuple[str, str], str | None]) -> str:
     """Merge several texts into one. Their samples get the labels `job` and `instance` from their keys. A text
     is None if that component did not answer."""
     up = Exposition()
+    # The text format wants the lines of one metric family together, after a single HELP and TYPE line. So
+    # both are collected by family.
     heads: dict[str, dict[str, str]] = {}
     samples: dict[str, list[str]] = {}
     for (job, instance), text in texts.items():
         up.of(job=job, instance=instance).add("h9s_component_up", "Whether it answers.", text is not None)
-        target, family = label_text({"job": job, "instance": instance})[1:], ""
+        extra_labels, family = label_text({"job": job, "instance": instance})[1:], ""
         for line in (text or "").split("\n"):
             if line.startswith(("# HELP ", "# TYPE ")):
                 _, kind, family, *_ = line.split(" ", 3)
                 heads.setdefault(family, {}).setdefault(kind, f"{line}\n")
             elif not line.startswith("#") and (sample := _SAMPLE.fullmatch(line)):
-                labels = f"{target},{sample['labels']}" if sample["labels"] else target
+                labels = f"{extra_labels},{sample['labels']}" if sample["labels"] else extra_labels
                 samples.setdefault(family, []).append(f"{sample['name']}{{{labels}}} {sample['value']}\n")
     families = ("".join([*heads.get(family, {}).values(), *lines]) for family, lines in samples.items())
     return up.text() + "".join(families)

@@ -3,7 +3,7 @@
     containers/POD_NAMESPACE_CONTAINER-ID.log -> pods/NAMESPACE_POD_UID/CONTAINER/ATTEMPT.log -> the log
 
 Other nodes and clusters may use the same directory. So a node records its links before it makes them, and
-removes only those that still lead where it made them lead.
+removes only those that still have the recorded target.
 """
 
 from __future__ import annotations
@@ -100,9 +100,10 @@ def _make(link: Path, target: str) -> None:
 def _remove(link: Path, target: str) -> None:
     if link.is_symlink() and str(link.readlink()) == target:
         link.unlink(missing_ok=True)
-    # Only the link in `pods` has folders of its own, and only its name has no underscore.
+    # A link below `pods` has folders of its own, for the container and the pod. It is recognized by its name,
+    # which has no underscore.
     if "_" not in link.name:
-        # They stay while they have other links.
+        # The folders stay while they contain other links.
         with suppress(OSError):
             link.parent.rmdir()
             link.parent.parent.rmdir()

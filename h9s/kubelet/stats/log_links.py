@@ -42,11 +42,11 @@ class LogLinks:
             self._changed.set()
 
     def resync(self, everything: Mapping[str, ObservedPod], followed: Collection[str]) -> None:
-        """Note `everything` that the runtime had a moment ago. For the uids in `followed`, `follow` tells
-        newer states.
+        """Note `everything` that the runtime had a moment ago. The pods whose uids are in `followed` keep the
+        state from `follow`, which is newer.
 
-        No link changes before the first call, because a collector would read a log again whose link went and
-        came back.
+        No link changes before the first call. Until then some pods may be unknown, and a collector would read
+        a log again whose link went and came back.
         """
         self._pods = {**everything, **{uid: pod for uid, pod in self._pods.items() if uid in followed}}
         self._is_complete = self._must_mend = True

@@ -1,4 +1,4 @@
-"""The CPU time of whole pods, which have no cgroup of their own that would count it."""
+"""Adds up the CPU time of whole pods, since most pods have no cgroup of their own that would count it."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from h9s.kubelet.runtime.stats import ContainerStats
 class PodCpuCounters:
     """Counters of the CPU time of whole pods, which never fall.
 
-    A sum of the running containers would fall when one of them ends. Prometheus would take that for a new
-    counter, and all the time of the others for new use. So what was last seen of ended containers stays.
+    A sum of the running containers would fall when one of them ends. Prometheus would take that for a counter
+    reset, and count all the time of the remaining containers as new usage. So the last value of each ended
+    container stays in the sum.
     """
 
     def __init__(self) -> None:
@@ -25,10 +26,10 @@ class PodCpuCounters:
         earlier, self._pods = self._pods, {}
         for pod in pods:
             removed, before = earlier.get(pod.identity.uid, (0, {}))
-            now = {
+            current = {
                 run.id: max(before.get(run.id, 0), stats[run.id].cpu_nanos if run.id in stats else 0)
                 for run in pod.containers
             }
-            removed += sum(nanos for container_id, nanos in before.items() if container_id not in now)
-            self._pods[pod.identity.uid] = (removed, now)
-        return {uid: removed + sum(now.values()) for uid, (removed, now) in self._pods.items()}
+            removed += sum(nanos for container_id, nanos in before.items() if container_id not in current)
+            self._pods[pod.identity.uid] = (removed, current)
+        return {uid: removed + sum(current.values()) for uid, (removed, current) in self._pods.items()}

@@ -26,8 +26,8 @@ def measured(node: NodeStats, pod: ObservedPod) -> Iterator[tuple[ObservedContai
 
 
 def cadvisor(node: NodeStats) -> str:
-    """Return the text of /metrics/cadvisor. Pods have no cgroup of their own, so there are no sums for
-    them."""
+    """Return the text of /metrics/cadvisor. It has no series for whole pods, since most pods have no cgroup
+    of their own."""
     out = Exposition()
     out.of().add("machine_cpu_cores", "The machine's logical CPUs.", node.cpu_cores)
     out.of().add("machine_memory_bytes", "The machine's memory.", node.memory_capacity_bytes)
@@ -41,7 +41,8 @@ def cadvisor(node: NodeStats) -> str:
             samples.add("container_last_seen", "When it was measured.", int(node.at))
             _add_usage(samples, stats)
         for container in pod.containers:
-            # Its cgroup ended with it, before a scrape could see the counter rise.
+            # An OOM kill that ends a container also ends its cgroup, before a scrape can see the counter
+            # rise. So the kill is reported from the container's exit reason.
             if container.reason == OOM_KILLED:
                 _of(out, pod.identity, container.name, container.id, container.image).add(*_OOM_EVENTS, 1)
         if pod.sandbox is not None:

@@ -42,7 +42,7 @@ class NodeReports:
         self._node_name = context.settings.node_name
         self._observed = observed
         self._usage = usage
-        self._others = context.settings.components
+        self._components = context.settings.components
         self._host = HostCounters()
         self._pod_cpu = PodCpuCounters()
         self._volumes = VolumeMeter(context.client, CopyFiles(context.data_dir))
@@ -50,7 +50,7 @@ class NodeReports:
     async def gzipped(self, path: str) -> bytes:
         """Return the body for a path without its first slash. Raises H9sError."""
         if path == "metrics/state":
-            return await components.object_states(self._others)
+            return await components.object_states(self._components)
         return await asyncio.to_thread(gzip.compress, await self._body(path), compresslevel=1)
 
     async def kubelet_metrics(self) -> str:
@@ -66,7 +66,7 @@ class NodeReports:
             return prometheus.probes(PROBE_RESULTS.values()).encode()
         if path == "metrics/components":
             own = generate_latest(REGISTRY).decode()
-            return (await components.all_metrics(self._node_name, own, self._others)).encode()
+            return (await components.all_metrics(self._node_name, own, self._components)).encode()
         if path == "metrics/cadvisor":
             return (await asyncio.to_thread(prometheus.cadvisor, await self._measure())).encode()
         if path == "metrics/resource":
@@ -85,7 +85,8 @@ class NodeReports:
         observed = self._observed()
         if observed is None:
             raise UnavailableError("this node has just started and does not know its pods yet")
-        # A pod that was deleted by force may still run beside its successor of the same name.
+        # A pod that was deleted by force may still run beside its successor of the same name. Only the newer
+        # one is reported, or their series would have the same pod labels.
         by_age = sorted(observed, key=lambda pod: pod.sandbox.created_at if pod.sandbox else 0.0)
         pods = tuple({(pod.identity.namespace, pod.identity.name): pod for pod in by_age}.values())
         sandboxes = {}

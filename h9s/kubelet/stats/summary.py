@@ -39,7 +39,9 @@ def summary(node: NodeStats, rates: CpuRates, volumes: Mapping[str, Sequence[Cla
 
 
 def _pod(node: NodeStats, pod: ObservedPod, rates: CpuRates, volumes: Sequence[ClaimedVolume]) -> _Document:
-    time, identity, containers = _time(node.at), pod.identity, list(measured(node, pod))
+    time = _time(node.at)
+    identity = pod.identity
+    containers = list(measured(node, pod))
     return _known(
         podRef={"name": identity.name, "namespace": identity.namespace, "uid": identity.uid},
         startTime=_time(pod.sandbox.created_at if pod.sandbox else None),

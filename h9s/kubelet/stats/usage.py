@@ -18,9 +18,11 @@ from h9s.clock import Clock
 from h9s.kubelet.runtime.interface import ContainerSample, Runtime
 from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
 
-#: The minimum and the best measurement window, and how long a measurement is kept; seconds.
+#: The shortest time between two measurements that are compared, in seconds.
 MIN_WINDOW = 1.0
+#: The preferred time between them.
 BEST_WINDOW = 15.0
+#: How long a measurement is kept.
 MAX_AGE = 60.0
 
 
@@ -96,7 +98,7 @@ class UsageMeter:
         self._clock = clock
         self._host = machine or HostCounters()
         self._earlier: deque[Measurement] = deque()
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def usage(self, namespace: str = "") -> api_pb2.UsageResponse:
         """Return the usage of the node, and of the running containers of all pods, or of one namespace's."""
@@ -115,7 +117,7 @@ class UsageMeter:
         )
 
     async def _window(self) -> tuple[Measurement, Measurement]:
-        async with self._turn:
+        async with self._lock:
             # Concurrent callers share the measurements.
             base = choose_base(self._earlier, self._clock.monotonic())
             if base is None:
@@ -174,7 +176,8 @@ class UsageMeter:
             after = latest.containers.get(container.id)
             if after is None:
                 continue
-            before, seconds = base.containers.get(container.id), latest.at - base.at
+            before = base.containers.get(container.id)
+            seconds = latest.at - base.at
             if before is None:
                 age = wall - container.started_at if container.started_at is not None else 0.0
                 if age < MIN_WINDOW:

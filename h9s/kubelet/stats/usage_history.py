@@ -18,9 +18,11 @@ from h9s.kubelet.stats.usage import MIN_WINDOW, HostCounters
 
 logger = logging.getLogger(__name__)
 
-#: The time between two points, and how long a point is kept; seconds.
-INTERVAL, RETENTION = 15, 3600
-#: How long a request waits for the present usage. Without it, it gets the stored points.
+#: The time between two points, in seconds.
+INTERVAL = 15
+#: How long a point is kept, in seconds.
+RETENTION = 3600
+#: How long a request waits for the present usage. After that, it gets only the stored points.
 _PRESENT_SECONDS = 2.5
 #: The present usage is left out if the last point is younger than this: over so few seconds it would look
 #: like a spike.
@@ -45,7 +47,9 @@ class Series:
 
     def __init__(self) -> None:
         self._last: Reading | None = None
-        self._times, self._cpu, self._memory = array("I"), array("I"), array("I")
+        self._times = array("I")
+        self._cpu = array("I")
+        self._memory = array("I")
 
     def add(self, reading: Reading, *, age: float | None = None) -> None:
         """Store a point, with the average CPU usage since the last reading. The first point of a run has
@@ -76,14 +80,20 @@ class Series:
         )
 
     def _point(self, reading: Reading, age: float | None) -> tuple[int, int, int] | None:
+        """Return the time, the CPU usage in millionths of a core and the memory in KiB for a reading, or None
+        if it is too soon after the last one."""
         if self._last is not None and self._last.run == reading.run:
-            # The sum over plain processes goes back when one ends that nobody in the container waits for.
-            spent, seconds = max(0, reading.cpu_nanos - self._last.cpu_nanos), reading.at - self._last.at
+            # A CPU time that is a sum over processes falls when a process ends that nobody in the container
+            # waits for.
+            spent = max(0, reading.cpu_nanos - self._last.cpu_nanos)
+            seconds = reading.at - self._last.at
         else:
-            spent, seconds = reading.cpu_nanos, age or 0.0
+            spent = reading.cpu_nanos
+            seconds = age or 0.0
         if seconds < MIN_WINDOW or (self._times and int(reading.at) <= self._times[-1]):
             return None
-        cpu, memory = round(spent / seconds / 1000), reading.memory_bytes // 1024
+        cpu = round(spent / seconds / 1000)
+        memory = reading.memory_bytes // 1024
         return int(reading.at), min(cpu, _MAX_VALUE), min(memory, _MAX_VALUE)
 
 
@@ -164,8 +174,9 @@ class UsageHistory:
                 series.forget_before(oldest)
 
     def _age(self, run: ObservedContainer) -> float | None:
-        """Return how long a new container has run. Return None for one that ran before this howbelet, because
-        its average since then says little about now."""
+        """Return how long a new container has run. Return None for one that has run longer than two
+        intervals, such as one that ran before this howbelet, because its average since then says little about
+        now."""
         age = None if run.started_at is None else self._clock.wall() - run.started_at
         return age if age is not None and age <= 2 * INTERVAL else None
 

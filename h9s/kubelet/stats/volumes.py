@@ -24,7 +24,8 @@ _TIMEOUT = 2.0
 
 def _run_of(pod: core_pb2.Pod) -> tuple[str, ...]:
     """Return what identifies the pod with its present containers. A restore or a move gives a claim another
-    volume: the pod may stay, but its containers are replaced."""
+    volume. The pod may stay then, but its containers are replaced, so a volume's path can be cached under
+    this key."""
     return (pod.metadata.uid, *(each.container_id for each in container_statuses(pod.status)))
 
 
