@@ -56,8 +56,17 @@ class Ties:
 
     steps: list[Step] = field(default_factory=list)
     nodes: dict[str, str] = field(default_factory=dict)
-    notes: list[str] = field(default_factory=list)
+    notes_by_folder: dict[str, list[str]] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
+
+    @property
+    def notes(self) -> list[str]:
+        """The notes about all folders."""
+        return [note for notes in self.notes_by_folder.values() for note in notes]
+
+    def add_note(self, folder: str, note: str) -> None:
+        """Add something that the user should know about a folder."""
+        self.notes_by_folder.setdefault(folder, []).append(note)
 
 
 @dataclass
@@ -358,10 +367,10 @@ class Planner:
             )
             verb = "gets" if is_new else "has"
             where = f"node {folder.node}, which {verb}" if folder.node else "the node that gets"
-            self._ties.notes.append(f"{path}: its services stay on {where} this folder (volume {name})")
+            self._ties.add_note(path, f"{path}: its services stay on {where} this folder (volume {name})")
         if current is None and backups.INCLUDE not in annotations:
             command = f"howbectl annotate -n {self._stack.namespace} pvc/{name} {backups.INCLUDE}=true"
-            self._ties.notes.append(f"{path}: backups leave it out, unless you run `{command}`")
+            self._ties.add_note(path, f"{path}: backups leave it out, unless you run `{command}`")
         self._warn_of_other_folders(folder)
 
     def _new_claim(self, folder: _Folder) -> PersistentVolumeClaim:

@@ -75,9 +75,8 @@ class HostFolders:
             self._give_way(planned, claim)
         self._require_free_names(planned, present)
         planned.steps += [Step(Action.PRUNE, each, before=each) for each in freed]
-        planned.notes += [
-            f"{host_folders.folder_of(each)} is shared now: new pods may start on any node" for each in freed
-        ]
+        for folder in map(host_folders.folder_of, freed):
+            planned.add_note(folder, f"{folder} is shared now: new pods may start on any node")
         planned.warnings += _doubts(found, shared)
         return planned
 
@@ -195,7 +194,7 @@ class HostFolders:
             for step in planned.steps
             if not host_folders.is_inside(step.message.metadata.annotations[host_folders.FOLDER], folder)
         ]
-        planned.notes = [note for note in planned.notes if not note.startswith(f"{folder}: ")]
+        planned.notes_by_folder.pop(folder, None)
         specs = (each.spec.template.spec for each in self._workloads.values())
         if any(host_folders.mounts(spec, folder) and not names_its_node(spec) for spec in specs):
             planned.warnings.append(problem)
