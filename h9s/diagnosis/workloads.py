@@ -316,7 +316,7 @@ def rolled_back(workload: Replicated | Job) -> Verdict | None:
     if not container:
         return Verdict("warning", "Rolled back", cause, step)
     step += f"; {command(f'logs -c {shlex.quote(container)}', workload, pod)} shows the failed pod's log"
-    return Verdict("warning", "Rolled back", cause, step, log=Log(pod, container))
+    return Verdict("warning", "Rolled back", cause, step, log=Log(pod, container), suggests_log=True)
 
 
 def missing_proxy(workload: ApiObject, snapshot: Snapshot) -> Verdict | None:

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from h9s import diagnosis
+from h9s.api.stacks.stack_labels import ROLLBACK, ROLLBACK_LOG, ROLLED_BACK
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import diagnose
+from tests.builders.workloads import deployment
 from tests.unit.diagnosis.cases import CASES
 from tests.unit.diagnosis.objects import reword, snapshot_of
 
@@ -38,6 +40,16 @@ def test_reworded_messages_give_the_same_causes_advice_and_alerts(wording):
         for each in reworded:
             reword(each, wording, originals)
         assert answers(reworded, originals) == answers(objects, {})
+
+
+def test_a_verdict_says_whether_its_next_step_is_to_read_a_log():
+    rolled_back = deployment()
+    rolled_back.metadata.annotations.update({ROLLBACK: f"{ROLLED_BACK}it crashed", ROLLBACK_LOG: "web-1/app"})
+    verdicts = [diagnose(objects[0], snapshot_of(objects)) for objects, _ in CASES]
+    verdicts.append(diagnose(rolled_back, snapshot_of([rolled_back])))
+    assert verdicts[-1].suggests_log
+    for verdict in verdicts:
+        assert verdict.suggests_log == ("`howbectl logs " in verdict.next_step), verdict
 
 
 def reads_prose(node):
