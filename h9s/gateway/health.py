@@ -25,6 +25,7 @@ CHECKS = {"livez": ("ping",), "readyz": ("ping", "apiservers"), "healthz": ("pin
 METRICS_PATH = "/metrics"
 #: The header that names the fault of a failed check, for programs.
 FAULT_HEADER = "H9s-Fault"
+#: The web page of 0.4.0 looks for the first two texts.
 _PROBLEMS = {
     Fault.NO_LEADER: "there is no leader",
     Fault.NO_APISERVER: "no apiserver answers",

@@ -226,6 +226,163 @@ def test_the_rule_for_properties_finds_what_it_forbids():
     assert list(locking_properties(ast.parse(source))) == [1, 2]
 
 
+#: Modules with these names read the texts of other releases, which no longer change.
+READERS_OF_RELEASES = {"previous_release.py", "old_formats.py", "previous-release.js"}
+#: The files and folders that may search something that looks like a message, and what it is.
+OWN_SEARCHES = {
+    "api/custom_resources/schema_validation.py": "checks a message that a user has written",
+    "api/patch/standard.py": "an error of orjson",
+    "api/rules/admission_policies.py": "checks a message that a user has written",
+    "api/validation.py": "compares two whole errors, without the positions in lists",
+    "apiserver/admission/policies/expressions.py": "checks a message that a user has written",
+    "cli/editor.py": "shows each line of an error as a comment",
+    "gateway/connection.py": "an error of aiohttp",
+    "gateway/own_api/submissions/stacks.py": "shows each line of a Compose error by the place before it",
+    "gateway/web/static/components/basics.js": "shows what is in backticks as code",
+    "gateway/web/static/terminal/exec.js": "an error of the container's runtime",
+    "kubelet/docker/": "the errors of Docker and of registries",
+    "machine/commands/doctor.py": "indents the lines of a next step",
+    "restic/repository.py": "a JSON message of restic",
+    "stacks/installation/check.py": "lists the lines of an error",
+    "sync/follower.py": "a JSON message between two processes",
+}
+#: What the fields and variables that hold a text for people are called.
+_MESSAGE_NAMES = {"message", "cause", "next_step", "advice"}
+_TEXT_SEARCHES = {"startswith", "endswith", "find", "rfind", "index", "count", "removeprefix", "removesuffix"}
+_TEXT_SEARCHES |= {"partition", "rpartition", "split", "rsplit", "splitlines"}
+_PATTERN_SEARCHES = {"match", "fullmatch", "search", "findall", "finditer", "sub"}
+
+
+def is_message(node: ast.AST, variables: set[str]) -> bool:
+    """Return whether the expression is a message or a part of one. `variables` are known to hold one."""
+    match node:
+        case ast.Name(id=name):
+            return name == "message" or name in variables
+        case ast.Attribute(attr=name) | ast.Subscript(slice=ast.Constant(value=str(name))):
+            return name in _MESSAGE_NAMES
+        case ast.Call(func=ast.Attribute(attr="get"), args=[ast.Constant(value=name), *_]):
+            return name in _MESSAGE_NAMES
+        case ast.Call(func=ast.Name(id="str"), args=[ast.Name(id=name)]):
+            return name.endswith("error")
+        case ast.Call(func=ast.Attribute(value=text, attr="lower" | "casefold" | "strip")):
+            return is_message(text, variables)
+        case ast.Subscript(value=text, slice=ast.Slice()):
+            return is_message(text, variables)
+        case ast.IfExp(body=first, orelse=second):
+            return is_message(first, variables) or is_message(second, variables)
+    return False
+
+
+def is_fixed_text(node: ast.AST) -> bool:
+    """Return whether the expression is a text that is not empty, or a constant."""
+    if isinstance(node, ast.Constant):
+        return isinstance(node.value, str) and node.value != ""
+    return isinstance(node, ast.Name | ast.Attribute) and ast.unparse(node).rpartition(".")[2].isupper()
+
+
+def searches_message(node: ast.AST, variables: set[str]) -> bool:
+    """Return whether this one expression looks into a message."""
+    match node:
+        case ast.Compare(ops=[ast.In() | ast.NotIn()], comparators=[text]):
+            return is_message(text, variables)
+        case ast.Compare(left=text, ops=[ast.Eq() | ast.NotEq()], comparators=[wanted]):
+            return is_message(text, variables) and is_fixed_text(wanted)
+        case ast.Call(func=ast.Attribute(value=text, attr="replace"), args=[wanted, _]):
+            return is_message(text, variables) and is_fixed_text(wanted)
+        case ast.Call(func=ast.Attribute(value=text, attr=method)) if method in _TEXT_SEARCHES:
+            return is_message(text, variables)
+        case ast.Call(func=ast.Attribute(attr=method), args=arguments) if method in _PATTERN_SEARCHES:
+            return any(is_message(each, variables) for each in arguments)
+    return False
+
+
+def message_searches(tree: ast.AST) -> set[int]:
+    """Return the lines that search a message. Splitting one only to join it again is formatting."""
+    nodes = list(ast.walk(tree))
+    variables: set[str] = set()
+    rejoined: set[ast.AST] = set()
+    for node in nodes:
+        match node:
+            case ast.Assign(targets=[ast.Name(id=name)], value=value) if is_message(value, set()):
+                variables.add(name)
+            case ast.Call(func=ast.Attribute(attr="join"), args=[parts]):
+                rejoined.add(parts)
+    expressions = (node for node in nodes if isinstance(node, ast.expr) and node not in rejoined)
+    return {node.lineno for node in expressions if searches_message(node, variables)}
+
+
+_JS_MESSAGE = r"\b(?:message|cause|nextStep)"
+_JS_SEARCH = re.compile(
+    rf"{_JS_MESSAGE}\??\.(?:includes|startsWith|endsWith|indexOf|search|match|matchAll|split|replace\w*)\("
+    rf"|\.(?:test|exec)\([\w.?]*{_JS_MESSAGE}\)"
+    rf'|{_JS_MESSAGE} [!=]== "[^"]'
+)
+
+
+def test_no_code_searches_a_message_of_h9s():
+    """A message is for people, and may be reworded. The rule knows a message only by its name."""
+    searching = [path for path in MODULES if message_searches(tree_of(path))]
+    searching += [path for path in (ROOT / "h9s").rglob("*.js") if _JS_SEARCH.search(path.read_text())]
+    found = {
+        str(path.relative_to(ROOT / "h9s")) for path in searching if path.name not in READERS_OF_RELEASES
+    }
+    forbidden = {name for name in found if not name.startswith(tuple(OWN_SEARCHES))}
+    assert forbidden == set(), (
+        "give the error a fault or a detail, or the status a field: see h9s.api.details"
+    )
+    unused = {allowed for allowed in OWN_SEARCHES if not any(name.startswith(allowed) for name in found)}
+    assert unused == set(), "remove these from OWN_SEARCHES"
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        '"not found" in error.message',
+        "REPLACED not in last.message",
+        'any(sign in error.message.lower() for sign in ("a", "b"))',
+        '"quota" in str(error)',
+        'error.message.startswith("unknown kind")',
+        'waiting.message.removeprefix(BEGINNING).split(", ")',
+        "names = condition.message.split()",
+        "[line for line in condition.message.splitlines()]",
+        'error.message.partition("; --skip-unknown")[0]',
+        'error.message.replace("spec.expirationSeconds:", "--duration:")',
+        're.search(r"revision (\\d+)", message)',
+        "_OBJECT.match(event.message[:200])",
+        "report.message == image_pins.NO_ROOM",
+        'status["message"] != "it is full"',
+        '"uid" in status.get("message", "")',
+        'said = error.message; "budget" in said',
+        '"budget" in (error.message if error else "")',
+        '"howbectl logs" in verdict.next_step',
+    ],
+)
+def test_the_rule_for_messages_finds_what_it_forbids(source: str):
+    assert message_searches(ast.parse(source)) == {1}
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "error.fault == Fault.NO_ROOM",
+        '"subject" in error.details',
+        'f"cannot start: {error.message}"',
+        '" ".join(waiting.message.split())',
+        "current.message == wanted.message",
+        'error.message != ""',
+    ],
+)
+def test_the_rule_for_messages_allows_quoting_and_fields(source: str):
+    assert message_searches(ast.parse(source)) == set()
+
+
+def test_the_rule_for_messages_finds_what_it_forbids_in_javascript():
+    forbidden = ['health.nextStep.includes("logs")', "/\\buid\\b/i.test(error.message)"]
+    forbidden += ["cause.replace(FLAGS, CHOICES)", 'error.message === "it is full"']
+    allowed = ["capitalized(error.message)", 'status.fault === "WouldReplace"']
+    assert [line for line in forbidden + allowed if _JS_SEARCH.search(line)] == forbidden
+
+
 #: Phrases that tests rule out in what other programs say, or that the tests' own data has.
 FOREIGN_PHRASES = {"No such option", "--node-name h2", "in stock"}
 _RULED_OUT = re.compile(r'assert "([^"\\]*[a-z] [a-z][^"\\]*)" not in ')

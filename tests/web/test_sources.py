@@ -52,3 +52,16 @@ def test_the_grave_steps_of_a_plan_that_has_only_sentences_get_their_types():
     program += f"console.log(stepsOf({json.dumps({'steps': steps})}).map((step) => step.type).join());"
     printed = subprocess.check_output(["node", "--input-type=module"], input=program, text=True)
     assert printed.strip() == "Unknown,Replace,ReplaceData,Warning"
+
+
+def test_a_restore_that_would_replace_something_is_recognized_from_both_releases():
+    advice = "Choose whether to replace what exists (--replace), keep it (--keep-existing), or restore a copy"
+    statuses = [
+        {"fault": "WouldReplace", "cause": "it would replace pod/a", "message": "reworded"},
+        {"message": f"it would replace pod/a. {advice} (--as NAMESPACE). Nothing was restored"},
+        {"message": "there is no target 'a'. Nothing was restored"},
+    ]
+    program = (STATIC / "backups/previous-release.js").read_text()
+    program += f"console.log(JSON.stringify({json.dumps(statuses)}.map((each) => wouldReplace(each))));"
+    printed = subprocess.check_output(["node", "--input-type=module"], input=program, text=True)
+    assert json.loads(printed) == ["it would replace pod/a", "it would replace pod/a", ""]

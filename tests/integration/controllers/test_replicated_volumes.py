@@ -229,6 +229,7 @@ async def test_what_cannot_be_had_names_its_cause(machines):
     await machines.until_on("a", "n1")
     await machines.request("a", "1Ti")
     await machines.until_said("it cannot grow to 1Ti on n1")
+    assert [record.status.cannot_grow for record in plane.all(ReplicatedVolume)] == [True]
     await machines.request("a", "2Gi")
     await plane.until(lambda: plane.get(Claim, "a").status.capacity["storage"] == "2Gi")
     with pytest.raises(InvalidError, match="cannot be less than it was, 2Gi"):

@@ -208,6 +208,7 @@ async def test_without_a_certificate_there_are_only_health_and_version(apiserver
         unready = await nobody.get("/readyz")
         assert (unready.status, (await nobody.get("/livez")).status) == (500, 200)
         assert b"[-]apiservers failed: there is no leader" in unready.body
+        assert unready.headers["H9s-Fault"] == "NoLeader"
 
 
 async def test_both_forms_of_a_version_work_after_a_restore(apiserver, https):
