@@ -96,7 +96,8 @@ async def _serve(settings: Settings, pki: Pki, secret_keys: Sequence[SecretKey],
     health = Health(SERVICES)
     if settings.metrics_address:
         serve_metrics(settings.metrics_address, ready=health.check)
-    clock, rng = SystemClock(), system_random()
+    clock = SystemClock()
+    rng = system_random()
     # A follower draws an election timeout for each message, which is not worth a system call.
     raft_rng = random.Random(rng.getrandbits(256))
     journal, incarnation = open_journal(settings, incarnation, clock=clock, rng=rng)

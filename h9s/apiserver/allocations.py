@@ -1,5 +1,8 @@
-"""Allocations: an object owns an address, a port or a pod CIDR while the Allocation with that name refers
-to it."""
+"""Allocations record who owns a cluster IP, a node port, a load balancer IP or a pod CIDR.
+
+An Allocation is a stored object whose name contains the address, so each address can have only one. The
+Service or Node that it refers to owns the address. `admission.addresses` creates and deletes Allocations.
+"""
 
 from __future__ import annotations
 
@@ -11,36 +14,36 @@ from h9s.api.network.services import has_cluster_ip, uses_builtin_load_balancer
 from h9s.api.objects import object_reference
 
 ALLOCATION = kind_of(network_pb2.Allocation)
-#: The beginnings of their names.
+#: The prefixes of the names of Allocations, one for each sort of address.
 CLUSTER_IP, NODE_PORT, LOAD_BALANCER, POD_CIDR = "service", "node-port", "load-balancer", "pods"
 
 
-def allocation_name(what: str, value: str | int) -> str:
+def allocation_name(prefix: str, value: str | int) -> str:
     """Return the name of an Allocation, such as `service-10.96.0.1`, `node-port-30080`, `pods-10.244.3.0-24`
     or `load-balancer-192.0.2.1`."""
-    return f"{what}-{value}".replace("/", "-")
+    return f"{prefix}-{value}".replace("/", "-")
 
 
 def required_allocations(message: ApiObject) -> dict[str, str]:
     """Return the address, port or CIDR of each Allocation that the object needs, by the Allocation's name."""
-    claims: dict[str, str] = {}
+    required: dict[str, str] = {}
 
-    def claim(what: str, value: str | int) -> None:
+    def add(prefix: str, value: str | int) -> None:
         if value:
-            claims[allocation_name(what, value)] = str(value)
+            required[allocation_name(prefix, value)] = str(value)
 
     if isinstance(message, core_pb2.Node):
-        claim(POD_CIDR, message.spec.pod_cidr)
+        add(POD_CIDR, message.spec.pod_cidr)
     elif isinstance(message, services_pb2.Service):
         spec = message.spec
         if has_cluster_ip(spec):
-            claim(CLUSTER_IP, spec.cluster_ip)
+            add(CLUSTER_IP, spec.cluster_ip)
         for port in spec.ports:
-            claim(NODE_PORT, port.node_port)
-        claim(NODE_PORT, spec.health_check_node_port)
+            add(NODE_PORT, port.node_port)
+        add(NODE_PORT, spec.health_check_node_port)
         if uses_builtin_load_balancer(spec):
-            claim(LOAD_BALANCER, spec.load_balancer_ip)
-    return claims
+            add(LOAD_BALANCER, spec.load_balancer_ip)
+    return required
 
 
 def new_allocation(
@@ -53,6 +56,7 @@ def new_allocation(
     metadata.creation_timestamp.CopyFrom(now)
     allocation.spec.value = value
     allocation.spec.owner.CopyFrom(object_reference(owner))
+    # The Allocation outlasts updates of its owner, so a resourceVersion in the reference would soon be stale.
     allocation.spec.owner.ClearField("resource_version")
     return allocation
 

@@ -1,4 +1,4 @@
-"""What this replica has applied, as those need it who decide about a request. It can be fixed at a moment."""
+"""The state that this replica has applied, as authorization reads it: either live, or fixed at one moment."""
 
 from __future__ import annotations
 

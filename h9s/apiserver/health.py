@@ -15,7 +15,7 @@ from h9s.store.protocol import Leadership, Store
 
 #: How often gRPC's health and the metrics are updated, in seconds.
 _INTERVAL = 1.0
-#: The same while this replica cannot serve.
+#: How often they are updated while this replica cannot serve.
 _RETRY_INTERVAL = 0.5
 #: How long a majority may take to answer.
 _TIMEOUT = 2.0
@@ -27,6 +27,7 @@ class Health:
     def __init__(self, services: Sequence[str]) -> None:
         """Prepare to report the health of `services`, which are given by their full names."""
         self.servicer = health.aio.HealthServicer()
+        # In gRPC's health service, "" stands for the server as a whole.
         self._services = ("", *services)
         self._store: Store | None = None
         self._succession: Succession | None = None
@@ -50,7 +51,8 @@ class Health:
     async def run(self, store: Store, succession: Succession | None = None) -> NoReturn:
         """Update gRPC's health and the metrics, until cancelled.
 
-        A majority is asked only after a change of the leadership: replicas without one soon know no leader.
+        A replica that serves asks a majority again only after a change of the leadership. That is enough,
+        because a replica without a majority soon has no leader.
         """
         self._store, self._succession = store, succession
         serves_under: Leadership | None = None

@@ -1,5 +1,7 @@
-"""What a worker process needs of the store for a plan, and its job: the plan, with this version's admission.
-Pure."""
+"""The job that makes a plan in a worker process, and the copy of the cluster that it needs. Pure.
+
+The plan's writes pass the same admission as real ones.
+"""
 
 from __future__ import annotations
 
@@ -21,8 +23,10 @@ from h9s.errors import TooLargeError
 from h9s.store.model import KeyValue
 from h9s.store.protocol import View
 
-MAX_OBJECTS, MAX_BYTES = 30_000, 64 << 20
-#: The others are many or large, and decide nothing about pods.
+MAX_OBJECTS = 30_000
+MAX_BYTES = 64 << 20
+#: The kinds that a plan sees. Those that are left out have many or large objects, and decide nothing about
+#: pods.
 COPIED_KINDS = tuple(
     kind
     for kind in KINDS
@@ -52,9 +56,12 @@ def copied(view: View) -> Iterator[list[tuple[str, bytes, int, int]]]:
         after = ""
         while found := view.scan(kind.key_prefix, after=after, limit=2000):
             part = [
-                (key, b"" if kind is _SECRET else value, first, last) for key, value, first, last in found
+                (key, b"" if kind is _SECRET else value, created, modified)
+                for key, value, created, modified in found
             ]
-            after, count, size = found[-1].key, count + len(part), size + sum(len(each[1]) for each in part)
+            after = found[-1].key
+            count += len(part)
+            size += sum(len(each[1]) for each in part)
             if count > MAX_OBJECTS or size > MAX_BYTES:
                 limits = f"{MAX_OBJECTS:,} objects or {MAX_BYTES >> 20} MiB"
                 raise TooLargeError(f"the cluster is too large for a plan: it has more than {limits}")
@@ -72,14 +79,16 @@ class _Unchecked:
 
 
 def make_plan(snapshot: Snapshot, request: bytes, share: slice) -> bytes:
-    """Return the serialized answer to a serialized request. Raises H9sError."""
+    """Return the serialized answer to a serialized PlanRequest. `share` selects the nodes whose loss this
+    process tries. Raises H9sError."""
     # Free the copy of the cluster that the last plan has left behind.
     gc.collect()
     # These are imported late, because the apiserver's own process has no use for the controllers.
     from h9s.planning.cluster_copy import ClusterCopy
     from h9s.planning.plan import Planner
 
-    status, rng = cluster_pb2.ClusterStatusResponse.FromString(snapshot.status), random.Random(0)
+    status = cluster_pb2.ClusterStatusResponse.FromString(snapshot.status)
+    rng = random.Random(0)
     authorizer = cast("Authorizer", _Unchecked())
 
     def admit(

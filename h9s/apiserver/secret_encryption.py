@@ -106,7 +106,8 @@ def format_keys(keys: Sequence[SecretKey]) -> bytes:
 def _parse_key(item: Any, where: str) -> SecretKey:
     if not isinstance(item, Mapping) or item.keys() != {"id", "key"}:
         raise UsageError(f"{where}: expected an id and a key, and nothing else")
-    name, text = item["id"], item["key"]
+    name = item["id"]
+    text = item["key"]
     if not isinstance(name, str) or not _KEY_ID.fullmatch(name):
         raise UsageError(f"{where}.id: expected up to 64 letters, digits, dots, dashes or underscores")
     try:
@@ -176,7 +177,9 @@ class SecretEncryption:
 
     def _decrypt_value(self, key: str, value: bytes) -> bytes:
         end = value.index(b"\0", len(_MAGIC)) + 1
-        header, nonce, encrypted = value[:end], value[end : end + _NONCE_BYTES], value[end + _NONCE_BYTES :]
+        header = value[:end]
+        nonce = value[end : end + _NONCE_BYTES]
+        encrypted = value[end + _NONCE_BYTES :]
         key_id = header[len(_MAGIC) : -1].decode()
         cipher = self._ciphers.get(key_id)
         if cipher is None:

@@ -187,7 +187,6 @@ class ApiServer:
         self._clock = clock
         self._rng = rng
         self._administration = administration
-        # Uids need no cryptographic randomness, and a seeded generator is faster than the system's.
         self._encryption = SecretEncryption(secret_keys, rng=rng)
         self._authorizer = Authorizer(store)
         self._audit = AuditLog(settings.audit, definitions=self._authorizer.definitions, clock=clock)
@@ -210,6 +209,7 @@ class ApiServer:
         self._committer = Committer(
             store,
             clock=clock,
+            # Uids need no cryptographic randomness, and a seeded generator is faster than the system's.
             rng=random.Random(rng.getrandbits(256)),
             encryption=self._encryption,
             authorizer=self._authorizer,
@@ -248,7 +248,7 @@ class ApiServer:
         self.proxies = ProxyMonitor(store, clock=clock)
         self._gateways = GatewayMonitor(store)
         self._identity_leases = IdentityLeases(store, self._committer, clock=clock)
-        #: Whoever has the replica's files runs it.
+        #: `run` does not run this, because it needs the files of the replica's certificate. `__main__` does.
         self.succession = Succession(store, settings, rng=rng)
         ask = ask or (lambda address, name: certificate_at(address, name, client_context(settings.pki)))
         self._claimants = Claimants(store, ask, cluster_id=settings.cluster_id, clock=clock)

@@ -221,7 +221,8 @@ def _bad_addresses(message: Message, path: str, *names: str) -> Iterator[str]:
     for name in names:
         address = getattr(message, name)
         host, _, port = address.rpartition(":")
-        if address and not (host and port.isdecimal() and int(port) < 65536):
+        is_valid = host and port.isdecimal() and int(port) < 65536
+        if address and not is_valid:
             yield f"{path}{_json_name(message, name)}: {address!r} is not of the form host:port"
 
 

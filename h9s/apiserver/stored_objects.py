@@ -1,4 +1,4 @@
-"""Stored objects, decoded: one, or all of a kind for rules that every request is checked against."""
+"""Reads decoded objects from a view: a single object, or a cached list of all objects of a kind."""
 
 from __future__ import annotations
 

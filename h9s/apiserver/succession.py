@@ -1,8 +1,10 @@
-"""Keeps a restored cluster and the one that it replaces apart; see `api.backups.generations`.
+"""Keeps a restored cluster and the one that it replaces apart.
 
-A replica refuses the daemons of other generations. It also looks now and then at the certificates of the
-machines that it knows, and serves nobody while they show that its cluster was replaced. It stores nothing of
-that, so it judges anew after a restart.
+Both have the same authority, but a restore gives the cluster a later generation, which is in the certificates
+of its machines (see `api.backups.generations`). A replica refuses the daemons of other generations. It also
+looks now and then at the certificates of the machines that it knows, its witnesses. A witness of a later
+generation has moved to the restored cluster. While the witnesses show that its own cluster was replaced, the
+replica serves nobody. It stores nothing of that, so it judges anew after a restart.
 """
 
 from __future__ import annotations
@@ -37,12 +39,13 @@ from h9s.store.protocol import Store
 
 logger = logging.getLogger(__name__)
 
-#: In seconds: between two looks, at first and in the end.
-_FIRST_PAUSE, _LONGEST_PAUSE = 2.0, 60.0
+#: The pause between two looks, in seconds. It doubles from the first value up to the longest.
+_FIRST_PAUSE = 2.0
+_LONGEST_PAUSE = 60.0
 #: How many nodes one look asks beside the servers.
 _SAMPLE = 16
 _NODES = f"{kind_of(core_pb2.Node).key_prefix}/"
-#: No machine can have this name.
+#: The name of the witness at the control plane's virtual address. No machine can have this name.
 VIRTUAL = "the virtual address"
 
 
@@ -56,10 +59,15 @@ class Witness(NamedTuple):
 
 def evidence(witnesses: Collection[Witness], *, has_leader: bool) -> list[str]:
     """Return the names of the witnesses that show that this cluster was replaced, or none if it may be in
-    use. This does no I/O."""
+    use. This does no I/O.
+
+    The witnesses that have moved show it if they outnumber those that have stayed, if the virtual address is
+    among them, or if this cluster has no leader.
+    """
     moved = {one.name: one for one in witnesses if one.has_moved}
     stayed = {one.name for one in witnesses} - {VIRTUAL, *moved}
-    # Somebody may try a restore on a machine that the cluster no longer uses, but still lists.
+    # A single server that has moved outvotes nobody. Somebody may be trying a restore on a machine that the
+    # cluster no longer uses, but still lists.
     may_be_trial = [one.is_server for one in moved.values()] == [True]
     is_outvoted = len(moved) > len(stayed) and not may_be_trial
     return sorted(moved) if is_outvoted or VIRTUAL in moved or not has_leader else []
@@ -73,12 +81,13 @@ class Succession:
         self._settings = settings
         self._rng = rng
         self._generation = generations.of_cluster(settings.cluster_id)
-        #: The last answer of each. It counts on while the machine is silent, which may only be restarting.
+        #: The last answer of each witness. It still counts while the machine is silent, because that may only
+        #: be a restart.
         self._witnesses: dict[str, Witness] = {}
         #: The `evidence` of the last look, for both cases. With a leader, there is never more than without.
         self._evidence_with_leader: list[str] = []
         self._evidence_without_leader: list[str] = []
-        #: Until the first look with the cluster's whole state has ended.
+        #: True from the start of `run` until the first look with the cluster's whole state has ended.
         self.is_looking = False
 
     def moved(self) -> list[str]:
@@ -121,7 +130,7 @@ class Succession:
     async def run(self) -> NoReturn:
         """Look at the other machines, until cancelled."""
         self.is_looking = True
-        pause, told = _FIRST_PAUSE, ""
+        pause, logged_message = _FIRST_PAUSE, ""
         while True:
             is_current = not self.is_looking or await self._catch_up()
             try:
@@ -130,9 +139,9 @@ class Succession:
             except OSError as error:
                 logger.warning("cannot ask other machines for their certificates: %s", error)
             except UnavailableError as error:
-                if error.message != told:
-                    told = error.message
-                    logger.error("%s", told)
+                if error.message != logged_message:
+                    logged_message = error.message
+                    logger.error("%s", logged_message)
             if is_current:
                 self.is_looking = False
                 await asyncio.sleep(pause)

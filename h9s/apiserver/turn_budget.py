@@ -7,10 +7,11 @@ from collections import deque
 
 
 class TurnBudget:
-    """A limit on some work in each turn of the event loop, which all requests share. A request that pauses by
-    itself does not bound a turn: a hundred of them run in the same one.
+    """A limit on some work in each turn of the event loop, which all requests share. It is not enough that
+    each request pauses by itself, because a hundred requests can run in the same turn.
 
-    Costs are estimates and no times, so that the work is divided alike on every machine and in virtual time.
+    Costs are estimates and not measured times, so that the work is divided alike on every machine and in
+    virtual time.
     """
 
     def __init__(self, limit: int) -> None:
@@ -42,7 +43,8 @@ class TurnBudget:
             if not granted.cancelled():
                 self._spent += cost
                 next_ones.append(granted)
-        # The first to go on can take all that is left, so it is another one each time.
+        # The request that is woken first can use up the rest of the budget. Rotate, so that it is another
+        # request in each turn.
         next_ones.rotate(-1)
         for granted in next_ones:
             granted.set_result(None)

@@ -48,8 +48,9 @@ from h9s.apiserver.commit.object_metadata import new_uid, warning_event
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import FieldError
 
-#: How many candidates are tried: the leader does nothing else meanwhile. Most ranges are smaller. A larger
-#: range is nearly exhausted if none of so many is free.
+#: How many addresses are tried in the search for a free one. The search needs a limit, because the leader
+#: does nothing else meanwhile. Most ranges are smaller than this. A larger range is nearly exhausted if none
+#: of so many addresses is free.
 _MAX_ATTEMPTS = 8192
 #: The reason of the event about a node without a pod CIDR.
 CIDR_NOT_AVAILABLE = "CIDRNotAvailable"
@@ -99,6 +100,7 @@ class Addresses:
     def _report_no_pod_cidr(self, node: core_pb2.Node, index: int) -> None:
         """Write an event that no pod CIDR is free for the node, unless there is one already."""
         message = "no free range for the node's pods was found in the cluster's podCIDR"
+        # A name has at most 253 characters, and must not begin with a dot or a dash.
         name = f"{node.metadata.name}.no-range"[-253:].lstrip(".-")
         event = warning_event(
             node, CIDR_NOT_AVAILABLE, message, name=name, uid=new_uid(self._rng), now=self._now
@@ -157,14 +159,15 @@ class _Allocator:
 
     def allocate_for_service(self, service: services_pb2.Service) -> None:
         spec = service.spec
-        open_ports = self._claim_node_ports(spec)
+        without_node_port = self._claim_node_ports(spec)
         if has_cluster_ip(spec):
             self._cluster_ip(spec)
         if needs_node_ports(spec):
-            self._pick_node_ports(open_ports)
+            self._pick_node_ports(without_node_port)
         if needs_health_check_port(spec) and not spec.health_check_node_port:
             spec.health_check_node_port = self._pick_port("spec.healthCheckNodePort")
-        # One that is older than the pools stays at the nodes' addresses until it asks for another.
+        # A load balancer that was created before the pools has no address from one. It stays at the nodes'
+        # addresses until it asks for an address.
         stays = self._was_balancer and not spec.load_balancer_ip
         if uses_builtin_load_balancer(spec) and self._ranges.load_balancers and not stays:
             self._load_balancer(spec)
@@ -185,26 +188,26 @@ class _Allocator:
 
     def _claim_node_ports(self, spec: services_pb2.ServiceSpec) -> list[tuple[str, services_pb2.ServicePort]]:
         """Claim the node ports that the Service asks for. Return the ports that still need one."""
-        left = []
+        without_node_port = []
         for number, port in enumerate(spec.ports):
             path = f"spec.ports[{number}].nodePort"
             if not self._claim_port(port.node_port, path):
                 port.ClearField("node_port")
-                left.append((path, port))
+                without_node_port.append((path, port))
         health = spec.health_check_node_port
         if health and not self._claim_port(health, "spec.healthCheckNodePort"):
             spec.ClearField("health_check_node_port")
-        return left
+        return without_node_port
 
     def _claim_port(self, number: int, path: str) -> bool:
         ports = self._ranges.node_ports
         why = f"is not in the range of node ports, {ports[0]}-{ports[-1]}"
         return self._claim(NODE_PORT, str(number or ""), path, "" if number in ports else why)
 
-    def _pick_node_ports(self, left: Iterable[tuple[str, services_pb2.ServicePort]]) -> None:
-        #: By port: the same node port for TCP and UDP.
+    def _pick_node_ports(self, ports: Iterable[tuple[str, services_pb2.ServicePort]]) -> None:
+        # The node port for each port number, so that TCP and UDP get the same one.
         picked: dict[int, int] = {}
-        for path, port in left:
+        for path, port in ports:
             if port.port not in picked:
                 picked[port.port] = self._pick_port(path)
             if not picked[port.port]:
@@ -229,43 +232,47 @@ class _Allocator:
                 spec.load_balancer_ip, path, "no free address was found in the load balancers' pools"
             )
 
-    def _claim(self, what: str, value: str, path: str, unfit: str) -> bool:
-        """Claim the address that the owner asks for. Return False if another must be picked, because the
-        owner asks for none, or for one that belonged to another owner before.
+    def _claim(self, prefix: str, value: str, path: str, why_unfit: str) -> bool:
+        """Claim the address that the owner asks for in the field at `path`. Return False if an address must
+        be picked instead: the owner asks for none, or its old version had this address already and cannot
+        keep it.
 
-        An address that is not available is added to `errors`. `unfit` is the reason why nobody can have it,
-        if there is one.
+        Any other address that is not available is reported in `field_errors`. `why_unfit` says why nobody can
+        have the address, or is "" if the address is in its range.
         """
         if not value:
             return False
-        name = allocation_name(what, value)
+        name = allocation_name(prefix, value)
         key = self._keys.read_object(ALLOCATION, "", name, self._index)
-        found = cast("network_pb2.Allocation | None", key.decode(ALLOCATION))
-        if found is not None and is_owned_by(found, self._owner):
+        allocation = cast("network_pb2.Allocation | None", key.decode(ALLOCATION))
+        if allocation is not None and is_owned_by(allocation, self._owner):
             return True
-        if found is None and not unfit:
+        if allocation is None and not why_unfit:
             key.value = encode(self._allocation(name, value))
             return True
         if name in self._old_claims:
             return False
-        taken = "" if found is None else f"is taken by {owner_text(found)}"
-        self.field_errors.append(FieldError(path, f"{value} {unfit or taken}"))
+        taken = "" if allocation is None else f"is taken by {owner_text(allocation)}"
+        self.field_errors.append(FieldError(path, f"{value} {why_unfit or taken}"))
         return True
 
-    def _pick(self, what: str, choices: Sequence[range], text: Callable[[int], str], *, but: str = "") -> str:
-        """Claim any free address, and return it. Return "" if none was found.
+    def _pick(
+        self, prefix: str, choices: Sequence[range], to_text: Callable[[int], str], *, but: str = ""
+    ) -> str:
+        """Claim any free address in `choices` except `but`, and return it. Return "" if none was found.
 
-        The steps of a random size that shares no divisor with the number of choices visit each of them once,
-        in a random order, without a list of what was tried.
+        The search starts at a random place and takes steps of a random size, wrapping around at the end. That
+        size shares no divisor with the number of addresses, so no address is tried twice.
         """
         count = sum(map(len, choices))
-        place, step = self._rng.randrange(count), self._rng.randrange(count) + 1
+        place = self._rng.randrange(count)
+        step = self._rng.randrange(count) + 1
         while gcd(step, count) != 1:
             step = self._rng.randrange(count) + 1
         for _ in range(min(count, _MAX_ATTEMPTS)):
             place = (place + step) % count
-            value = text(_at(choices, place))
-            name = allocation_name(what, value)
+            value = to_text(_at(choices, place))
+            name = allocation_name(prefix, value)
             if value != but and not self._keys.exists(ALLOCATION, "", name):
                 key = self._keys.read_object(ALLOCATION, "", name, self._index)
                 key.value = encode(self._allocation(name, value))
@@ -282,6 +289,7 @@ class _Allocator:
 
 
 def _at(choices: Sequence[range], place: int) -> int:
+    """Return the number at this position, counting through the ranges one after the other."""
     for choice in choices:
         if place < len(choice):
             return choice[place]

@@ -18,12 +18,13 @@ from h9s.apiserver.commit.context import Context
 from h9s.errors import FieldCode, FieldError, ForbiddenError, InvalidError
 
 _KIND = kind_of(CertificateSigningRequest)
+#: The fields of the spec that the client chooses. The others name the client, and the apiserver sets them.
 _ASKED = ("request", "signer_name", "expiration_seconds", "usages")
 
 
 def admit_new(new: CertificateSigningRequest, context: Context) -> None:
-    """Name the caller in a valid new request, in place. Raises ForbiddenError if it is for the signer of
-    users, and that would refuse it."""
+    """Write the caller's name, uid and groups into a valid new request, in place. Raises ForbiddenError if
+    the request is for the signer of users' certificates, and that signer would refuse it."""
     spec, caller = new.spec, user_info(context.caller)
     spec.username, spec.uid, spec.groups[:] = caller.username, caller.uid, caller.groups
     spec.extra.clear()
@@ -38,17 +39,17 @@ def admit_new(new: CertificateSigningRequest, context: Context) -> None:
 
 def without_effect(request: CertificateSigningRequest) -> list[IgnoredField]:
     """Return what h9s will not do for an admitted request."""
-    spec, found = request.spec, []
+    spec, ignored = request.spec, []
     if spec.signer_name != CLIENT_SIGNER:
         fate = (
             "will fail" if certificate_requests.is_ours(request) else "waits for another program to sign it"
         )
         return [IgnoredField("spec.signerName", f"h9s signs only for {CLIENT_SIGNER}, so the request {fate}")]
     if certificate_requests.asks_for_other_names(request):
-        found.append(IgnoredField("spec.request", "a user's certificate has no alternative names"))
+        ignored.append(IgnoredField("spec.request", "a user's certificate has no alternative names"))
     if spec.expiration_seconds > LONGEST_SECONDS:
-        found.append(IgnoredField("spec.expirationSeconds", "the certificate will be valid for one year"))
-    return found
+        ignored.append(IgnoredField("spec.expirationSeconds", "the certificate will be valid for one year"))
+    return ignored
 
 
 def admit_update(
@@ -59,14 +60,14 @@ def admit_update(
 ) -> list[IgnoredField]:
     """Keep the spec and complete the status, in place. Return what the caller should be warned of. Raises
     ForbiddenError and InvalidError."""
-    is_other = any(getattr(new.spec, name) != getattr(old.spec, name) for name in _ASKED)
+    changes_spec = any(getattr(new.spec, name) != getattr(old.spec, name) for name in _ASKED)
     new.spec.CopyFrom(old.spec)
     if operation.verb == api_pb2.Operation.UPDATE_STATUS:
         _admit_status(new, old, operation, context)
-    if is_other:
+    if changes_spec:
         return [IgnoredField("spec", "it never changes: delete the request and create it again")]
-    is_waiting = operation.subresource == "approval" and conditions.is_true(new.status.conditions, APPROVED)
-    return without_effect(new) if is_waiting else []
+    was_approved = operation.subresource == "approval" and conditions.is_true(new.status.conditions, APPROVED)
+    return without_effect(new) if was_approved else []
 
 
 def _admit_status(
@@ -121,7 +122,7 @@ def _forbidden_changes(
                 f"forbidden: only the subresource approval writes {name}",
                 FieldCode.FORBIDDEN,
             )
-    if old.status.certificate not in (b"", new.status.certificate):
+    if old.status.certificate and new.status.certificate != old.status.certificate:
         yield FieldError(
             "status.certificate", "forbidden: an issued certificate cannot be modified", FieldCode.FORBIDDEN
         )

@@ -1,8 +1,9 @@
 """Admission of objects in Kubernetes' phases: mutate, validate, charge quota.
 
-It works on the read-write set of one transaction, so everything that it reads is guarded. A new
-ResourceQuota or LimitRange also writes its namespace. Every object that may add to a quota depends on its
-namespace, so nothing is admitted that was built without the new rule.
+It works on the read-write set of one transaction, so the objects that it depends on are guarded. A guard
+cannot cover a ResourceQuota or LimitRange that does not exist yet. So a transaction that creates or changes
+one also writes its Namespace, and every transaction that may add to a quota guards that Namespace. A
+transaction that was built without the new rule then fails its guard, and is built again.
 """
 
 from __future__ import annotations
@@ -157,9 +158,12 @@ class Admission:
     # Validate
 
     def validate(self, new: ApiObject, old: ApiObject | None, index: int) -> None:
-        """Raise ForbiddenError if the object exceeds a LimitRange (of pods' updates, only a resize), or is a
-        claim that leaves its volume. Raises RefusedError if a node could not follow the change,
-        or a replicated volume would lose its data."""
+        """Check a valid object against the rest of the cluster.
+
+        Raises ForbiddenError if the object exceeds a LimitRange, or is a claim that leaves its volume. An
+        update of a pod is checked against LimitRanges only if it is a resize. Raises RefusedError if a node
+        could not follow the change, or a replicated volume would lose its data.
+        """
         if isinstance(new, network_pb2.ClusterNetwork) and isinstance(old, type(new)):
             nodes = (core_pb2.Node.FromString(value) for _, value in self._keys.scan_unguarded(_NODE, ""))
             transport.require_possible(new.spec, old.spec, nodes)
@@ -180,16 +184,19 @@ class Admission:
         self, claim: volumes_pb2.PersistentVolumeClaim, old: volumes_pb2.PersistentVolumeClaim, index: int
     ) -> None:
         """Raise ForbiddenError if a claim changes its volume, or the class that it was moved to, outside of a
-        restore or a move. The volume that a claim leaves is deleted. So only a restore may move it, which
-        creates the new volume in the same transaction: an undo or an old manifest does not. The same goes for
-        its class."""
+        restore or a move.
+
+        The volume that a claim leaves is deleted, so an undo or an old manifest must not make such a change.
+        A restore or a move is recognized by creating the claim's new volume in the same transaction.
+        """
         before, after = old.spec.volume_name, claim.spec.volume_name
-        leaves_volume = before not in ("", after)
+        leaves_volume = before != "" and before != after
         if not leaves_volume and storage.moved_class(claim) == storage.moved_class(old):
             return
         if before != after:
             volume = self._keys.read_object(_VOLUME, "", after, index)
-            if volume.stored is None and volume.value is not None:
+            is_created_now = volume.stored is None and volume.value is not None
+            if is_created_now:
                 return
         if leaves_volume:
             raise _forbidden(claim, f'its volume is "{before}": only `howbectl volume restore` changes that')
@@ -210,6 +217,8 @@ class Admission:
         if not kind_of(changed).namespaced:
             return
         namespace = changed.metadata.namespace
+        # The write and the read of the Namespace keep a transaction from missing a new rule, as the module's
+        # docstring explains.
         if isinstance(after, _RULES) and (before is None or before.spec != after.spec):  # type: ignore[union-attr]
             self._keys.read_object(NAMESPACE, "", namespace, index).always_write = True
         if before is None or (enforce and quotas.may_add(before, after)):
@@ -223,7 +232,7 @@ class Admission:
                     self._charge(self._keys.read(key, index), change, enforce=enforce)
                 except quotas.QuotaExceededError as error:
                     if changed.metadata.generate_name:
-                        # Its name would differ with each attempt.
+                        # The error does not name the object, whose name differs with each attempt.
                         raise
                     refusal = _forbidden(changed, error.message)
                     named = quotas.QuotaExceededError(refusal.message).with_details(**refusal.details)
@@ -266,10 +275,10 @@ class Admission:
                 yield decode(kind, value, 0)
 
     def finish(self) -> None:
-        """Clear the status of the quotas that the transaction itself creates or changes. Call this after the
-        last operation.
+        """Clear the status of the quotas whose spec the transaction itself creates or changes, so that their
+        usage is counted again later. Call this after the last operation.
 
-        Such a status may lack what other writers create meanwhile, because they do not know the quota yet.
+        Other writers do not know the new spec yet, so the status may lack what they create meanwhile.
         """
         for key in self._charged_quotas:
             new = key.decode(RESOURCE_QUOTA)

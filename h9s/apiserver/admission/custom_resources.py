@@ -78,7 +78,9 @@ class CustomResources(KindSteps):
         of a warning if the request is strict."""
         field_errors: list[FieldError] = []
         if old is None or old.spec.names != new.spec.names:
-            # Two definitions must not take a name at the same time: each writes this key, so one comes first.
+            # Two definitions must not take a name at the same time. The Namespace kube-system, which always
+            # exists, serves as a lock: both transactions write it, so the second one fails its guard and is
+            # built again.
             self._keys.read_object(NAMESPACE, "", "kube-system", index).always_write = True
             others = {kind.resource: kind for kind in (*self._stored, *self._written.values())}
             field_errors += definitions.name_conflicts(new, [_definition(kind) for kind in others.values()])
@@ -92,13 +94,13 @@ class CustomResources(KindSteps):
             if not field_errors and any(
                 version.subresources.HasField("scale") for version in new.spec.versions
             ):
-                found = self._in_worker(queue, _DEFINITION_SECONDS, scale.scale_warnings, spec)
+                scale_problems = self._in_worker(queue, _DEFINITION_SECONDS, scale.scale_warnings, spec)
                 if self._strict:
-                    field_errors += found
+                    field_errors += scale_problems
                 else:
                     self._warnings.extend(
                         api_pb2.Warning(operation=index, path=each.path, message=each.message)
-                        for each in found
+                        for each in scale_problems
                     )
         if field_errors:
             raise errors.invalid(DEFINITION, new.metadata.name, field_errors)
@@ -184,7 +186,8 @@ class CustomResources(KindSteps):
     def require_only_scaled(self, kind: Kind, sent: ApiObject, stored: ApiObject) -> None:
         """Raise InvalidError if the contents differ in more than the replicas. Both are normalized, and in a
         version that has the scale subresource."""
-        new, old = _custom(sent), _custom(stored)
+        new = _custom(sent)
+        old = _custom(stored)
         version = CustomResourceDefinitionVersion(subresources=_version(kind, new).subresources)
         if not self._on_json(
             kind, _only_replicas_differ, version.SerializeToString(), new.content, old.content
@@ -202,7 +205,8 @@ class CustomResources(KindSteps):
         self, kind: Kind, sent: ApiObject, stored: ApiObject | None, *, status_only: bool
     ) -> None:
         """Check a normalized object against its schema; `stored` is in its version. Raises InvalidError."""
-        new, old = _custom(sent), None if stored is None else _custom(stored)
+        new = _custom(sent)
+        old = None if stored is None else _custom(stored)
         if old is not None and new.content == old.content:
             return
         version = _version(kind, new)

@@ -1,8 +1,9 @@
 """Keeps a drain from succeeding while replicated volumes need its node. Pure.
 
 The invariant: no eviction takes a pod from the last usable copy of its volume, and no drain ends while the
-node has such a copy, unless a person has allowed that on the Node. `h9s.api.nodes.drain_guards` says why a
-cordoned node gets a pod for that.
+node has such a copy, unless a person has allowed that on the Node. A drain only waits for pods, so a cordoned
+node with copies gets a placeholder pod, the drain guard (see `h9s.api.nodes.drain_guards`). A record is the
+ReplicatedVolume object of a volume.
 """
 
 from __future__ import annotations
@@ -23,9 +24,11 @@ from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import TooManyDisruptionsError
 
-_NODE, _POD, _RECORD = kind_of(Node), kind_of(Pod), kind_of(ReplicatedVolume)
-#: A drain sends its evictions in any order. So long after the cordon, that of the drain guard waits for the
-#: others.
+_NODE = kind_of(Node)
+_POD = kind_of(Pod)
+_RECORD = kind_of(ReplicatedVolume)
+#: A drain sends its evictions in any order. For this long after the cordon, the eviction of the drain guard
+#: is refused while the node has other pods, whose evictions may not have arrived yet.
 _FIRST_SECONDS = 4
 
 
@@ -84,7 +87,7 @@ def _obstacle(
 ) -> str:
     """Return why these volumes keep the pod on its node, or "" if they do not.
 
-    A last copy comes first, since it may need a person, while the rest passes by itself.
+    A last copy is reported first, because it may need a person. The other obstacles go away by themselves.
     """
     name, is_drain_guard = pod.spec.node_name, drain_guards.is_drain_guard(pod)
     if last := last_on(records, name, nodes):
@@ -102,18 +105,18 @@ def _unfinished(
 ) -> str:
     """Return what the drain has yet to wait for, during which the other copy may be lost; "" if nothing."""
     name = drain_guard.spec.node_name
-    members = [pod for pod in _pods_on(name, keys) if not pods.is_terminal(pod)]
-    daemons = [pod for pod in members if (owner := controller_of(pod)) and owner.kind == "DaemonSet"]
+    active_pods = [pod for pod in _pods_on(name, keys) if not pods.is_terminal(pod)]
+    daemon_pods = [pod for pod in active_pods if (owner := controller_of(pod)) and owner.kind == "DaemonSet"]
 
     # The volumes have to switch over, except those of a DaemonSet's pods, which a drain leaves alone.
-    led = [each for each in records if each.status.primary == name]
-    if leaving := [each for each in led if not any(_uses(pod, each) for pod in daemons)]:
+    primary_here = [each for each in records if each.status.primary == name]
+    if leaving := [each for each in primary_here if not any(_uses(pod, each) for pod in daemon_pods)]:
         return f"the volumes of the claims {claims_of(leaving)} have yet to switch over from node {name}"
 
     # The pods have to stop, but that can be expected only of a node that is ready.
     is_early = now < drain_guard.metadata.creation_timestamp.seconds + _FIRST_SECONDS
-    are_pods_stopping = any(pod.metadata.deletion_grace_period_seconds for pod in members)
-    are_evictions_coming = is_early and len(daemons) < len(members)
+    are_pods_stopping = any(pod.metadata.deletion_grace_period_seconds for pod in active_pods)
+    are_evictions_coming = is_early and len(daemon_pods) < len(active_pods)
     if is_ready and (are_pods_stopping or are_evictions_coming):
         return f"node {name} has copies of replicated volumes, which are checked when its pods have stopped"
     return ""

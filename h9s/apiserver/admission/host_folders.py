@@ -15,15 +15,21 @@ from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.placement import node_affinity
 
-_CLAIM, _CLASS, _NODE = kind_of(PersistentVolumeClaim), kind_of(StorageClass), kind_of(Node)
+_CLAIM = kind_of(PersistentVolumeClaim)
+_CLASS = kind_of(StorageClass)
+_NODE = kind_of(Node)
+#: The taints of a node whose machine is lost.
 _LOST = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
-#: A cluster of one machine matches these too, but says nothing about the next machine.
+#: A selector with only these labels chooses no machine, even if the cluster has only one that matches it now.
 _PLATFORM = {"kubernetes.io/os", "kubernetes.io/arch"}
 
 
 def tie(pod: Pod, keys: ReadWriteSet) -> None:
-    """Tie a stack's pod to the claims of its host folders, in place. The reads are not guarded: a pod that
-    just misses the move of a folder is replaced."""
+    """Tie a stack's pod to the node of its host folders, in place. Each folder has a claim on that node, and
+    the pod gets a volume for the claim.
+
+    The claims are read without guards: a pod that just misses the move of a folder is replaced.
+    """
     labels, spec = pod.metadata.labels, pod.spec
     has_data = any(
         each.HasField("host_path") or each.HasField("persistent_volume_claim") for each in spec.volumes
@@ -34,21 +40,23 @@ def tie(pod: Pod, keys: ReadWriteSet) -> None:
     for claim in _folder_claims(pod.metadata.namespace, keys):
         if not host_folders.is_for(claim, labels):
             continue
-        apart = host_folders.services_apart(claim)
+        nodes_apart = host_folders.services_apart(claim)
         if not host_folders.mounts(spec, host_folders.folder_of(claim)):
             placed_with = claim.metadata.annotations.get(host_folders.PLACED_WITH, "").split(",")
+            # The pod does not use the folder, but its new volumes must be made on the folder's node.
             if service in placed_with and _gets_new_volume(pod, keys):
                 _add(spec, claim)
             continue
         if host_folders.is_adopted(claim):
             host_folders.mount_adopted(spec, claim)
-        elif service not in apart:
+        elif service not in nodes_apart:
             _add(spec, claim)
-        elif apart[service]:
-            spec.node_selector[storage.HOSTNAME_LABEL] = apart[service]
+        elif nodes_apart[service]:
+            # The service uses the same path on another node.
+            spec.node_selector[storage.HOSTNAME_LABEL] = nodes_apart[service]
         else:
             continue
-        # As with a named volume, it waits for a lost machine.
+        # Like a pod with a named volume, a tied pod is not evicted from a lost machine, where its data is.
         for key in sorted(set(_LOST) - {each.key for each in spec.tolerations}):
             spec.tolerations.add(key=key, operator="Exists", effect="NoExecute")
 
@@ -95,6 +103,8 @@ def warning(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> str:
 
 
 def _untied(obj: ApiObject, keys: ReadWriteSet) -> set[str]:
+    """Return the host paths in which a workload with one pod keeps data, although nothing keeps that pod on
+    one machine."""
     pod = obj if isinstance(obj, Pod) else template_of(obj)
     if pod is None or not pod.spec.volumes or isinstance(obj, DaemonSet) or controller_of(obj) is not None:
         return set()

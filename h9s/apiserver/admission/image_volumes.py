@@ -14,6 +14,7 @@ _OWNERS = {
     kind.kind: kind for kind in map(kind_of, (apps_pb2.ReplicaSet, apps_pb2.Deployment, batch_pb2.Job))
 }
 _CLAIM = kind_of(volumes_pb2.PersistentVolumeClaim)
+#: The taints of a node whose machine is lost.
 _LOST = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 
 
@@ -23,6 +24,7 @@ def add_claim(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
     labels, spec = pod.metadata.labels, pod.spec
     if stack_labels.STACK_LABEL not in labels or stack_labels.SERVICE_LABEL not in labels:
         return
+    # A Deployment owns its pods through a ReplicaSet, so the workload may be two steps away.
     workload = _owner(_owner(pod, keys), keys)
     if not (claim := workload.metadata.annotations.get(IMAGE_VOLUMES)):
         return
@@ -30,7 +32,8 @@ def add_claim(pod: core_pb2.Pod, keys: ReadWriteSet) -> None:
     if volume_of_claim(spec, claim) or not keys.exists(_CLAIM, pod.metadata.namespace, claim):
         return
     spec.volumes.add(name="h9s-image-volumes").persistent_volume_claim.claim_name = claim
-    # As with a named volume: it starts when the pod before it has ended, and waits for a lost machine.
+    # Like a pod with a named volume, this pod starts only when the service's previous pod on the node has
+    # ended, and it is not evicted from a lost machine.
     apart = spec.affinity.pod_anti_affinity.required_during_scheduling_ignored_during_execution.add()
     apart.topology_key = storage.HOSTNAME_LABEL
     apart.label_selector.match_labels.update(

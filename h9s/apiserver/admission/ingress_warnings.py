@@ -37,11 +37,14 @@ def ingress_warnings(new: Ingress, old: Ingress | None, keys: ReadWriteSet) -> l
 
 def closed_warning(new: Ingress, old: Ingress | None, keys: ReadWriteSet) -> str:
     """Return why howbe-ingress refuses all requests of `new`, unless `old` had the same reason; or ""."""
-    found = _why_closed(new, keys)
-    return "" if found and old is not None and found == _why_closed(old, keys) else found
+    reason = _why_closed(new, keys)
+    if reason and old is not None and reason == _why_closed(old, keys):
+        return ""
+    return reason
 
 
 def _why_closed(ingress: Ingress, keys: ReadWriteSet) -> str:
+    """Return why howbe-ingress refuses all requests of the Ingress, which is then called closed, or ""."""
     stored = (keys.peek(kind_of(Service), *key) for key in service_keys_of(ingress))
     asked = annotations_of(ingress, map(Service.FromString, filter(None, stored)))
     if not asked.closed_because or class_of(ingress) not in our_classes(*_classes(keys)):
@@ -67,7 +70,7 @@ def service_warning(new: Service, old: Service | None, keys: ReadWriteSet) -> st
 
 
 def _classes(keys: ReadWriteSet) -> tuple[list[IngressClass], set[str]]:
-    """Return the IngressClasses, and the names that machines serve without one."""
+    """Return the IngressClasses, and the class names that machines serve without an IngressClass."""
     classes = [IngressClass.FromString(value) for _, value in keys.scan_unguarded(kind_of(IngressClass), "")]
     mention = NODE_CLASSES_PREFIX.encode()
     nodes = (

@@ -8,8 +8,8 @@ from h9s.errors import InvalidError
 
 
 class KindSteps:
-    """The steps for built-in kinds, whose messages do what a schema does. `CustomResources` has the steps for
-    custom kinds."""
+    """The steps for built-in kinds. Most do nothing, because a protobuf message needs no schema and has only
+    one version. `CustomResources` overrides them for custom kinds."""
 
     def require_status(self, kind: Kind) -> None:
         """Raise InvalidError if no object of the kind can have a status."""

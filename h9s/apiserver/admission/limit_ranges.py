@@ -116,6 +116,8 @@ def _below_minimum(
 def _above_maximum(
     of: str, most: ResourceList, requests: ResourceList, limits: ResourceList
 ) -> Iterable[str]:
+    """Yield a violation for each amount above `most`. A claim has only requests, so its caller passes the
+    same object as `requests` and as `limits`."""
     for name, bound in most.items():
         rule = f"maximum {name} usage per {of} is {quantity.format_amount(name, bound)}"
         if name not in limits:
@@ -132,7 +134,8 @@ def _above_ratio(
 ) -> Iterable[str]:
     for name, text in ratios.items():
         rule = f"maximum ratio of {name} limit to request per {of} is {text}"
-        request, limit = requests.get(name, Fraction(0)), limits.get(name, Fraction(0))
+        request = requests.get(name, Fraction(0))
+        limit = limits.get(name, Fraction(0))
         if not request or not limit:
             yield f"{rule}, but no {'limit' if request else 'request'} is given"
         elif limit / request > quantity.parse(text):

@@ -47,7 +47,8 @@ def restrict_image_reports(caller: Identity, new: ApiObject | None, old: ApiObje
 
 
 def restrict_maintenance(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
-    """Raise ForbiddenError if a node changes more than its own answer. The rest says who reboots."""
+    """Raise ForbiddenError if a node changes more of a Maintenance than its own answer. The other fields say
+    which machine reboots."""
     if not isinstance(new, Maintenance) or not isinstance(old, Maintenance):
         return
     allowed = copy.deepcopy(old.status)
@@ -59,7 +60,7 @@ def restrict_maintenance(caller: Identity, new: ApiObject | None, old: ApiObject
 
 def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
     """Raise ForbiddenError if a node changes more of a snapshot or restore than the result of its work. The
-    rest tells other nodes which volume to write, and which archive to trust."""
+    other fields tell other nodes which volume to write, and which archive to trust."""
     if not isinstance(new, snapshots.SnapshotOrRestore) or not isinstance(old, snapshots.SnapshotOrRestore):
         return
     results, phase = snapshots.node_fields(old), old.status.phase
@@ -71,8 +72,8 @@ def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiO
 
 
 def restrict_volume_record(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
-    """Raise ForbiddenError if a node changes more of a ReplicatedVolume than is its part. The rest says who
-    gets the data, and which copies are formatted or removed."""
+    """Raise ForbiddenError if a node changes more of a ReplicatedVolume than its own part. The other fields
+    say which nodes get the data, and which copies are formatted or removed."""
     if not isinstance(new, ReplicatedVolume) or not isinstance(old, ReplicatedVolume):
         return
     allowed = _with_part_of(caller.name, new.status, old.status)
@@ -87,10 +88,12 @@ def _with_part_of(
     """Return a copy of `old` with those changes of `new` that the node may make."""
     status = copy.deepcopy(old)
     if old.restored:
-        # Any node: it may have got its copy after the backup.
+        # The record has come from a backup, and waits for the nodes to report what their disks have. Any node
+        # may report, because it may have got its copy after the backup.
         if node in new.remembered:
             status.remembered[node].CopyFrom(new.remembered[node])
         return status
+    # A node may remove its own retired copies from the record, or mark them as failed.
     failures = {each.id: each.failure for each in new.retired}
     for each in list(status.retired):
         if each.node_name == node and each not in new.retired:
@@ -98,18 +101,23 @@ def _with_part_of(
             if each.id not in failures:
                 status.retired.remove(each)
             status.epoch = old.epoch + 1
+    # Only a node with a copy may change the remaining fields.
     if all(each.node_name != node for each in old.copies):
         return status
     status.epoch, status.link, status.size_bytes = new.epoch, new.link, new.size_bytes
-    status.formatted, status.forced = old.formatted or new.formatted, old.forced and new.forced
+    # It may set `formatted` but not clear it, and clear `forced` but not set it.
+    status.formatted = old.formatted or new.formatted
+    status.forced = old.forced and new.forced
     status.comparison.CopyFrom(new.comparison)
+    # It may clear the successor, or make the successor the primary. It cannot choose either of them.
     status.successor = old.successor if new.successor else ""
     status.primary = new.primary if new.primary == old.successor else old.primary
+    # It may not change what identifies a copy, nor the key and the report of another node's copy.
     for kept, sent, before in zip(status.copies, new.copies, old.copies, strict=False):
-        others = () if before.node_name == node else ("public_key", "report")
-        if all(
-            getattr(sent, name) == getattr(before, name) for name in ("node_name", "id", "address", *others)
-        ):
+        fixed_fields = ["node_name", "id", "address"]
+        if before.node_name != node:
+            fixed_fields += ["public_key", "report"]
+        if all(getattr(sent, name) == getattr(before, name) for name in fixed_fields):
             kept.CopyFrom(sent)
     return status
 

@@ -1,4 +1,5 @@
-"""Lets only its node say that a pod has ended, where a successor relies on that. Pure."""
+"""Lets only a pod's node report that the pod has ended, if the pod must never run beside its replacement.
+Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +15,8 @@ from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError
 from h9s.pki import ROLE_COMPONENT, ROLE_NODE, Identity
 
-#: Writes to the copy of the cluster on which a plan is made, and stands in for the nodes there.
+#: The caller that writes to the copy of the cluster on which a plan is made. It stands in for the nodes
+#: there.
 PLANNER = Identity("plan", ROLE_COMPONENT)
 
 
@@ -24,10 +26,14 @@ def check_phase(caller: Identity, new: Pod, old: Pod, keys: ReadWriteSet) -> Non
     is_node = caller.role == ROLE_NODE or caller is PLANNER
     if has_ended == pods.is_terminal(new) or (is_node and not has_ended):
         return
-    if not node or not (runs_once(old) or _is_recreated(old, keys)) or not _has_howbelet(node, keys):
+    if not node:
+        return
+    must_not_overlap = runs_once(old) or _is_recreated(old, keys)
+    if not must_not_overlap or not _has_howbelet(node, keys):
         return
     if has_ended:
-        # Also for its node, which may have started with a copy of the pod from before its end.
+        # Not even the pod's node may undo the end. The node may have started with a copy of the pod from
+        # before its end.
         raise RefusedError(f'pod "{name}" has terminated and may have been replaced: its phase is final')
     raise RefusedError(
         f'pod "{name}" must never run twice, so only node {node} can report that it has terminated. Delete '

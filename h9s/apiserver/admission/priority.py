@@ -1,8 +1,9 @@
 """Gives a new pod the priority and the preemption policy of its PriorityClass. Pure.
 
 Kubernetes refuses a pod whose class is missing, or that gives other values than its class. Earlier versions
-of h9s accepted those, and stored workloads must go on making pods. So they get a warning, and no right to
-preempt that a class has not given them. Reads are not guarded: a class's values never change.
+of h9s accepted such pods, and stored workloads must go on making them. So these pods only get a warning, but
+no right to preempt that a class has not given them. Reads are not guarded, because a class's values never
+change.
 """
 
 from __future__ import annotations
@@ -95,32 +96,37 @@ def _values(spec: core_pb2.PodSpec) -> tuple[str, int, str]:
 
 
 def _grant(spec: core_pb2.PodSpec, namespace: str, keys: ReadWriteSet) -> _Granted:
-    name, unmet, named = spec.priority_class_name, {}, None
+    """Return the priority that a new pod with this spec gets in the namespace."""
+    name, unmet, named_class = spec.priority_class_name, {}, None
     if name in SYSTEM_CLASSES and _is_confined(namespace, keys):
         unmet["priorityClassName"] = "a confined namespace cannot use the system's classes"
     elif name in SYSTEM_CLASSES:
-        named = system_class(name)
+        named_class = system_class(name)
     elif name and (stored := keys.peek(_CLASS, "", name)):
-        named = PriorityClass.FromString(stored)
+        named_class = PriorityClass.FromString(stored)
     elif name:
         unmet["priorityClassName"] = f'there is no PriorityClass "{name}": create it before the pods'
-    found = named or _default_class(keys)
-    if name and named is None:
-        # Under another name, the default's rank would escape the quotas of that class.
-        found.value = min(found.value, 0)
-    if spec.priority not in (0, found.value):
-        if named is not None:
-            unmet["priority"] = f'the PriorityClass "{name}" gives {found.value}'
-        elif spec.priority > found.value and _is_confined(namespace, keys):
+    effective_class = named_class or _default_class(keys)
+    if name and named_class is None:
+        # The pod keeps the name of a class that it does not get, so the quotas of the default class do not
+        # count it. It must not get that class's higher priority either.
+        effective_class.value = min(effective_class.value, 0)
+    if spec.priority not in (0, effective_class.value):
+        if named_class is not None:
+            unmet["priority"] = f'the PriorityClass "{name}" gives {effective_class.value}'
+        elif spec.priority > effective_class.value and _is_confined(namespace, keys):
             unmet["priority"] = "in a confined namespace, only a PriorityClass raises the priority"
         else:
             unmet["priority"] = "without a PriorityClass the number ranks the pod, but preempts no other"
             return _Granted(name, spec.priority, NEVER, unmet)
-    policies = found.preemption_policy, spec.preemption_policy
+    policies = effective_class.preemption_policy, spec.preemption_policy
     if policies == (NEVER, PREEMPT_LOWER):
-        unmet["preemptionPolicy"] = f'the PriorityClass "{found.metadata.name}" says {NEVER}'
+        unmet["preemptionPolicy"] = f'the PriorityClass "{effective_class.metadata.name}" says {NEVER}'
     return _Granted(
-        name or found.metadata.name, found.value, NEVER if NEVER in policies else PREEMPT_LOWER, unmet
+        name or effective_class.metadata.name,
+        effective_class.value,
+        NEVER if NEVER in policies else PREEMPT_LOWER,
+        unmet,
     )
 
 

@@ -1,4 +1,8 @@
-"""Keeps published Services answering where and how their owners expect. Pure. Its reads are not guarded."""
+"""Checks changes that would move a Service's external address, or have no effect on it. Pure.
+
+A pool is a range of the ClusterNetwork's `loadBalancerAddresses`. Without an address from a pool, a load
+balancer answers at the nodes' addresses. The reads of this module are not guarded.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +40,8 @@ def require_possible(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) 
 
 
 def warnings(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> Iterator[str]:
-    """Yield warnings that say what the first pool means for each load balancer, and when the annotation has
-    no effect."""
+    """Yield warnings about what happens to the existing load balancers when the cluster gets its first pool,
+    and about a Service on which the annotation `CLIENT_ADDRESS` has no effect."""
     if isinstance(new, Service) and keeps_client_address(new) and not _keeps_addresses(new):
         yield f"{CLIENT_ADDRESS} applies only to node ports, load balancers and externalIPs"
     if not isinstance(new, ClusterNetwork) or not isinstance(old, ClusterNetwork):

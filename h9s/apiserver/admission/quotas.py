@@ -34,13 +34,16 @@ def difference(
 ) -> ResourceList:
     """Return by how much a change raises or lowers what the quota counts. Amounts that do not change are left
     out."""
-    old, new = quotas.charged(quota, before), quotas.charged(quota, after)
+    old = quotas.charged(quota, before)
+    new = quotas.charged(quota, after)
     changes = {name: new.get(name, _NOTHING) - old.get(name, _NOTHING) for name in old | new}
     return {name: amount for name, amount in changes.items() if amount}
 
 
 def may_add(before: ApiObject, after: ApiObject | None) -> bool:
     """Return whether an object may use more of some quota after an update."""
+    # The claim of a host folder uses no storage. It begins to when the folder is adopted, even if its spec
+    # stays the same.
     if quotas.is_free(before):
         return True
     return isinstance(after, _GROWING) and after.spec != before.spec  # type: ignore[union-attr]

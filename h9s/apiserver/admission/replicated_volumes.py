@@ -1,4 +1,8 @@
-"""Keeps old manifests and careless deletions from costing a replicated volume its data. Pure."""
+"""Keeps old manifests and careless deletions from costing a replicated volume its data. Pure.
+
+A record is the ReplicatedVolume object of a volume. Releasing it (`spec.released`) removes the volume's
+copies.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,9 @@ from h9s.api.volumes.last_copies import ALLOW_LAST_COPY, can_do_without, claims_
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError
 
-_NODE, _RECORD, _VOLUME = kind_of(Node), kind_of(ReplicatedVolume), kind_of(PersistentVolume)
+_NODE = kind_of(Node)
+_RECORD = kind_of(ReplicatedVolume)
+_VOLUME = kind_of(PersistentVolume)
 
 
 def check_spec(new: ReplicatedVolume, old: ApiObject | None, keys: ReadWriteSet, index: int) -> None:
@@ -33,11 +39,12 @@ def check_spec(new: ReplicatedVolume, old: ApiObject | None, keys: ReadWriteSet,
 
 
 def check_status(new: ReplicatedVolume, old: ReplicatedVolume) -> None:
-    """Raise RefusedError if the status is an earlier one."""
+    """Raise RefusedError if the new status is older than the stored one, judged by their epochs."""
     if old.spec.released and not (new.status.copies or new.status.retired):
         # The record names no copy any more, and is about to be deleted.
         return
-    least = old.status.epoch + (old.status.restored and not new.status.restored)
+    ends_restore = old.status.restored and not new.status.restored
+    least = old.status.epoch + 1 if ends_restore else old.status.epoch
     if new.status.epoch < least:
         raise _refused(new, f"cannot go back to an earlier status: status.epoch must be at least {least}")
 
@@ -60,7 +67,8 @@ def _require_dispensable(name: str, keys: ReadWriteSet, index: int) -> None:
     last = []
     stored = (ReplicatedVolume.FromString(value) for _, value in keys.scan_unguarded(_RECORD, ""))
     for record in kept_on(stored, name):
-        # Guards: the peer may become stale, or be deleted, at the same time.
+        # These reads add guards, because the other copy may become stale, or its node be deleted, at the same
+        # time.
         keys.read_object(_RECORD, "", record.metadata.name, index)
         nodes = (keys.read_object(_NODE, "", each.node_name, index).value for each in record.status.copies)
         if not can_do_without(record, name, ready_names(map(Node.FromString, filter(None, nodes)))):

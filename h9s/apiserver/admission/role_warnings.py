@@ -19,7 +19,7 @@ from h9s.errors import FieldError
 from h9s.syntax.suggestions import suggestion
 
 _PLURALS = {kind.kind: kind.plural for kind in KINDS}
-#: With their groups, also those of old versions.
+#: The known resources, as pairs of group and plural. That includes the groups of old API versions.
 _RESOURCES = {
     *((kind.group, kind.plural) for kind in KINDS),
     *((kind.group, kind.plural) for kind in ABSENT_KINDS),
@@ -29,7 +29,8 @@ _RESOURCES = {
 }
 _GROUPS = {group for group, _ in _RESOURCES}
 _URL_VERBS = (*VERBS, "head", "options", "post", "put")
-#: The groups whose resources are not all stored kinds.
+#: The groups that have other resources beside stored kinds, so that an unknown resource need not be a
+#: mistake.
 _OPEN_GROUPS = (
     "*",
     "h9s.io",
@@ -90,7 +91,8 @@ def _of_rule(rule: rbac_pb2.PolicyRule, path: str) -> Iterator[FieldError]:
     verbs = _URL_VERBS if rule.non_resource_urls else VERBS
     unknown = [(index, verb[:_MAX_NAME_LENGTH]) for index, verb in enumerate(rule.verbs) if verb not in verbs]
     if is_open and unknown:
-        # Extensions may ask for verbs of their own. So only the first counts, and only as a near miss.
+        # Extensions may have verbs of their own. So only the first unknown verb is reported, and only if it
+        # resembles a known one.
         unknown = [unknown[0]]
     for index, verb in unknown:
         hint = suggestion(verb, verbs) if verb else ""

@@ -32,7 +32,8 @@ def set_account(pod: core_pb2.Pod, account: config_pb2.ServiceAccount | None) ->
 
 
 def mount_token(pod: core_pb2.Pod, account: config_pb2.ServiceAccount | None) -> None:
-    """Add the volume with the account's token, in place, unless the pod, or else the account, refuses it."""
+    """Add the volume with the account's token, in place, unless automountServiceAccountToken is false. The
+    pod's setting takes precedence over the account's."""
     for chooser in (pod.spec, account):
         if chooser is not None and chooser.HasField("automount_service_account_token"):
             if not chooser.automount_service_account_token:

@@ -1,4 +1,4 @@
-"""Warns whoever gives more replicas to a stack's service that has its data to itself, as a database has.
+"""Warns whoever scales up a stack's service that must be the only writer of its data, such as a database.
 
 Every way to scale ends in a write of the Deployment or of its autoscaler, so all clients get the warning.
 """
@@ -15,7 +15,8 @@ from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
 from h9s.api.workloads.single_pods import has_writer_label
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 
-_CLAIM, _DEPLOYMENT = kind_of(PersistentVolumeClaim), kind_of(Deployment)
+_CLAIM = kind_of(PersistentVolumeClaim)
+_DEPLOYMENT = kind_of(Deployment)
 _MEANT_FOR_ONE = (
     "writes to a volume and is meant to have one pod. Further pods stay Pending, unless the volume is a "
     "network share, which they would all write to"
@@ -74,8 +75,8 @@ def _keeps_data(new: Deployment, old: Deployment) -> bool:
 
 
 def _place(volume: Volume) -> bytes | None:
-    """Return the serialized source of a volume that keeps data, or None. The names of a stack's volumes are
-    positions, so only their sources can be compared."""
+    """Return the serialized source of a volume that keeps data, or None. A stack's volumes are named by their
+    positions, which can change, so only their sources can be compared."""
     for source in (volume.persistent_volume_claim, volume.host_path, volume.csi):
         if source.ByteSize():
             return source.SerializeToString(deterministic=True)

@@ -1,8 +1,9 @@
-"""Fills Secrets of the type kubernetes.io/service-account-token.
+"""Fills Secrets of the type kubernetes.io/service-account-token with a token.
 
-In Kubernetes a controller does that. Here control loops see no Secret's content, so it is part of the write.
-It comes after all operations of the commit: the account may follow its Secret, and webhooks get the same
-object in every build, although no two signatures are the same.
+In Kubernetes a controller does that. Here controllers cannot see the content of Secrets, so the token is
+added as part of the write. That happens after all operations of the commit, for two reasons. The
+ServiceAccount may come after its Secret. And webhooks must see the same object each time that the transaction
+is built, but no two signatures are the same.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ _SECRET = kind_of(Secret)
 _TOKEN_KEY = "token"
 #: To apply the same manifest again is not enough: kubectl sends no write if nothing differs.
 _CREATE_AGAIN = "delete the Secret and create it again"
-_CREATE, _UPDATE = api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE
+_CREATE = api_pb2.Operation.CREATE
+_UPDATE = api_pb2.Operation.UPDATE
 
 
 def fill_token_secrets(draft: Draft, operations: Sequence[api_pb2.Operation]) -> Iterator[None]:
@@ -70,11 +72,13 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
         return f"no token is filled in: create the service account {name!r} first, then {_CREATE_AGAIN}"
     if old is not None and old.immutable:
         return "no token is filled in: the Secret is immutable; delete it and create it again"
-    # The answer to a write shows the object. In Kubernetes, the token has to be read afterwards.
+    # The answer to a write shows the object, so a caller who may not read the Secret would learn the token.
+    # In Kubernetes, the token has to be read afterwards.
     reading = Attributes.of_kind("get", _SECRET, metadata.namespace, metadata.name)
     if not context.authorizer.allows(context.caller, reading):
         return "no token is filled in: that needs the permission to get the Secret"
-    # One Secret has one valid token: a second one would leave the first nowhere to be seen.
+    # An update without a token gets the stored one back. A new token would leave the old one valid, but
+    # stored nowhere.
     kept = b""
     if filled is not None and filled.metadata.annotations[ACCOUNT_UID_ANNOTATION] == account.metadata.uid:
         kept = _token_of(filled)
@@ -99,8 +103,8 @@ def _is_filled(secret: Secret) -> bool:
 
 
 def _keep_account(secret: Secret, filled: Secret, index: int) -> None:
-    """Let an update name the account whose token the Secret has, in place. Raises InvalidError if it names
-    another one: readers would take the token for that one's."""
+    """Keep the annotations that name the account of a filled Secret, in place. Raises InvalidError if the
+    update names another account, because readers would take the old token for that account's."""
     annotations, before = secret.metadata.annotations, filled.metadata.annotations
     name = before[ACCOUNT_NAME_ANNOTATION]
     if annotations[ACCOUNT_NAME_ANNOTATION] != name:
@@ -117,8 +121,9 @@ def _invalid(secret: Secret, index: int, problem: FieldError) -> InvalidError:
 
 
 def _belong_to(secret: Secret, account: ApiObject) -> None:
-    """Let the garbage collector delete the Secret with the account, in place. A Secret with another owner
-    stays as it is, because it would outlive that owner otherwise."""
+    """Make the account the owner of the Secret, in place, so that the garbage collector deletes them
+    together. A Secret with another owner keeps its owners, because a second owner would keep it alive after
+    the first is gone."""
     metadata = secret.metadata
     owners = metadata.owner_references
     if [owner.uid for owner in owners] in ([], [metadata.annotations.get(ACCOUNT_UID_ANNOTATION)]):

@@ -40,8 +40,8 @@ def require_possible(
 
 
 def _shared_machines(nodes: Iterable[core_pb2.Node]) -> list[str]:
-    """Return a problem for each machine that has several nodes. Two howbelets cannot both have WireGuard's
-    port. A cluster of one machine needs no tunnel."""
+    """Return a problem for each machine that has several nodes, because two howbelets cannot both listen on
+    WireGuard's port. That is no problem in a cluster of one machine, which needs no tunnel."""
     machines = defaultdict(list)
     for node in nodes:
         address = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")

@@ -1,7 +1,7 @@
-"""What the audit log says: one JSON object for each line.
+"""The content of the audit log: one JSON object for each line.
 
-A line names who did what to which object, never the content of one. Of error messages it has only those of
-refusals, because others may quote values.
+A line says who did what to which object, but never has the content of an object. An error's message is logged
+only if the call was forbidden or not authenticated, because other messages may quote values.
 """
 
 from __future__ import annotations
@@ -37,7 +37,8 @@ from h9s.pki import Identity
 _MAX_LENGTH = 512
 _MAX_ANNOTATIONS = 32
 _MAX_NOTE_LENGTH = 2048
-#: The most operations that are logged for a commit that has failed, and so may have any number of operations.
+#: How many operations are logged for a commit whose outcome is unknown. Such a commit may not have been
+#: checked yet, so it can have any number of operations.
 _MAX_OPEN_OPERATIONS = 1000
 _MAX_CACHED = 1024
 _CALLER_FIELDS = ("user", "role", "groups", "impersonator", "gateway", "source", "userAgent")
@@ -137,9 +138,11 @@ class AuditLog:
         if isinstance(result, H9sError):
             head, results = self._head(caller, result), None
             # After a timeout or the loss of the leadership, all may have been carried out.
-            is_open = result.operation is None and result.retriable
+            is_outcome_unknown = result.operation is None and result.retriable
             first = result.operation or 0
-            indexes = range(len(operations))[first : first + (_MAX_OPEN_OPERATIONS if is_open else 1)]
+            indexes = range(len(operations))[
+                first : first + (_MAX_OPEN_OPERATIONS if is_outcome_unknown else 1)
+            ]
         else:
             head, results = b'%b,"revision":%d' % (self._head(caller, None), result.revision), result.results
             head += b',"replayed":true' if result.replayed else b""
@@ -149,6 +152,8 @@ class AuditLog:
         shared = _notes(annotations) if annotations else b""
         for index in indexes:
             operation = operations[index]
+            # A successful CHECK changes nothing. It is logged only for a Secret, because its answer shows the
+            # object.
             if results is None or operation.verb != _CHECK or operation.key.kind == _SECRET.kind:
                 own = of_operations and of_operations.get(index)
                 notes = _notes({**own, **(annotations or {})}) if own else shared
@@ -159,7 +164,8 @@ class AuditLog:
         repeat are encoded once."""
         second, fraction = divmod(self._clock.wall(), 1)
         if caller is not self._last_caller:
-            self._last_caller, self._who = caller, b"" if caller is None else _who(caller)
+            self._who = b"" if caller is None else _who(caller)
+            self._last_caller = caller
         outcome: bytes = b',"outcome":"OK"'
         if error is not None:
             is_refusal = isinstance(error, ForbiddenError | UnauthenticatedError)
@@ -167,13 +173,16 @@ class AuditLog:
         return b'{"time":"%b.%03dZ"%b%b' % (_time_of(second), fraction * 1000, self._who, outcome)
 
     def _tail(self, operation: api_pb2.Operation, stored: tuple[str, bytes, int, int] | None) -> bytes:
-        """Return the end of a line: what the operation does to which object, if it makes sense."""
+        """Return the end of a line: what the operation does to which object. That is left out if the
+        operation names no valid kind. `stored` is the operation's `OperationResult`, or None if the commit
+        has failed."""
         try:
             kind, namespace, name = operand_of(operation)
         except InvalidError:
             return b"}\n"
         if kind.is_custom:
             kind = self._definitions.custom_kinds().by_name(kind.group, kind.kind) or kind
+        # A generated name is known only from the result.
         if not name and stored is not None and stored[1]:
             name = from_any(PbAny(type_url=stored[0], value=stored[1])).metadata.name
         key = (operation.verb, operation.patch, operation.subresource, kind.resource, namespace)
@@ -184,7 +193,7 @@ class AuditLog:
             if len(self._actions) >= _MAX_CACHED:
                 self._actions.clear()
             if stored is not None:
-                # The texts of a failed operation may have any length.
+                # A failed operation is not cached, because its texts may have any length.
                 self._actions[key] = action
         return b'%b,"name":%b}\n' % (action, orjson.dumps(name[:_MAX_LENGTH]))
 

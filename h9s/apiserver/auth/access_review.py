@@ -1,6 +1,7 @@
-"""What a fixed role may do, in the terms of Kubernetes' REST API. Pure.
+"""Answers access reviews for the fixed roles, which are all roles but that of users. Pure.
 
-It has no rules of its own: it asks `authorization` about the calls that a request would become.
+A review asks in the terms of Kubernetes' REST API. This module has no rules of its own: it asks
+`authorization` about the gRPC calls that such a request would become.
 """
 
 from __future__ import annotations
@@ -45,13 +46,12 @@ def denial_of(caller: Identity, access: Attributes, view: View, definitions: Def
     stands for."""
     if caller.role == ROLE_ADMIN and access.group != OWN_GROUP:
         return ""
-    # The group "*" does not stand for h9s' own kinds.
-    kinds: list[Kind] = [
-        kind
-        for (group, plural), kind in _KINDS.items()
-        if (access.group == group or (access.group == ANY and group != OWN_GROUP))
-        and access.resource in (plural, ANY)
-    ]
+    kinds: list[Kind] = []
+    for (group, plural), kind in _KINDS.items():
+        # The group "*" does not stand for h9s' own kinds.
+        is_in_group = access.group == group or (access.group == ANY and group != OWN_GROUP)
+        if is_in_group and access.resource in (plural, ANY):
+            kinds.append(kind)
     if custom := definitions.custom_kinds(view).by_plural(access.group, access.resource):
         kinds.append(custom)
     try:
@@ -60,8 +60,9 @@ def denial_of(caller: Identity, access: Attributes, view: View, definitions: Def
         elif not kinds or access.verb not in (*_VERBS, ANY):
             authorization.authorize_unknown(caller, access.verb, access.resource or access.path)
         else:
+            verbs = _VERBS if access.verb == ANY else (access.verb,)
             for kind in kinds:
-                for verb in _VERBS if access.verb == ANY else (access.verb,):
+                for verb in verbs:
                     _authorize(caller, verb, kind, access, view)
     except ForbiddenError as error:
         return error.message
@@ -72,7 +73,8 @@ def rules_of(caller: Identity, namespace: str, view: View) -> list[PolicyRule]:
     """Return what the caller may do with all objects of each built-in kind."""
     rules = []
     for kind in KINDS:
-        for subresource in ("", "status") if kind.has_status else ("",):
+        subresources = ("", "status") if kind.has_status else ("",)
+        for subresource in subresources:
             access = Attributes.of_kind(ANY, kind, namespace, "", subresource)
             verbs = ("get", "update", "patch") if subresource else _VERBS
             if allowed := [verb for verb in verbs if _is_allowed(caller, verb, kind, access, view)]:
@@ -106,7 +108,8 @@ def _authorize(caller: Identity, verb: str, kind: Kind, access: Attributes, view
             _SUBRESOURCE_WRITES.get(access.subresource, _Op.UPDATE) if access.subresource else _WRITES[verb]
         )
         authorization.authorize_any_operation(caller, kind)
-        # Only for nodes does the object matter. They never get here with a Secret, which is encrypted.
+        # Only the rights of nodes depend on the stored object. It is never a Secret, which would have to be
+        # decrypted, because the check above has refused those to nodes.
         current = _current(kind, access, view) if caller.role == ROLE_NODE else None
         authorization.authorize_write(caller, operation, kind, access.name or ANY, current)
 

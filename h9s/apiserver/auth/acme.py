@@ -18,8 +18,9 @@ _ANNOTATIONS = (acme.ISSUED_ANNOTATION, acme.HOSTS_ANNOTATION)
 
 
 def is_secret_of_node(caller: Identity, operation: api_pb2.Operation, kind: Kind) -> bool:
-    """Return whether a node sends a Secret that claims to be an account or an issued certificate. Then
-    `authorize_secret` decides; its other Secrets are refused before anything is read."""
+    """Return whether a node writes a Secret that claims to be an ACME account or an issued certificate.
+    `authorize_secret` decides about such a write. A node's writes of other Secrets are refused before
+    anything is read."""
     if caller.role != ROLE_NODE or kind is not _SECRET or operation.verb not in _VERBS:
         return False
     sent = config_pb2.Secret.FromString(operation.object.value)
@@ -38,10 +39,10 @@ def require_acme(caller: Identity, view: View) -> None:
 def authorize_secret(
     caller: Identity, operation: api_pb2.Operation, old: ApiObject | None, view: View
 ) -> None:
-    """Raise ForbiddenError unless the Secret is an ACME account, or a certificate that h9s may get and has
-    made, before the write as after it."""
+    """Raise ForbiddenError unless the Secret is an ACME account, or a certificate that Ingresses want h9s to
+    get. A certificate may replace only another one that h9s has got."""
     require_acme(caller, view)
-    # As it was sent: webhooks and policies may add what the node may not.
+    # Judge the Secret as the node has sent it, because webhooks and policies may add what the node may not.
     new = config_pb2.Secret.FromString(operation.object.value)
     metadata = new.metadata
     before = old if isinstance(old, config_pb2.Secret) else config_pb2.Secret()
@@ -74,8 +75,8 @@ def _rest_of(secret: config_pb2.Secret) -> tuple[object, ...]:
 
 
 def _is_wanted(namespace: str, name: str, view: View) -> bool:
-    """Return whether Ingresses of the namespace have their certificate in this Secret, and all leave it to
-    h9s."""
+    """Return whether some Ingresses of the namespace have their certificate in this Secret, and all of them
+    want h9s to get that certificate."""
     mention = name.encode()
     ingresses = (
         networking_pb2.Ingress.FromString(found.value)

@@ -10,8 +10,11 @@ from h9s.store.protocol import View
 
 
 def is_acme_on(view: View) -> bool:
-    """Return whether nodes may get certificates. A cluster that got certificates before the label existed has
-    the Lease, which no node can create while ACME is off."""
+    """Return whether nodes may get certificates. A label on ACME's Namespace says so.
+
+    A cluster that got certificates before that label existed is recognized by the Lease for ACME orders. No
+    node can create that Lease while ACME is off.
+    """
     found = view.get(object_key(kind_of(core_pb2.Namespace), "", acme.NAMESPACE))
     labels = core_pb2.Namespace.FromString(found.value if found else b"").metadata.labels
     lease = view.get(object_key(kind_of(coordination_pb2.Lease), acme.NAMESPACE, acme.ORDER_LEASE))

@@ -1,5 +1,12 @@
-"""Who makes a call: the owner of the client certificate that TLS has verified, or the user of its
-Delegation or ID token."""
+"""Finds out who makes a call.
+
+The caller is the owner of the client certificate that TLS has verified, with these exceptions:
+
+- A gateway calls for a user, whom it names in a Delegation in the call's metadata.
+- A certificate with the name `BEARER_NAME` has no rights. The caller is then the user of the token that comes
+  with the call.
+- A Delegation can ask to impersonate another user.
+"""
 
 from __future__ import annotations
 
@@ -129,8 +136,8 @@ class Authenticator:
         return caller
 
     def origin(self, context: _Context) -> Identity | None:
-        """Return the gateway, and the client behind it without a name, for a call that `authenticate` has
-        refused. Return None if the call does not come through a gateway."""
+        """Return where a call came from that `authenticate` has refused: an identity without a name, which
+        has the gateway and the client's address. Return None if the call does not come through a gateway."""
         try:
             gateway = self.holders.identify(context)
             delegation = _delegation_of(context.invocation_metadata() or ())
@@ -270,6 +277,7 @@ def _delegation_of(metadata: Iterable[Any]) -> Delegation | None:
     keys = tuple(key for key, _ in found)
     try:
         if keys.count(DELEGATION_KEY) == 1:
+            # The entries are sorted, and DELEGATION_KEY comes before the other keys.
             return Delegation.FromString(found[0][1])
         if (user := named_user(found)) is not None:
             return user

@@ -1,26 +1,44 @@
-"""The rights of the fixed roles. Pure; each function raises ForbiddenError or returns. Users have none of
-them: `authorizer` decides about those.
+"""The rights of the fixed roles. Pure. Each function named `authorize…` raises ForbiddenError or returns.
 
-- admin: everything, but only the apiserver writes Allocations.
-- component (scheduler, controllers, other clients of the control plane): everything but join tokens, and
-  writing the ClusterNetwork, the ClusterSettings, Maintenances, Syncs, or the requests and Leases of
-  upgrades; a list or watch of all kinds leaves out Secrets. Users, backups, and what intercepts requests
-  (webhooks, ...), it may only delete or release. h9s's own components have only the permissions that they
-  need (`component_permissions`), and write no roles either. The notifier has the fewest (`notifier_role`).
-- node (a howbelet, and what serves beside it: howbe-proxy, howbe-ingress): reads everything but join
-  tokens, and of ConfigMaps and Secrets only those, by name, that a pod bound to it refers to, Secrets that
-  an Ingress refers to, and requests to upgrade machines; writes its own Node, Events, and
-  the status of pods bound to it, which it may also delete; volumes of its own that are being deleted; and
-  the status of Ingresses, and its own entry in that of LoadedImages. Of Leases, only those of virtual
-  addresses, upgrades and ACME: who holds others runs the scheduler and the controllers. It reads no users or
-  custom objects. It writes the status of a ClaimSnapshot or ClaimRestore while it has to act on it, and its
-  part in that of a ReplicatedVolume (`admission.node_restriction`). `acme` says which Secrets it writes,
-  `node_leases` what it writes into Leases. While ACME is on, it reads the credentials for the DNS provider.
-  It writes the status of its StandbyImageSet; `image_pins` says what it writes into ImagePins, and which
-  pull secrets it reads for pods that it would take over. In a Maintenance, it writes its own answer.
-- replica: reads, but no join tokens, ConfigMaps, Secrets, users or custom objects.
-- gateway: by itself, it only reads CustomResourceDefinitions and APIServices. What it asks for a user is
-  authorized as that user's call.
+A fixed role is any role in a certificate but that of users. Users have none of these rights: `authorizer`
+decides about them by their roles and bindings.
+
+An admin may do everything, except that only the apiserver writes Allocations.
+
+A component (the scheduler, the controllers, other clients of the control plane) may do everything, with these
+exceptions:
+
+- It has no access to join tokens, and a list or watch of all kinds leaves out Secrets.
+- It does not write the ClusterNetwork, the ClusterSettings, Maintenances, Syncs, or the requests and Leases
+  of upgrades.
+- It may only delete Users, backups, and what intercepts requests (such as webhooks), or release them from
+  their owners.
+- h9s's own components have only the permissions that they need (`component_permissions`), and write no roles
+  either. The notifier has the fewest (`notifier_role`).
+
+A node (a howbelet, and the howbe-proxy and howbe-ingress beside it) reads everything but join tokens, Users
+and custom objects. It reads ConfigMaps and Secrets only by name, and only these:
+
+- those that a pod bound to it refers to, and Secrets that an Ingress refers to;
+- requests to upgrade machines;
+- ACME accounts, and the credentials for the DNS provider while ACME is on;
+- the pull secrets of pods that it would take over (`image_pins`).
+
+A node writes:
+
+- its own Node, Events, and the status of pods bound to it, which it may also delete;
+- volumes of its own that are being deleted;
+- the status of Ingresses and of its StandbyImageSet, and that of a ClaimSnapshot or ClaimRestore while it has
+  to act on it;
+- its own part of the status of a LoadedImage, ReplicatedVolume or Maintenance (`admission.node_restriction`);
+- the Leases of virtual addresses, upgrades, ACME and its disk (`node_leases`), but no others, because their
+  holders run the scheduler and the controllers;
+- the Secrets that `acme` allows, and the entries of ImagePins that `image_pins` allows.
+
+A replica reads everything but join tokens, ConfigMaps, Secrets, Users and custom objects.
+
+A gateway by itself only reads CustomResourceDefinitions and APIServices. A call that it makes for a user is
+authorized as that user's call.
 """
 
 from __future__ import annotations
@@ -83,7 +101,8 @@ _LEASE_KIND = kind_of(coordination_pb2.Lease)
 _NODE_LEASES = (UPGRADE, acme.ORDER_LEASE, acme.CHALLENGE_LEASE)
 _UNRESTRICTED = frozenset({ROLE_ADMIN, SYSTEM.role})
 _WRITERS = frozenset({*_UNRESTRICTED, ROLE_COMPONENT})
-#: A user gets to these methods only with the permission that `methods` names.
+#: The roles that may call the methods for administrators. Users are among them because they reach such a
+#: method only with the permission that `methods.METHODS` names for it.
 _ADMINISTRATORS = frozenset({*_UNRESTRICTED, ROLE_USER})
 _USER_KIND = kind_of(access_pb2.User)
 _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
@@ -96,7 +115,7 @@ _ADMINISTERED_KINDS = (
     _MAINTENANCE_KIND,
     kind_of(sync_pb2.Sync),
 )
-#: Who writes them decides where the cluster's keys go, and which data is replaced.
+#: Whoever writes these kinds decides where the cluster's keys go, and which data is replaced.
 _BACKUP_KINDS = (
     kind_of(cluster_backups_pb2.BackupTarget),
     kind_of(cluster_backups_pb2.ClusterBackup),
@@ -225,8 +244,8 @@ def needs_reference(caller: Identity, kind: Kind | None) -> bool:
 
 
 def authorize_history(caller: Identity, kind: Kind | None, *, asked: bool) -> None:
-    """Check a read of old versions, if the caller has `asked` for them. A reference of a current pod does not
-    cover them."""
+    """Check a read of old versions, if the caller has `asked` for them. That a pod refers to an object now
+    gives its node no right to the object's old versions."""
     if asked and needs_reference(caller, kind):
         assert kind is not None
         raise forbidden(caller, f"read old versions of {kind.plural}")
@@ -247,12 +266,7 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
                 names = secrets if kind is _SECRET_KIND else config_maps
                 if pod.spec.node_name == caller.name and name in names:
                     return
-        if kind is _SECRET_KIND and (
-            acme.is_account(namespace, name)
-            or ((namespace, name) == (acme.NAMESPACE, acme.DNS_SECRET) and is_acme_on(view))
-            or _is_for_an_ingress(namespace, name, view)
-            or is_needed_to_stand_by(caller.name, namespace, name, view)
-        ):
+        if kind is _SECRET_KIND and _node_needs_secret(caller.name, namespace, name, view):
             return
     raise forbidden(caller, f"read {kind.singular} {name!r}: no pod that is bound to it refers to that")
 
@@ -397,6 +411,17 @@ def _node_may_write(
     return (
         kind in (_INGRESS_KIND, _IMAGE_KIND, _RECORD_KIND, _MAINTENANCE_KIND)
         and verb == api_pb2.Operation.UPDATE_STATUS
+    )
+
+
+def _node_needs_secret(node_name: str, namespace: str, name: str, view: View) -> bool:
+    """Return whether a node may read the Secret although none of its pods refers to it."""
+    if acme.is_account(namespace, name):
+        return True
+    if (namespace, name) == (acme.NAMESPACE, acme.DNS_SECRET) and is_acme_on(view):
+        return True
+    return _is_for_an_ingress(namespace, name, view) or is_needed_to_stand_by(
+        node_name, namespace, name, view
     )
 
 

@@ -1,7 +1,8 @@
 """Decides what a caller may do: a user by its roles and bindings, everybody else by `authorization`.
 
-Methods named `authorize…` raise ForbiddenError or return. They decide on what this replica has applied; see
-`confirmed`. For a user, all may raise UnavailableError for a moment (`RoleIndex.grants`).
+Methods named `authorize…` raise ForbiddenError or return. They decide by the state that this replica has
+applied, which may be old, so `confirmed` repeats a refusal behind a read barrier. For a user, all of them may
+raise UnavailableError for a moment, while `RoleIndex` reads many new roles.
 """
 
 from __future__ import annotations
@@ -142,8 +143,9 @@ class Authorizer:
         return self._store.revision if namespace is None else namespace.create_revision - 1
 
     async def confirmed(self, caller: Identity, decide: Callable[[], T], *, timeout: float) -> T:
-        """Return the result of `decide`. If it refuses a user, or does not know a kind, this replica may only
-        be behind: then it is asked again behind a read barrier. Raises UnavailableError without a leader."""
+        """Return the result of `decide`. If that refuses a user or does not know a kind, this replica may
+        only be behind, so `decide` is called once more after a read barrier. Raises UnavailableError without
+        a leader."""
         try:
             return decide()
         except ForbiddenError:
@@ -227,11 +229,9 @@ class Authorizer:
         if caller.role != ROLE_USER:
             authorization.authorize_read(caller, kind)
             return
-        if caller.request is not None and (caller.request.api_group, caller.request.resource) == (
-            kind.group,
-            kind.plural,
-        ):
-            self._require(caller, Attributes.of_request(caller.request))
+        request = caller.request
+        if request is not None and (request.api_group, request.resource) == (kind.group, kind.plural):
+            self._require(caller, Attributes.of_request(request))
             return
         get = Attributes.of_kind("get", kind, namespace, name)
         if not any(self.allows(caller, get._replace(verb=verb)) for verb in _CONVERTING_VERBS):
@@ -258,7 +258,8 @@ class Authorizer:
                 authorization.authorize_any_operation(caller, kind)
             return
         if kind.is_custom and kind.definition is None:
-            # The client has chosen its plural.
+            # The plural of this kind comes from the client, so it cannot be trusted. Roles are matched
+            # against the plural in the definition.
             kind = self.definitions.kind(kind.group, kind.kind)
         try:
             self._authorize_user_operation(caller, operation, kind, namespace, name)
@@ -272,8 +273,9 @@ class Authorizer:
         self, user: Identity, operation: api_pb2.Operation, kind: Kind, namespace: str, name: str
     ) -> None:
         wanted = operation_attributes(operation, kind, namespace, name)
-        if wanted.verb == "create" and not wanted.subresource and not (user.request and user.request.name):
-            # As in a POST, whose path has no name: resourceNames do not allow to create.
+        has_name_in_path = user.request and user.request.name
+        if wanted.verb == "create" and not wanted.subresource and not has_name_in_path:
+            # The path of a POST has no name, so a rule with resourceNames does not allow it.
             wanted = wanted._replace(name="")
         self.authorize(user, wanted)
         if operation.with_metadata and user.request is None:
@@ -308,12 +310,15 @@ class Authorizer:
     ) -> None:
         """Check what an operation does to an object.
 
-        `new` is None if the operation has only a key, and `old` if there is no such object. `read` finds the
-        role of a binding, by default among the stored ones.
+        `new` is None if the operation has only a key, and `old` if there is no such object. If a precondition
+        of an update has failed, the stored object is passed as both, so that only the caller's right to write
+        it is checked. `read` finds the role of a binding, by default among the stored ones.
 
         Raises InvalidError if the update of a subresource changes more than that.
         """
-        name = operation.key.name if new is None else new.metadata.name or new.metadata.generate_name
+        name = operation.key.name
+        if new is not None:
+            name = new.metadata.name or new.metadata.generate_name
         read = read or self._read
         # Two writes of nodes have rules of their own, which take the place of those of the role.
         if acme.is_secret_of_node(caller, operation, kind):
@@ -323,8 +328,8 @@ class Authorizer:
             and isinstance(new, ImagePin)
             and operation.verb in (_Op.CREATE, _Op.UPDATE)
         ):
-            # They are one object if a precondition has failed. The pod is read without a guard, since its
-            # status changes all the time.
+            # `new` is `old` if a precondition has failed, which is then the error to report. The pod is read
+            # without a guard, since its status changes all the time.
             if new is not old:
                 restrict_pin(caller, new, old, read=self._read)
         elif caller.role == ROLE_USER:
@@ -351,7 +356,7 @@ class Authorizer:
         restrict_snapshot_reports(node, new, old)
         restrict_volume_record(node, new, old)
         restrict_maintenance(node, new, old)
-        # They are one object if a precondition has failed: that is the error to report.
+        # `new` is `old` if a precondition has failed, which is then the error to report.
         if isinstance(new, coordination_pb2.Lease) and new is not old:
             restrict_lease(node, new, old, view=self._store.view(), read=read)
 
@@ -395,10 +400,11 @@ class Authorizer:
         old: ApiObject,
     ) -> None:
         """Check that an update of a subresource stays within it, and that no other update goes around one."""
-        # A gateway makes the object from the subresource itself.
+        # A gateway builds the whole object from the subresource, so it changes nothing else. An update of the
+        # status takes only the status anyway.
         if caller.request is not None or operation.verb == _Op.UPDATE_STATUS:
             return
-        # They are one object if a precondition has failed: that is the error to report.
+        # `new` is `old` if a precondition has failed, which is then the error to report.
         if operation.subresource and new is not old:
             require_within(operation.subresource, kind, new, old)
         elif caller.role == ROLE_USER:
@@ -441,6 +447,8 @@ _VERBS = {_Op.CREATE: "create", _Op.DELETE: "delete", _Op.CHECK: "get", _Op.UPDA
 
 
 def _permission_for(caller: Identity, call: Attributes) -> Attributes:
+    """Return the permission that a call needs: that of the user's REST request if the gateway needs the call
+    for that request, and otherwise the call's own."""
     if caller.role == ROLE_USER and caller.request is not None:
         request = Attributes.of_request(caller.request)
         if gateway_requests.needs(request, call):
@@ -465,7 +473,8 @@ def _authorize_fixed_role(
 ) -> None:
     """Raise ForbiddenError unless the role of a caller that is no user allows the write."""
     verb = operation.verb
-    # The garbage collector of the previous release, 0.4.0, changes owners with a plain update.
+    # The garbage collector of the previous release, 0.4.0, changes the owners of roles and bindings with a
+    # plain update. That is allowed as a change of the owners if the object grants the same as before.
     may_be_collector = verb == _Op.UPDATE and caller.role == ROLE_COMPONENT and kind.group == RBAC_GROUP
     if may_be_collector and (new is None or old is None or has_same_effect(new, old)):
         verb = _Op.UPDATE_OWNERS

@@ -28,8 +28,9 @@ class Permissions:
     """The permissions of one component. It may read all kinds that are not `unreadable`."""
 
     unreadable: frozenset[Kind] = frozenset()
-    #: The allowed verbs by kind. `others`: of kinds that are not listed.
+    #: The allowed verbs by kind.
     writes: Mapping[Kind, frozenset[int]] | None = None
+    #: The allowed verbs for the kinds that are not in `writes`.
     others: frozenset[int] = frozenset()
     #: Actions on running pods, as in `authorize_pod_access`.
     pod_access: frozenset[str] = frozenset()
@@ -52,8 +53,8 @@ _PERMISSIONS = {
             kind_of(volumes_pb2.PersistentVolumeClaim): frozenset({_Op.UPDATE}),
         },
     ),
-    # Writes most kinds, and deletes everything in a deleted namespace, also Secrets. Of these it sees only
-    # the metadata, and changes only the owners.
+    # Writes most kinds, and deletes everything in a deleted namespace, including Secrets. It sees only the
+    # metadata of Secrets, and changes only their owners.
     "controller-manager": Permissions(
         writes={_SECRET: frozenset({_Op.DELETE, _Op.UPDATE_OWNERS})},
         others=_EVERY_VERB,

@@ -97,7 +97,7 @@ class Credentials:
     ) -> access_pb2.CreateTokenResponse:
         """Return a token for a ServiceAccount or User. This also raises ConflictError."""
         attributes = token_attributes(request)
-        others: list[ApiObject] = []
+        bound_objects: list[ApiObject] = []
         if not request.namespace:
             owner: ApiObject = self._user(caller, attributes)
             if request.HasField("bound_object"):
@@ -109,19 +109,19 @@ class Credentials:
                 self._authorize(caller, attributes)
             owner = self._get("ServiceAccount", request.namespace, request.name)
             if request.HasField("bound_object"):
-                others = self._bound_objects(request)
+                bound_objects = self._bound_objects(request)
         seconds = _lifetime(request.expiration_seconds, DEFAULT_SECONDS, MAX_SECONDS)
         audiences = list(request.audiences) or [ISSUER]
-        token, expires_at = self._tokens.sign(owner, others, audiences=audiences, seconds=seconds)
+        token, expires_at = self._tokens.sign(owner, bound_objects, audiences=audiences, seconds=seconds)
         response = access_pb2.CreateTokenResponse(
             token=token,
             expires_at=Timestamp(seconds=expires_at),
             audiences=audiences,
             expiration_seconds=seconds,
         )
-        if others:
+        if bound_objects:
             response.bound_object.CopyFrom(request.bound_object)
-            response.bound_object.uid = others[0].metadata.uid
+            response.bound_object.uid = bound_objects[0].metadata.uid
         return response
 
     def _sign(
@@ -134,7 +134,8 @@ class Credentials:
             common_name=holder.name,
             organization=holder.role,
             uid=holder.uid,
-            # Without a DNS name, clients would take the name that the node has chosen for one.
+            # Without a DNS name in the certificate, clients would take its common name for one, and the node
+            # has chosen that name itself.
             dns_names=[METRICS_NAME] if server_address else [],
             ip_addresses=[server_address] if server_address else [],
             client=not server_address,
@@ -153,7 +154,9 @@ class Credentials:
         it."""
         self._authorize(caller, attributes)
         user = cast("access_pb2.User", self._get("User", "", attributes.name))
-        # An impersonated user has only the groups that were asked for, its credential would have all.
+        # Users need no further permission for their own credentials, unless they are impersonated. An
+        # impersonated user has only the groups that were asked for, but its credential would have all of its
+        # groups.
         is_own = not caller.impersonator and (caller.name, caller.uid) == (attributes.name, user.metadata.uid)
         if caller.role == ROLE_USER and not is_own:
             for needed in permissions_for(

@@ -18,7 +18,8 @@ from h9s.pki import Identity
 #: Finds an object by kind, namespace and name.
 ReadObject: TypeAlias = Callable[[Kind, str, str], ApiObject | None]
 
-#: A rule stands for the product of its lists. Comparing this many takes some 10 ms.
+#: A rule grants every combination of its verbs, groups and resources. Comparing this many combinations with a
+#: user's rules takes some 10 ms.
 _MAX_COMBINATIONS = 2000
 #: Each combination is compared with each rule of the user, who can add any number of those.
 _MAX_COMPARISONS = 100_000
@@ -50,7 +51,8 @@ def refuse_escalation(
             )
             _require_held(user, held, EVERYTHING if aggregates else new.rules, written)
     elif isinstance(new, _BINDINGS):
-        kind, name = ROLE if new.role_ref.kind == "Role" else CLUSTER_ROLE, new.role_ref.name
+        kind = ROLE if new.role_ref.kind == "Role" else CLUSTER_ROLE
+        name = new.role_ref.name
         if not held.allows(Attributes("bind", kind.group, kind.plural, "", written.namespace, name)):
             role = read(kind, written.namespace if kind.namespaced else "", name)
             if not isinstance(role, _ROLES):
@@ -58,16 +60,17 @@ def refuse_escalation(
                 raise forbidden_error(written, reason)
             _require_held(user, held, role.rules, written)
     elif isinstance(new, access_pb2.User):
-        # A group has permissions, and the user's certificates get them.
-        for group in sorted({*new.spec.groups} - {*(old.spec.groups if isinstance(old, type(new)) else ())}):
+        # Adding a group to a User gives that user's credentials the group's permissions.
+        old_groups = old.spec.groups if isinstance(old, type(new)) else ()
+        for group in sorted({*new.spec.groups} - {*old_groups}):
             needed = Attributes("impersonate", resource="groups", name=group)
             if not held.allows(needed):
                 raise forbidden_error(written, refusal(user.name, needed))
 
 
 def has_same_effect(new: ApiObject, old: ApiObject) -> bool:
-    """Return whether only metadata differ, and not the labels: they decide where a ClusterRole is
-    aggregated."""
+    """Return whether two versions of an object differ only in metadata other than labels. Labels count,
+    because they decide which roles a ClusterRole is aggregated into."""
     return _effective_parts(new) == _effective_parts(old)
 
 
@@ -107,8 +110,12 @@ def _too_large(user: Identity, limit: int, written: Attributes) -> ForbiddenErro
 
 
 def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:
-    """Yield the single permissions in the rules, and one None for a rule that is plainly held. A rule that
-    the user has as it is yields nothing, because an aggregated role can have hundreds."""
+    """Yield each single permission in the rules, for `_require_held` to compare with those of the user.
+
+    Each yielded item counts towards the limit on the work. A rule that one of the user's rules includes as a
+    whole needs no further comparison, and yields a single None. A rule that is equal to one of the user's
+    yields nothing, because an aggregated role can have hundreds of them.
+    """
     same = frozenset(held.rules)
     for rule in map(Rule.of, rules):
         if rule in same:

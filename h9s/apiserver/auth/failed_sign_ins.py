@@ -12,8 +12,10 @@ from h9s.errors import TooManyFailuresError, UnauthenticatedError
 
 logger = logging.getLogger(__name__)
 
-#: So many failures at once, and then one for each interval.
-BURST, INTERVAL_SECONDS = 30, 2.0
+#: How many failures a source may have at once.
+BURST = 30
+#: One failure is forgiven in each such interval.
+INTERVAL_SECONDS = 2.0
 MAX_SOURCES = 4096
 
 
@@ -22,23 +24,27 @@ class FailedSignIns:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        #: When all failures are forgiven (monotonic), and whether the log has said so; the newest last.
+        #: By network and cause: the monotonic time at which all failures are forgiven, and whether the log
+        #: has warned about them. The entry that was used last comes last.
         self._debts: dict[tuple[str, int], tuple[float, bool]] = {}
 
     def count(self, source: str, error: UnauthenticatedError) -> UnauthenticatedError:
-        """Return the error to answer with: `error`, or TooManyFailuresError, which is not for the audit
+        """Count a failed sign-in from the address `source`, and return the error to answer with. That is
+        `error`, or TooManyFailuresError if the limit is exceeded. Callers keep the latter out of the audit
         log."""
-        # By cause too: a neighbour's guesses must not keep a client from hearing that its token has expired.
-        key, now = (network_of(source), hash(error.message)), self._clock.monotonic()
-        until, is_logged = self._debts.pop(key, (now, False))
-        if until <= now:
-            until, is_logged = now, False
+        # Each cause is counted separately, so that a neighbour's guesses do not keep a client from hearing
+        # that its token has expired.
+        key = (network_of(source), hash(error.message))
+        now = self._clock.monotonic()
+        forgiven_at, is_logged = self._debts.pop(key, (now, False))
+        if forgiven_at <= now:
+            forgiven_at, is_logged = now, False
         if len(self._debts) >= MAX_SOURCES:
             del self._debts[next(iter(self._debts))]
-        if until - now <= (BURST - 1) * INTERVAL_SECONDS:
-            self._debts[key] = (until + INTERVAL_SECONDS, is_logged)
+        if forgiven_at - now <= (BURST - 1) * INTERVAL_SECONDS:
+            self._debts[key] = (forgiven_at + INTERVAL_SECONDS, is_logged)
             return error
-        self._debts[key] = (until, True)
+        self._debts[key] = (forgiven_at, True)
         if not is_logged:
             logger.warning("too many failed sign-ins from %s: %s", key[0], error.message)
         refusal = TooManyFailuresError(f"{TooManyFailuresError.PREFIX}{error.message}")

@@ -13,7 +13,7 @@ from h9s.apiserver.auth.attributes import METRICS_GROUP, Attributes
 
 _WRITES = frozenset({"update", "patch"})
 _READS = frozenset({"get", "list", "watch"})
-#: By the verb of a request without a subresource.
+#: The verbs of the calls that a request without a subresource needs, by the verb of the request.
 _CALLS = {
     "get": frozenset({"get"}),
     "list": frozenset({"get", "list"}),
@@ -48,7 +48,9 @@ def needs(request: Attributes, call: Attributes) -> bool:
         return False
     if request.group == METRICS_GROUP and call.group == METRICS_GROUP:
         return request.resource == call.resource and request.namespace == call.namespace
-    if request.verb in _READS and request[1:5] == _NODE_LEASES and call[1:4] == ("", "nodes", ""):
+    requested = (request.group, request.resource, request.subresource, request.namespace)
+    called = (call.group, call.resource, call.subresource)
+    if request.verb in _READS and requested == _NODE_LEASES and called == ("", "nodes", ""):
         return call.verb in ("get", "list")
     if request.namespace != call.namespace and call.resource != "namespaces":
         return False
@@ -72,11 +74,11 @@ def _is_for_subresource(request: Attributes, call: Attributes) -> bool:
     if not call.subresource and call.verb == "get":
         return True
     if subresource in ("status", "approval") or subresource in _CHANGING:
-        return (
-            request.verb not in _READS
-            and (call.subresource == subresource or (not call.subresource and subresource in _CHANGING))
-            and (call.verb in _WRITES or call.subresource == "binding")
-        )
+        if request.verb in _READS:
+            return False
+        is_write = call.verb in _WRITES or call.subresource == "binding"
+        as_whole_object = not call.subresource and subresource in _CHANGING
+        return is_write and (call.subresource == subresource or as_whole_object)
     if subresource in _CONNECTING and request.verb != "create":
         # A WebSocket begins with GET, which must not be enough for a shell.
         return False
@@ -84,6 +86,8 @@ def _is_for_subresource(request: Attributes, call: Attributes) -> bool:
 
 
 def _reaches_pod(request: Attributes, call: Attributes) -> bool:
+    """Return whether the call is a step from a Service to one of its pods, as a request for `services/proxy`
+    takes them."""
     if call.group:
         return False
     if call.full_resource == "endpoints":

@@ -14,7 +14,8 @@ from h9s.errors import ForbiddenError
 from h9s.pki import Identity
 from h9s.store.protocol import View
 
-#: For images that only some pods of a revision have, as when a webhook begins to add another sidecar.
+#: How many more images a pin may have than the pod has containers. Some pods of a revision can have other
+#: images, for example when a webhook begins to add a sidecar.
 _SPARE_ENTRIES = 32
 
 
@@ -25,13 +26,11 @@ def restrict_pin(
     *,
     read: Callable[[Kind, str, str], ApiObject | None],
 ) -> None:
-    """Raise ForbiddenError unless the node only records the images of a pod of its own. What is pinned
-    stays: it decides what other nodes run."""
+    """Raise ForbiddenError unless the node only adds the images of one of its own pods. It may not change
+    what is pinned already, because that decides what other nodes run."""
     pod = read(kind_of(core_pb2.Pod), new.metadata.namespace, new.spec.pod_name or "-")
-    if not isinstance(pod, core_pb2.Pod) or (pod.spec.node_name, image_pins.pin_key(pod)) != (
-        caller.name,
-        key_of(new),
-    ):
+    expected = (caller.name, key_of(new))
+    if not isinstance(pod, core_pb2.Pod) or (pod.spec.node_name, image_pins.pin_key(pod)) != expected:
         raise ForbiddenError(f"node {caller.name!r} may write only the imagepins of its own pods")
     before = old if isinstance(old, ImagePin) else image_pins.new_pin(pod)
     if old is None:
@@ -46,6 +45,7 @@ def restrict_pin(
         if entry != earlier:
             is_allowed &= any(image_pins.is_for(entry, each) for each in image_pins.containers(pod))
             is_allowed &= earlier is None or _may_become(earlier, entry)
+    # No image may be listed twice for the same way of pulling it.
     names = {(each.image, each.pull_policy == image_pins.ALWAYS) for each in new.spec.images}
     is_allowed &= len(names) == len(new.spec.images)
     if not is_allowed:
@@ -61,6 +61,9 @@ def _without_images(pin: ImagePin) -> tuple[object, ...]:
 
 
 def _may_become(old: PinnedImage, new: PinnedImage) -> bool:
+    """Return whether a node may change an entry in this way. With the pull policy Always, it may change all
+    but the image's name and the policy. Otherwise it may only add platforms that the entry does not cover
+    yet."""
     if old.pull_policy == image_pins.ALWAYS:
         return (new.image, new.pull_policy) == (old.image, old.pull_policy)
     added = new.platforms[len(old.platforms) :]

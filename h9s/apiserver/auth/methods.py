@@ -10,11 +10,13 @@ from h9s.apiserver.auth.attributes import OWN_GROUP, Attributes
 class Method(NamedTuple):
     """What is checked before the handler of a method runs. Fixed roles are checked by the handler."""
 
-    #: The permission that a user needs. None: none, or the handler checks one that depends on the request.
+    #: The permission that a user needs. It is None if no permission is needed, or if the handler checks one
+    #: that depends on the request.
     permission: Attributes | None = None
     #: Whether a gateway may call it for itself.
     for_gateways: bool = False
-    #: Whether a gateway may call it for somebody else. Not if it makes replicas or nodes, or has their keys.
+    #: Whether a gateway may call it for somebody else. That is false for methods that add replicas or nodes,
+    #: or hand out keys or certificates.
     through_gateways: bool = True
 
 

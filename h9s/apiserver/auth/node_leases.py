@@ -24,12 +24,17 @@ def restrict_lease(
     node: Identity, new: Lease, old: ApiObject | None, *, view: View, read: ReadObject
 ) -> None:
     """Raise ForbiddenError unless a machine has a reason for this write. `read` sees the earlier operations
-    of the transaction."""
+    of the transaction.
+
+    A virtual address has a Lease that names its holder. That machine also renews a holder Lease of its own
+    while it holds any address.
+    """
     before = old if isinstance(old, Lease) else Lease()
-    name, holder, former = new.metadata.name, new.spec.holder_identity, before.spec.holder_identity
+    name, holder, former_holder = new.metadata.name, new.spec.holder_identity, before.spec.holder_identity
     if new.metadata.namespace != NAMESPACE:
         raise forbidden(node, f"write leases outside {NAMESPACE}")
-    # Machines write these Leases anew, so a label that somebody else has added must not stop a renewal.
+    # Only additions are refused. A machine builds these Leases from scratch for each renewal, so it drops any
+    # label that somebody else has added.
     if _rest_of(new) - _rest_of(before):
         raise forbidden(node, f"add labels, owners or finalizers to lease {name!r}")
     if name == DISK_LEASE_PREFIX + node.name:
@@ -41,20 +46,26 @@ def restrict_lease(
     elif name == UPGRADE:
         if new.spec.lease_duration_seconds > _MAX_UPGRADE_SECONDS:
             raise forbidden(node, f"hold lease {name!r} for more than {_MAX_UPGRADE_SECONDS} s at a time")
-        if former not in ("", node.name) and (not holder or is_held(before, now=new.spec.renew_time.seconds)):
-            raise forbidden(node, f"take lease {name!r} from {former!r}")
+        if former_holder not in ("", node.name) and (
+            not holder or is_held(before, now=new.spec.renew_time.seconds)
+        ):
+            raise forbidden(node, f"take lease {name!r} from {former_holder!r}")
     elif name.startswith(holder_lease("")):
-        # Whoever takes an address over ends the Lease of its holder.
+        # A machine may only clear the holder Lease of another one, as it does when it takes an address over.
         if name != holder_lease(node.name) and (holder or old is None):
             raise forbidden(node, f"hold lease {name!r} of another machine")
     else:
-        if former not in ("", node.name):
-            theirs = read(_LEASE, NAMESPACE, holder_lease(former))
-            if not holder or (isinstance(theirs, Lease) and theirs.spec.holder_identity):
-                raise forbidden(node, f"take lease {name!r} from {former!r}")
+        # This is the Lease of an address. It can be taken from a machine whose holder Lease was cleared.
+        if former_holder not in ("", node.name):
+            their_holder_lease = read(_LEASE, NAMESPACE, holder_lease(former_holder))
+            if not holder or (
+                isinstance(their_holder_lease, Lease) and their_holder_lease.spec.holder_identity
+            ):
+                raise forbidden(node, f"take lease {name!r} from {former_holder!r}")
         address = name.removeprefix(LEASE_PREFIX)
-        # Servers hold the control plane's address as administrators.
-        if former != node.name and not _is_in_a_pool(address, view):
+        # A node may take only addresses of load balancers. Servers write the Lease of the control plane's
+        # address as administrators, so this check does not apply to them.
+        if former_holder != node.name and not _is_in_a_pool(address, view):
             raise forbidden(node, f"hold {address!r}: no load balancer pool has that")
 
 

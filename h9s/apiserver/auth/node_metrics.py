@@ -1,8 +1,8 @@
-"""What a node may have to serve its metrics. Pure.
+"""Which certificate a node may get for serving its metrics. Pure.
 
-Prometheus checks the node's IP address against the cluster's authority, as kubectl does for a gateway. A node
-can write any address into its Node. So its certificate is only for the address that it calls from, and never
-for one at which clients expect a gateway.
+Prometheus expects a certificate of the cluster's authority for the node's IP address, and kubectl expects the
+same of a gateway. A node can write any address into its Node, and could then pose as a gateway. So its
+certificate is only for the address that it calls from, and never for one at which clients expect a gateway.
 """
 
 from __future__ import annotations

@@ -24,7 +24,8 @@ from h9s.errors import ForbiddenError, InvalidError
 from h9s.monitoring.certificates import split
 from h9s.pki import Identity
 
-_CONFIG_MAP, _LEASE = kind_of(ConfigMap), kind_of(Lease)
+_CONFIG_MAP = kind_of(ConfigMap)
+_LEASE = kind_of(Lease)
 #: A test compares these with the kinds that `h9s.diagnosis` uses.
 READABLE_KINDS = frozenset(
     find_kind(name)

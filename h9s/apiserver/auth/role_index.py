@@ -28,8 +28,9 @@ CLUSTER_ROLE = kind_of(rbac_pb2.ClusterRole)
 ROLE_BINDING = kind_of(rbac_pb2.RoleBinding)
 CLUSTER_ROLE_BINDING = kind_of(rbac_pb2.ClusterRoleBinding)
 
-#: How much is decoded in one turn of the event loop: a few milliseconds. An object counts at least 200.
+#: How many bytes are decoded in one turn of the event loop. That takes a few milliseconds.
 _SLICE_BYTES = 50_000
+#: A smaller object counts as this many bytes.
 _OBJECT_BYTES = 200
 _MAX_CACHED = 4096
 
@@ -70,7 +71,9 @@ class _Collection:
         self._stored, self.version = stored, next(_versions)
         known = self._revisions
         self._changed = [found for found in stored.values() if known.get(found.key) != found.mod_revision]
-        if len(known) + sum(found.key not in known for found in self._changed) > len(stored):
+        added = sum(found.key not in known for found in self._changed)
+        has_deletions = len(known) + added > len(stored)
+        if has_deletions:
             for key in [key for key in known if key not in stored]:
                 del known[key]
                 self._remove(key[len(self._prefix) :])
@@ -158,6 +161,8 @@ class RoleIndex:
         self._in_turns = in_turns
         self._cluster = (_Roles(""), _Bindings(""))
         self._namespaces: dict[str, tuple[_Roles, _Bindings]] = {}
+        #: A cache by user name, groups and namespace. Each entry has the versions of the collections that it
+        #: was made from.
         self._grants: dict[tuple[str, tuple[str, ...], str], tuple[list[int], Grants]] = {}
 
     def grants(self, user: Identity, namespace: str) -> Grants:
@@ -167,12 +172,14 @@ class RoleIndex:
         """
         view = self._store.view()
         if namespace and not view.group(f"{ROLE_BINDING.key_prefix}{namespace}/"):
-            # Nothing is kept for it: callers can name any number of namespaces, of any length.
+            # Without RoleBindings, the user has the same rights here as in the whole cluster. Nothing is
+            # cached for such a namespace, because callers can name any number of them, of any length.
             self._namespaces.pop(namespace, None)
             namespace = ""
         local = self._of_namespace(namespace) if namespace else None
         versions = []
-        for collection in self._cluster + local if local else self._cluster:
+        collections = self._cluster + local if local else self._cluster
+        for collection in collections:
             collection.follow(view, self._in_turns)
             versions.append(collection.version)
         key = (user.name, user.groups, namespace)
@@ -195,7 +202,8 @@ class RoleIndex:
         cluster_roles = self._cluster[0]
         rules: list[Rule] = []
         missing: list[str] = []
-        for roles, bindings in (self._cluster, local) if local else (self._cluster,):
+        scopes = (self._cluster, local) if local else (self._cluster,)
+        for roles, bindings in scopes:
             for kind, name in bindings.roles_of(user):
                 found = (roles if kind == "Role" else cluster_roles).rules.get(name)
                 if found is None:

@@ -19,7 +19,7 @@ class Rule(NamedTuple):
     verbs: frozenset[str]
     groups: frozenset[str]
     resources: frozenset[str]
-    #: Empty: all.
+    #: The names of the objects. If this is empty, the rule is for all objects.
     names: frozenset[str]
     paths: frozenset[str]
 
@@ -38,7 +38,9 @@ class Rule(NamedTuple):
 
     def matches(self, verb: str, group: str, resource: str, subresource: str) -> bool:
         """Return whether the rule allows the verb on the resource, for the objects that the rule names."""
-        if not (verb in self.verbs or ANY in self.verbs) or not (group in self.groups or ANY in self.groups):
+        if verb not in self.verbs and ANY not in self.verbs:
+            return False
+        if group not in self.groups and ANY not in self.groups:
             return False
         resources = self.resources
         if ANY in resources:
@@ -84,11 +86,13 @@ class Grants:
 
     def allowed_names(self, attributes: Attributes) -> frozenset[str] | None:
         """Return the names of the objects on which the verb is allowed, or None if it is allowed on all."""
+        # The key has the verb, the group, the resource and the subresource.
         key = attributes[:4]
         try:
             return self._names[key]
         except KeyError:
             matching = [rule.names for rule in self.rules if rule.matches(*key)]
+        # A rule without names is for all objects.
         names = frozenset().union(*matching) if all(matching) else None
         if sum(map(len, key)) <= _MAX_KEY_LENGTH:
             if len(self._names) >= _MAX_DECISIONS:

@@ -75,7 +75,7 @@ class ServerIdentity:
         self._settings = settings
         self._clock = clock
         self._callbacks: list[Callable[[Pki], None]] = []
-        #: All callbacks were called for `current`.
+        #: Whether all callbacks have been called for `current`.
         self._is_announced = False
         self._last_warning = ""
 
@@ -120,18 +120,18 @@ class ServerIdentity:
 
         Raises UsageError if they do not belong together, as while an administrator replaces them.
         """
-        found = Pki.load(settings)
-        own = found.credential.certificate
-        if CertificateInfo.of(own).is_due(self._clock.wall()) or not is_signed_by(own, [found.authority]):
-            found = Pki(
-                ca=found.ca, credential=renew(found.ca, found.credential.certificate, clock=self._clock)
+        loaded = Pki.load(settings)
+        own = loaded.credential.certificate
+        if CertificateInfo.of(own).is_due(self._clock.wall()) or not is_signed_by(own, [loaded.authority]):
+            loaded = Pki(
+                ca=loaded.ca, credential=renew(loaded.ca, loaded.credential.certificate, clock=self._clock)
             )
-            found.credential.save(settings.certificate, settings.key)
+            loaded.credential.save(settings.certificate, settings.key)
             RENEWALS.labels("OK").inc()
-            end = CertificateInfo.of(found.credential.certificate).not_after
+            end = CertificateInfo.of(loaded.credential.certificate).not_after
             logger.info("renewed this replica's certificate: it expires on %s", date_of(end))
-        if found != self.current:
-            self.current, self._is_announced = found, False
+        if loaded != self.current:
+            self.current, self._is_announced = loaded, False
         if not self._is_announced:
             self._announce()
 

@@ -1,8 +1,16 @@
-"""The Lease that stands for a sign-in link, and then for its session. Pure.
+"""The Lease that stands for a sign-in link of the web page, and then for its session. Pure.
 
-Nothing in it lets a reader sign in: it has only hashes of secrets. Nor can a writer make a session, because
-the CA's key has signed whose link it is, and only apiservers create it. Deleting it ends the link or the
-session.
+1. A sign-in link contains a random secret, the code. An apiserver stores a Lease that is named after a hash
+   of the code (`for_link`).
+2. A browser opens the link. Its gateway sends the code to the leader, together with a random attempt id that
+   stays the same when the gateway retries the call.
+3. The leader updates the Lease with a hash of the attempt id (`redeemed`), and returns the token of the
+   session. From then on, the code works only for retries with that attempt id.
+4. Deleting the Lease ends the link or the session.
+
+Users may have permissions for Leases, but must not get a session by them. Reading the Lease does not help,
+because it has only hashes of the code and the attempt id. Writing it does not help either: the link's owner
+is signed with the CA's key, and only apiservers may create such a Lease.
 """
 
 from __future__ import annotations
@@ -20,10 +28,12 @@ from h9s.client.election import NAMESPACE
 from h9s.store.model import KeyValue
 from h9s.store.protocol import View
 
-#: Its value is `link` or `session`.
+#: Marks the Leases of sign-in links and their sessions. Its value is `link` or `session`.
 LABEL = "h9s.io/sign-in"
-#: See `Tokens.sign_link`.
+#: The annotation with the link's owner and expiry, signed with the CA's key. It proves that an apiserver has
+#: made the link.
 SIGNED_LINK = "h9s.io/signed-link"
+#: The annotation with a hash of the attempt id of the sign-in that has used the link.
 _ATTEMPT = "h9s.io/attempt-sha256"
 _PREFIX = "session-"
 _NAME = re.compile(rf"{_PREFIX}[0-9a-f]{{32}}")
@@ -31,13 +41,13 @@ _KIND = kind_of(Lease)
 
 
 def name_for(code: str) -> str:
-    """Return the name of the Lease of a link."""
+    """Return the name of the Lease of the link with this code."""
     return _PREFIX + _digest(code.encode())
 
 
 def is_reserved(kind: Kind, namespace: str, name: str) -> bool:
-    """Return whether only apiservers may create the object: a copy of a deleted Lease would be an unused
-    link."""
+    """Return whether only apiservers may create the object. Otherwise somebody could create the Lease of a
+    used link again from a copy, and the link would work a second time."""
     return kind is _KIND and namespace == NAMESPACE and _NAME.fullmatch(name) is not None
 
 
@@ -53,7 +63,8 @@ def all_in(view: View) -> list[Lease]:
 
 
 def for_link(name: str, *, holder: str, signed_link: str, now: int, expires_at: int) -> Lease:
-    """Return the Lease of a new link."""
+    """Return the Lease of a new link. `signed_link` comes from `tokens.Tokens.sign_link`. Times are in
+    seconds since 1970."""
     lease = Lease()
     lease.metadata.namespace, lease.metadata.name = NAMESPACE, name
     lease.metadata.labels[LABEL] = "link"
@@ -64,26 +75,33 @@ def for_link(name: str, *, holder: str, signed_link: str, now: int, expires_at: 
     return lease
 
 
-def redeemed(link: Lease, attempt: bytes, *, now: int, expires_at: int) -> Lease:
-    """Return the Lease of the session that a link becomes. As an update, it fails if the link has changed."""
+def redeemed(link: Lease, attempt_id: bytes, *, now: int, expires_at: int) -> Lease:
+    """Return the Lease of the session that a link becomes when the sign-in with this attempt id uses it.
+
+    The result keeps the link's resourceVersion, so storing it fails if another sign-in has used the link
+    meanwhile.
+    """
     lease = Lease()
     lease.CopyFrom(link)
     lease.metadata.labels[LABEL] = "session"
-    lease.metadata.annotations[_ATTEMPT] = _digest(attempt)
+    lease.metadata.annotations[_ATTEMPT] = _digest(attempt_id)
     _renew(lease, now, expires_at)
     return lease
 
 
 def is_unused(view: View, lease: Lease) -> bool:
-    """Return whether the Lease was never changed. Restoring its first content therefore does not make a link
-    new again."""
+    """Return whether nobody has used the link, which is so if its Lease has not been changed since its
+    creation.
+
+    This goes by the revisions and not by the content, because a writer could put the first content back.
+    """
     found = view.get(object_key(_KIND, NAMESPACE, lease.metadata.name))
     return found is not None and found.mod_revision == found.create_revision
 
 
-def is_redeemed_by(lease: Lease, attempt: bytes) -> bool:
-    """Return whether this attempt has used the link."""
-    return lease.metadata.annotations.get(_ATTEMPT) == _digest(attempt)
+def is_redeemed_by(lease: Lease, attempt_id: bytes) -> bool:
+    """Return whether the sign-in with this attempt id has used the link."""
+    return lease.metadata.annotations.get(_ATTEMPT) == _digest(attempt_id)
 
 
 def end_of(lease: Lease) -> int:

@@ -1,10 +1,9 @@
 """Sign-in links, and the sessions that they start.
 
-A link is a random code and a Lease (`session_leases`). Signing in changes the Lease on condition that nobody
-has changed it before, so Raft decides who is first. The session is a token that is bound to the Lease.
-
-The gateway adds a random attempt id, by which a new leader tells the retry of a successful sign-in from a
-second browser.
+A link contains a random code, and is stored as a Lease; `session_leases` describes the steps. Signing in
+changes the Lease on condition that nobody has changed it before, so Raft decides who is first. The session is
+a token that is bound to the Lease. The gateway sends a random attempt id with the code, by which a new leader
+tells the retry of a successful sign-in from a second browser.
 """
 
 from __future__ import annotations
@@ -33,7 +32,8 @@ from h9s.store.protocol import Store
 
 logger = logging.getLogger(__name__)
 
-#: The most links and sessions together. Every user may make links, so their number needs a limit.
+#: How many links and sessions one user may have together. Every user may make links, so their number needs a
+#: limit.
 MAX_PER_USER = 256
 _CODE_BYTES = 16
 _CLEANUP_SECONDS = 60.0
@@ -89,7 +89,8 @@ class Sessions:
         self, caller: Identity, provider: str = "", *, valid_until: float, timeout: float
     ) -> Issued:
         now = int(self._clock.wall())
-        code, holder = self._rng.randbytes(_CODE_BYTES).hex(), author_of(caller)
+        code = self._rng.randbytes(_CODE_BYTES).hex()
+        holder = author_of(caller)
         link = Link(
             owner=caller,
             provider=provider,
@@ -105,6 +106,7 @@ class Sessions:
             expires_at=link.expires_at,
         )
         await self._committer.commit_own(operations.create(lease), timeout=timeout)
+        # Keep the user within the limit by deleting the links and sessions that expire first.
         others = [
             each
             for each in session_leases.all_in(self._store.view())
@@ -115,7 +117,8 @@ class Sessions:
         return Issued(code, caller, link.lease_name, link.expires_at)
 
     async def sign_in(self, code: str, attempt: bytes, *, timeout: float) -> Issued:
-        """Return the session of a link. `attempt` is a secret that only the retries of this call have too.
+        """Return the session of the link with this code. `attempt` is the attempt id: a random secret that is
+        the same in all retries of this call.
 
         Raises UnauthenticatedError with a message for the person who has opened the link.
         """
@@ -150,6 +153,7 @@ class Sessions:
         except UnauthenticatedError:
             return None
         assert owner.validity is not None
+        # The last object that the token of a session is bound to is its Lease.
         kind, _, name, uid = owner.validity.objects[-1]
         if kind != Lease.__name__:
             return None
@@ -172,7 +176,8 @@ class Sessions:
     async def remove_expired(self) -> None:
         """Delete the Leases of expired links and sessions. A follower does nothing."""
         if self._store.leadership().ready:
-            now, leases = self._clock.wall(), session_leases.all_in(self._store.view())
+            now = self._clock.wall()
+            leases = session_leases.all_in(self._store.view())
             expired = [lease for lease in leases if session_leases.end_of(lease) <= now]
             await self._delete(expired, _TIMEOUT_SECONDS)
 

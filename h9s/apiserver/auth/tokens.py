@@ -31,12 +31,13 @@ SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 _ALGORITHM = "ES256"
 _CLAIM, _OWN_CLAIM = "kubernetes.io", "h9s.io"
 _SESSION_CLAIM, _SYNC_CLAIM = "h9s.io/session", "h9s.io/sync"
-#: With another issuer, nobody takes what is signed about a link for a token.
+#: Signed links have an issuer of their own, so that `verify` never accepts one as a token.
 _LINK_ISSUER = "h9s.io/sign-in-link"
 #: The issuer of tokens that stand in for a provider's ID token.
 LOGIN_ISSUER = "h9s.io/login"
 _EXTRA = "authentication.kubernetes.io/"
-#: In this order, because the token of a pod also names its node, without being bound to it.
+#: The kinds that a token can be bound to. The first one in its claims counts. Pod comes before Node, because
+#: the token of a pod also names its node without being bound to it.
 _BOUND_KINDS = ("Pod", "Secret", "Node")
 _MAX_CACHED = 16_384
 #: Times and audiences are checked at each use, the signature only once.
@@ -229,8 +230,12 @@ def _key_id(key: ec.EllipticCurvePublicKey) -> str:
 
 
 def _owner_claims(link: Link) -> dict[str, Any]:
+    """Return the claims that describe a link's owner. A provider's user has no User object, so its groups are
+    among them."""
     claims: dict[str, Any] = {"role": link.owner.role, "uid": link.owner.uid}
-    return claims | {"provider": link.provider, "groups": link.owner.groups} if link.provider else claims
+    if link.provider:
+        claims |= {"provider": link.provider, "groups": link.owner.groups}
+    return claims
 
 
 def _subject_claims(owner: ApiObject, others: Sequence[ApiObject]) -> dict[str, Any]:
@@ -263,22 +268,27 @@ def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey], i
 
 
 def _token_of(claims: Mapping[str, Any]) -> Token:
+    """Return the token with these verified claims. It is that of a session, of a User, or of a
+    ServiceAccount."""
     extra = {"credential-id": f"JTI={claims['jti']}"}
     groups: tuple[str, ...] = ()
     role = ROLE_USER
     if _SESSION_CLAIM in claims:
         owner = claims[_SESSION_CLAIM]
-        role, lease = owner["role"], owner["lease"]
+        role = owner["role"]
+        lease = owner["lease"]
         objects = [("User", "", claims["sub"], owner["uid"])] if role == ROLE_USER else []
         if "provider" in owner:
-            objects, groups = [setting_object(owner["provider"])], tuple(owner["groups"])
+            objects = [setting_object(owner["provider"])]
+            groups = tuple(owner["groups"])
         objects.append(("Lease", lease["namespace"], lease["name"], lease["uid"]))
     elif _OWN_CLAIM in claims:
         owner = claims[_OWN_CLAIM]["user"]
         objects = [("User", "", owner["name"], owner["uid"])]
     else:
         own = claims[_CLAIM]
-        namespace, owner = own["namespace"], own["serviceaccount"]
+        namespace = own["namespace"]
+        owner = own["serviceaccount"]
         groups = service_account_groups(namespace)
         objects = [("ServiceAccount", namespace, owner["name"], owner["uid"])]
         if kind := next((kind for kind in _BOUND_KINDS if kind.lower() in own), ""):

@@ -14,8 +14,8 @@ SYSTEM = Identity(name="h9s-apiserver", role="h9s:system")
 
 
 def with_implied_groups(name: str, groups: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the groups with that of all authenticated users added. Everybody is in it but the anonymous
-    user, whom reviews and impersonation can name."""
+    """Return the groups with `system:authenticated` added. Only the anonymous user, whom reviews and
+    impersonation can name, is not in that group."""
     is_anonymous = name == "system:anonymous" or "system:unauthenticated" in groups
     return groups if is_anonymous else (*groups, AUTHENTICATED)
 
@@ -27,9 +27,11 @@ def user_info(caller: Identity) -> UserInfo:
     elif caller.role == ROLE_ADMIN:
         name, groups = caller.name, (caller.role, MASTERS)
     elif caller.role == ROLE_NODE:
-        name, groups = f"system:node:{caller.name}", (caller.role, "system:nodes")
+        name = f"system:node:{caller.name}"
+        groups = (caller.role, "system:nodes")
     else:
-        name, groups = f"system:{caller.role.removeprefix('h9s:')}:{caller.name}", (caller.role,)
+        name = f"system:{caller.role.removeprefix('h9s:')}:{caller.name}"
+        groups = (caller.role,)
     return UserInfo(
         username=name,
         uid=caller.uid,

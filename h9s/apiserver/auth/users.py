@@ -1,10 +1,12 @@
-"""Whether the certificate or token of a user still holds: it has not expired, and its objects exist.
+"""Checks whether the certificate or token of a user still holds: it has not expired, and the objects that it
+is bound to exist.
 
-A replica that is cut off would not learn of a revocation. So it serves users only with a state that a
-majority has confirmed within the last half second. Without users it asks for no confirmation.
+A replica that is cut off would not learn of a revocation. So it serves a user only if a majority has
+confirmed its state within the last half second. It asks for that confirmation only when a user calls.
 
-An administrator's session is served without one, like the certificate that has made it: it must show the
-state of the replicas when they have no majority. A replica that is cut off ends it when it is back.
+An administrator's session needs no confirmation, like the certificate that has made it, because the web page
+must show the state of the replicas when they have no majority. If such a session is ended while a replica is
+cut off, that replica goes on serving it until it has caught up.
 """
 
 from __future__ import annotations
@@ -97,7 +99,7 @@ class Users:
             return
         self._require_unexpired(user, grace=user.validity.grace_seconds)
         owner = self._require_objects(user)
-        if owner.groups not in (None, user.groups):
+        if owner.groups is not None and owner.groups != user.groups:
             raise UnavailableError(f"the groups of the user {user.name!r} have changed: call again")
 
     def _require_unexpired(self, user: Identity, *, grace: float = 0.0) -> None:
@@ -112,7 +114,8 @@ class Users:
         """Check that the objects of the user's credential still exist, and return the facts of the first
         one."""
         assert user.validity is not None
-        view, now = self._store.view(), self._clock.wall()
+        view = self._store.view()
+        now = self._clock.wall()
         found = []
         for kind, namespace, name, uid in user.validity.objects:
             facts = self._facts_of(view, kind, namespace, name)

@@ -63,8 +63,8 @@ def recover_command(preview: bool, config_path: Path | None, data_dirs: tuple[Pa
 def _preview(data_dirs: tuple[Path, ...], settings: Settings | None) -> None:
     if not data_dirs:
         raise UsageError("specify the data directories of the remaining replicas")
-    comparison, places = _compare(data_dirs, settings)
-    rows = [_HEADER, *(_row(survivor, places[survivor.replica_id]) for survivor in comparison.replicas)]
+    comparison, folders = _compare(data_dirs, settings)
+    rows = [_HEADER, *(_row(survivor, folders[survivor.replica_id]) for survivor in comparison.replicas)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
         click.echo("   ".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip())
@@ -74,42 +74,42 @@ def _preview(data_dirs: tuple[Path, ...], settings: Settings | None) -> None:
     most_up_to_date = comparison.most_up_to_date
     if most_up_to_date is None:
         raise DamagedError("all of these are damaged; restore a backup instead")
-    click.echo(f"\nThe newest is {most_up_to_date.replica_id}: {places[most_up_to_date.replica_id]}")
+    click.echo(f"\nThe newest is {most_up_to_date.replica_id}: {folders[most_up_to_date.replica_id]}")
     for line in _losses(comparison, most_up_to_date):
         click.echo(line)
 
 
 def _compare(data_dirs: tuple[Path, ...], settings: Settings | None) -> tuple[LogComparison, dict[str, Path]]:
     replicas: list[ReplicaLog] = []
-    places: dict[str, Path] = {}
+    folders: dict[str, Path] = {}
     clusters: set[str] = set()
     for folder in data_dirs:
         identity = data_dir.read(folder)
-        if identity.replica_id in places:
+        if identity.replica_id in folders:
             raise UsageError(
-                f"{places[identity.replica_id]} and {folder} both belong to {identity.replica_id}"
+                f"{folders[identity.replica_id]} and {folder} both belong to {identity.replica_id}"
             )
         with data_dir.locked(folder):
             report = inspect(folder, cluster_id=identity.cluster_id, replica_id=identity.replica_id)
         replicas.append(ReplicaLog(identity.replica_id, report, identity.incarnation))
-        places[identity.replica_id] = folder
+        folders[identity.replica_id] = folder
         clusters.add(identity.cluster_id)
     if len(clusters) > 1:
         raise UsageError(f"these belong to different clusters: {', '.join(sorted(clusters))}")
     comparison = LogComparison(replicas)
     most_up_to_date = comparison.most_up_to_date
-    known = most_up_to_date.report.configuration if most_up_to_date is not None else None
-    if known is not None:
-        voters = {member.id: member.incarnation for member in known.members if member.voter}
+    configuration = most_up_to_date.report.configuration if most_up_to_date is not None else None
+    if configuration is not None:
+        voters = {member.id: member.incarnation for member in configuration.members if member.voter}
     else:
         voters = {replica.id: 0 for replica in settings.replicas} if settings is not None else {}
-    return LogComparison(replicas, voters), places
+    return LogComparison(replicas, voters), folders
 
 
-def _row(survivor: ReplicaLog, place: Path) -> tuple[str, ...]:
+def _row(survivor: ReplicaLog, folder: Path) -> tuple[str, ...]:
     report = survivor.report
     if not survivor.is_undamaged:
-        return (survivor.replica_id, *["-"] * 6, f"{place} (damaged)")
+        return (survivor.replica_id, *["-"] * 6, f"{folder} (damaged)")
     term, index = report.last
     return (
         survivor.replica_id,
@@ -119,7 +119,7 @@ def _row(survivor: ReplicaLog, place: Path) -> tuple[str, ...]:
         str(report.machine.revision),
         str(len(report.machine)),
         _time(report),
-        str(place),
+        str(folder),
     )
 
 

@@ -83,7 +83,8 @@ def _lines(report: DataReport) -> list[str]:
         for segment in journal.segments
     ]
     if journal.entries:
-        first, last = journal.entries[0], journal.entries[-1]
+        first = journal.entries[0]
+        last = journal.entries[-1]
         lines.append(f"log: entries {first[1]} to {last[1]}, at least {report.commit_index} committed")
     torn = journal.torn
     if torn is not None:

@@ -1,9 +1,10 @@
 """Builds the transactions of commits from the state that this replica has applied.
 
-It gives the pure `transactions` the store, clock, randomness and keys, and lets the event loop run between
-the steps of a large commit. A heavy operation cannot be divided, so its commit is built in a thread: that
-takes turns with the loop for the interpreter's lock. The thread gets a snapshot and returns a result. It
-never asks the loop for anything, so the two cannot wait for each other.
+It gives the pure module `transactions` the store, the clock, randomness and the keys, and lets the event loop
+run between the steps of a large commit. An operation on a very large object is called heavy (see `weights`).
+It cannot be divided into steps, so its commit is built in a thread, which takes turns with the loop for the
+interpreter's lock. The thread gets a snapshot and returns a result. It never asks the loop for anything, so
+the two cannot wait for each other.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ from h9s.clock import Clock
 from h9s.errors import TimeoutExpiredError
 from h9s.store.protocol import Store, View
 
-#: As `asyncio.to_thread`.
+#: Runs a function in a thread, as `asyncio.to_thread` does.
 InThread: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
 
 
@@ -85,8 +86,9 @@ class TransactionBuilder:
         """Build the transaction with pauses for the rest of the event loop. Return None if calls have to be
         made first."""
         is_heavy = max(weights, default=0) > HEAVY
-        # One at a time: the steps of several would add up to one long pause. A heavy one may take seconds,
-        # for which the controllers' batches do not wait.
+        # Build one commit at a time, because the steps of several would add up to one long pause. Heavy
+        # commits have a lock of their own: one may take seconds, and the controllers' batches must not wait
+        # for it.
         async with self._heavy_commits if is_heavy else self._large_commits:
             if is_heavy and not commit.waiters:
                 raise TimeoutExpiredError("the commit has waited too long for other large objects")
@@ -132,7 +134,8 @@ class TransactionBuilder:
         """Return steps that another thread can run alone. Whatever the event loop changes or caches is
         replaced by a snapshot, and all snapshots are of this moment."""
         state = FixedState(self._store)
-        level, status = self._store.cluster_level(), self._store.status()
+        level = self._store.cluster_level()
+        status = self._store.status()
         context = self._context(commit, state.view())._replace(
             authorizer=self._authorizer.snapshot(state),
             cluster_level=lambda: level,

@@ -67,12 +67,13 @@ T = TypeVar("T")
 NONCE_BYTES = 16
 #: The largest transaction, and what the request adds around it.
 MAX_REQUEST_BYTES = MAX_TRANSACTION_BYTES + 64 * 1024
-#: A client whose attempt has timed out is back within this time, for the answers that were slow.
+#: A client whose attempt has timed out retries within this time. The answers of slow webhooks and workers are
+#: kept for so long, so that the retry can use them.
 _RETRY_SECONDS = 1.5
 #: How long the renewal of a Lease waits for others. Holders renew at the same moments by their wall clocks.
 _RENEWAL_SECONDS = 0.04
-#: No key has this revision, so a transaction with this guard does nothing. If its request id has an outcome
-#: already, the store returns that.
+#: A guard that always fails, because no key has this revision. A transaction with it changes nothing. But if
+#: its request id has an outcome already, the store returns that outcome.
 _NEVER = log_pb2.Guard(key="", mod_revision=-1, client=False)
 
 
@@ -132,7 +133,7 @@ class Committer:
         self._leadership = store.leadership()
         self._pending = PendingCommits(clock=clock)
         self._renewals: list[PendingCommit] = []
-        #: The event loop has only weak references to tasks.
+        #: Keeps running tasks alive, because the event loop has only weak references to them.
         self._tasks: set[asyncio.Task[Any]] = set()
         store.on_leadership_change(self._set_leadership)
         metrics.COMMITS_UNDER_WAY.set_function(lambda: len(self._pending.by_seed))
@@ -179,8 +180,9 @@ class Committer:
         commit = PendingCommit(request, caller, author_of(caller), seed, [(deadline, on_done)])
         self._pending.add(commit)
         if request.dry_run:
-            # Nothing goes through the log that would show the state to be old.
             commit.is_confirmed_new = True
+            # A dry run proposes nothing, so no guard can show that the state is old. Wait for a read barrier
+            # instead.
             self._continue_after(commit, self.store.read_barrier(timeout=timeout))
         elif priority is Priority.LEASES and request.operations[0].renewal and caller.role != ROLE_USER:
             commit.is_renewal = True
@@ -253,8 +255,11 @@ class Committer:
         task.add_done_callback(lambda done: on_done(_result_of(done)))
 
     def _on_prepared(self, commit: PendingCommit, prepared: Prepared | H9sError | None) -> None:
+        """Take the next step after a build. `prepared` is None if the build needs answers of webhooks or
+        workers."""
         if prepared is None:
             if commit.calls is None:
+                # The first build only finds out that calls are needed. The second one notes which.
                 commit.calls = self.builder.new_calls()
                 self._prepare(commit)
             else:
@@ -267,6 +272,7 @@ class Committer:
             if commit.request.dry_run:
                 self._finish(commit, Committed(self.store.revision, commit.results, warnings=commit.warnings))
             elif queues and not commit.queued_key and (key := queues.first_queued(m.key for m in mutations)):
+                # Other commits are waiting to write this key, so this one goes behind them.
                 self._enqueue(commit, key)
             else:
                 self._propose(commit, prepared.transaction)
@@ -275,6 +281,8 @@ class Committer:
         elif prepared.final or commit.is_confirmed_new:
             self._finish(commit, prepared.error)
         else:
+            # The error may come from an old state, or from the effect of a first attempt. Confirm it through
+            # the log, as the module's docstring describes.
             metrics.SETTLEMENTS.inc()
             self._propose(commit, log_pb2.Transaction(guards=(_NEVER,)))
 

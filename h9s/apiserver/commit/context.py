@@ -70,14 +70,14 @@ class Context(NamedTuple):
     is_outdated: Callable[[str], bool] = lambda _: False
     #: The feature level that every replica has.
     cluster_level: Callable[[], int] = lambda: ALL_KINDS_LEVEL
-    #: None: there are no custom kinds, webhooks or policies.
+    #: If this is None, there are no custom kinds, webhooks or policies.
     extensions: Extensions | None = None
-    #: The answers so far. None: no build of this commit has needed one.
+    #: The answers of webhooks and workers so far. It is None until a build of this commit has needed one.
     calls: DeferredCalls | None = None
     dry_run: bool = False
-    #: None: Secrets get no tokens.
+    #: Signs the tokens for Secrets of service accounts. If this is None, they get none.
     tokens: Tokens | None = None
-    #: The build adds to them. None: nobody reads them.
+    #: The build adds its notes for the audit log here. It is None if nobody reads them.
     annotations: AuditAnnotations | None = None
     #: Says which replicas there are.
     status: Callable[[], ClusterStatusResponse] = ClusterStatusResponse

@@ -152,8 +152,12 @@ class Creates:
         return mutated
 
     def _copy_replica(self, index: int, operation: api_pb2.Operation) -> tuple[Kind, ApiObject, bool] | None:
-        """Return a copy of the pod before, if the operation is the same. A ReplicaSet creates its pods in
-        this way: defaults, validation and admission run once for all of them."""
+        """Return what `_new_object` would, by copying the pod of the previous operation if this operation is
+        the same. Otherwise return None.
+
+        A ReplicaSet creates its pods with such equal operations, so defaults and validation run once for all
+        of them.
+        """
         draft = self._draft
         template = self._replica_template
         if template is None or template.last_index != index - 1 or template.operation != operation:

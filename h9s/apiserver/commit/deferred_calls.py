@@ -19,9 +19,10 @@ from h9s.errors import H9sError
 
 T = TypeVar("T")
 
-#: The pods that a controller creates in one commit do not wait for each other's webhooks.
+#: This is enough for one batch of a controller, so that its pods do not wait for each other's webhooks.
 _MAX_CONCURRENT_CALLS = 101
-#: A call compares its object with all webhooks and policies before it first waits.
+#: How many calls start in one turn of the event loop. Each compares its object with all webhooks and policies
+#: before it first waits.
 _STARTS_PER_TURN = 20
 
 
@@ -32,8 +33,8 @@ class AnswerPendingError(Exception):
 class DeferredCalls:
     """The calls of one commit, over all builds of its transaction.
 
-    `now` and `rng` replace the clock and the randomness of these builds: with another uid or address,
-    each build would ask anew.
+    `now` and `rng` replace the clock and the randomness, so that every build makes the same objects. An
+    object with another uid or address would not match the kept answer, and its webhook would be called again.
     """
 
     def __init__(self, *, now: Timestamp, seed: int) -> None:

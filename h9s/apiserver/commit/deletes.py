@@ -60,6 +60,7 @@ def add_check(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     elif preconditions.mod_revision:
         raise errors.revision_conflict(kind, operation.key.namespace, operation.key.name, 0)
     elif preconditions.HasField("mod_revision") and not preconditions.uid:
+        # The precondition of revision 0 asks that the object does not exist, and it holds.
         key.guard_for_client(index)
     else:
         raise errors.not_found(kind, operation.key.namespace, operation.key.name)

@@ -25,7 +25,9 @@ from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import RefusedError, TooManyDisruptionsError
 
 _TARGET = "DisruptionTarget"
-_BUDGET, _NODE, _POD = kind_of(policy_pb2.PodDisruptionBudget), kind_of(core_pb2.Node), kind_of(core_pb2.Pod)
+_BUDGET = kind_of(policy_pb2.PodDisruptionBudget)
+_NODE = kind_of(core_pb2.Node)
+_POD = kind_of(core_pb2.Pod)
 
 
 def protects(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> bool:
@@ -43,18 +45,21 @@ def charge(pod: core_pb2.Pod, keys: ReadWriteSet, index: int) -> None:
     """
     if pod.status.phase != pods.RUNNING or pod.metadata.HasField("deletion_timestamp"):
         return
-    budget, is_ready = _budget_of(pod, keys), pods.is_ready(pod)
+    budget = _budget_of(pod, keys)
+    is_ready = pods.is_ready(pod)
     if budget is None or (not is_ready and budget.spec.unhealthy_pod_eviction_policy == "AlwaysAllow"):
         return
     status = budget.status
     # A pod that is not ready costs no disruption as long as enough others are.
-    if is_ready or not 0 < status.desired_healthy <= status.current_healthy:
+    has_enough_healthy = 0 < status.desired_healthy <= status.current_healthy
+    if is_ready or not has_enough_healthy:
         _require_allowed_disruption(budget, pod)
         status.disruptions_allowed -= 1
         keys.read_object(_BUDGET, pod.metadata.namespace, budget.metadata.name, index).value = encode(budget)
     staying = list(itertools.islice(_other_healthy_pods(budget, pod, keys), max(0, status.desired_healthy)))
     if len(staying) < status.desired_healthy:
         raise _too_few(budget, pod, len(staying) + 1 if is_ready else len(staying))
+    # Guard the pods that stay, so that the eviction is decided again if one of them changes meanwhile.
     for key in staying[: pods.MAX_GUARDED_BY_DISRUPTION]:
         keys.read(key, index)
 

@@ -64,12 +64,13 @@ class Draft:
         )
         self.results: list[tuple[Kind, TrackedKey]] = []
         self.warnings: list[api_pb2.Warning] = []
-        #: The roles and bindings that are written, by their operations.
+        #: The roles and bindings that are written, by the index of their operation.
         self.granting: dict[int, ApiObject] = {}
-        #: The same for Ingresses, each with the version that was warned about before.
+        #: The Ingresses that are written, by the index of their operation. Each comes with its old version,
+        #: whose warnings are not repeated.
         self.ingresses: dict[int, tuple[Ingress, Ingress | None]] = {}
         self._has_read_definitions = False
-        #: None: no webhook and no policy is configured.
+        #: Asks the webhooks and policies. It is None if none is configured.
         self.dynamic: AdmissionCalls | None = None
         if context.extensions is not None and context.extensions.admission.is_configured():
             self.dynamic = AdmissionCalls(
@@ -83,7 +84,8 @@ class Draft:
 
     @property
     def depends_on_state(self) -> bool:
-        """Whether the outcome so far may be another one with another state of the store."""
+        """Whether the outcome so far could be different with another state of the store. That is always so
+        for a user, whose permissions are stored."""
         context = self.context
         is_read = bool(self.keys) or self._has_read_definitions
         return is_read or context.calls is not None or context.caller.role == ROLE_USER
@@ -144,17 +146,25 @@ class Draft:
         return caller.role in _OWN_ROLES or caller.is_machine_controller
 
     def require_few_parts(self, operation: api_pb2.Operation, sent: ApiObject, old: ApiObject | None) -> None:
-        """Raise TooLargeError before defaults and validation take their time with each part. Like a recent
-        rule, this spares h9s' own programs and what is stored."""
-        # An item takes two bytes at least.
+        """Raise TooLargeError if the object has too many parts, such as containers, before defaults and
+        validation spend time on each.
+
+        Older objects may exceed the limit. So it does not apply to h9s' own programs, and an update may have
+        as many parts as the stored object.
+        """
+        # A part takes at least two bytes, so the parts of a shorter object need not be counted.
         if len(operation.object.value) > 2 * MAX_PARTS and not self._is_own_program:
             allowed = max(MAX_PARTS, 0 if old is None else count_parts(old))
             if count_parts(sent, enough=allowed) > allowed:
                 raise TooLargeError(f"an object may have {MAX_PARTS} objects in it at most")
 
     def require_valid(self, kind: Kind, new: ApiObject, problems: list[FieldError]) -> None:
-        """Raise InvalidError for these errors of the object. Recent rules spare what h9s' own programs
-        write: they make it from stored objects or from backups, which may be older than the rule."""
+        """Raise InvalidError if there are `problems`.
+
+        A RecentError comes from a rule that released versions did not have. It is ignored for h9s' own
+        programs, because they make their objects from stored ones or from backups, which may be older than
+        the rule.
+        """
         if problems and self._is_own_program:
             problems = [each for each in problems if not isinstance(each, RecentError)]
         if problems:
@@ -191,6 +201,7 @@ class Draft:
         later. Raises InvalidError if the request is strict."""
         if kind.group == RBAC_GROUP:
             self.granting[index] = new
+        # Only new fields are reported, but a strict request is also refused for those that `old` had.
         known = None if self.context.strict else old
         if isinstance(new, Ingress):
             self.ingresses[index] = new, cast("Ingress | None", known)
@@ -207,7 +218,7 @@ class Draft:
             self.warnings.append(api_pb2.Warning(operation=index, message=why))
         unmet = self.admission.unmet_priority(new, known, index)
         self._report(kind, new, [*ignored_fields.found_in(new, known), *unmet], index)
-        # Without a path: clients take that for a field without effect.
+        # These warnings have no path, because clients take a warning with a path for a field without effect.
         self.warnings += (api_pb2.Warning(operation=index, message=each) for each in advice_for(new, old))
         notes = (
             *published_services.warnings(new, old, self.keys),

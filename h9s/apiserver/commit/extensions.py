@@ -1,4 +1,5 @@
-"""What users add to the write path, and its admission webhooks and policies as steps of a transaction."""
+"""The parts of the write path that users configure, and the steps of a build that call their webhooks and
+policies."""
 
 from __future__ import annotations
 
@@ -71,7 +72,9 @@ def require_valid_expressions(obj: ApiObject, *, workers: Workers, calls: Deferr
     """Compile the CEL of a policy or a webhook configuration. Raises InvalidError, AnswerPendingError."""
     if not has_expressions(obj):
         return
-    kind, name, value = kind_of(obj), obj.metadata.name, encode(obj)
+    kind = kind_of(obj)
+    name = obj.metadata.name
+    value = encode(obj)
     queue = f"compile/{kind.kind}/{name}"
     run = partial(workers.run, expression_errors, kind.kind, value, seconds=_COMPILE_SECONDS, queue=queue)
     if problems := answer_of(calls, ("compile", kind, value), run):
@@ -84,10 +87,8 @@ def type_checking(
     """Return the result of type checking, for the status of a valid policy. Raises AnswerPendingError."""
     result = TypeChecking()
     if subjects := matched_subjects(policy, custom):
-        value, params = (
-            ValidatingAdmissionPolicy(spec=policy.spec).SerializeToString(),
-            params_subject(policy, custom),
-        )
+        value = ValidatingAdmissionPolicy(spec=policy.spec).SerializeToString()
+        params = params_subject(policy, custom)
         queue = f"compile/{kind_of(policy).kind}/{policy.metadata.name}"
         run = partial(
             workers.run, type_warnings, value, subjects, params, seconds=_COMPILE_SECONDS, queue=queue
@@ -129,7 +130,7 @@ class AdmissionCalls:
         key, request = self._request("mutate", change)
         mutated, warnings = answer_of(self._calls, key, partial(self._admission.mutate, request))
         self._warn(change.index, warnings)
-        # The next build gets the same answer, and the caller changes the object.
+        # Return a copy, because the caller changes the object, and the next build needs the same answer.
         return copy.deepcopy(mutated)
 
     def validate(self, change: Change) -> None:
@@ -151,15 +152,19 @@ class AdmissionCalls:
         """Return the request, with copies of the objects, and the key of its answer."""
         index, operation, new, old = change.index, change.operation, change.new, change.old
         values = [None if each is None else encode(each) for each in (new, old)]
-        new, old = copy.deepcopy(new), copy.deepcopy(old)
+        new = copy.deepcopy(new)
+        old = copy.deepcopy(old)
         shown = [each.metadata for each in (new, old) if each is not None]
         for metadata in shown:
             metadata.resource_version = str(change.revision) if change.revision else ""
         namespace, name = shown[0].namespace, shown[0].name
         verb, subresource = operation_of(operation, self._caller, new, old)
-        # Guarded, and part of the key: its labels decide which webhooks match.
-        space = self._keys.read_object(NAMESPACE, "", namespace, index).value if namespace else None
-        return (phase, index, space, *values), AdmissionRequest(
+        # The Namespace's labels decide which webhooks match. So it is guarded, and is part of the answer's
+        # key.
+        stored_namespace = (
+            self._keys.read_object(NAMESPACE, "", namespace, index).value if namespace else None
+        )
+        return (phase, index, stored_namespace, *values), AdmissionRequest(
             kind=change.kind,
             operation=verb,
             subresource=subresource,
@@ -170,7 +175,9 @@ class AdmissionCalls:
             caller=self._caller,
             dry_run=self._dry_run,
             options=options_of(operation),
-            namespace_object=None if space is None else core_pb2.Namespace.FromString(space),
+            namespace_object=None
+            if stored_namespace is None
+            else core_pb2.Namespace.FromString(stored_namespace),
             annotations={} if self._calls is None else self._calls.annotations,
         )
 

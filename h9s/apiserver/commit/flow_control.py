@@ -27,9 +27,10 @@ from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_USER, Identity
 _ITERATION_SECONDS = 0.01
 #: Transactions with less time than this between them belong to one iteration.
 _GAP_SECONDS = 0.0005
-#: After so long in a queue, a write goes first at any priority. But only one in each interval: in a long
-#: overload, all writes of the lowest priority have waited for long.
+#: After so long in a queue, a write goes first, whatever its priority.
 _STARVATION_SECONDS = 1.0
+#: Only one write in each such interval goes first for that reason. In a long overload, all writes of the
+#: lowest priority have waited for long, and would otherwise take over.
 _STARVATION_INTERVAL_SECONDS = 0.1
 #: Writes that would wait for longer than this are refused.
 _MAX_WAIT_SECONDS = 2.0

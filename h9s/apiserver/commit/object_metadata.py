@@ -35,9 +35,9 @@ POD = kind_of(core_pb2.Pod)
 NODE = kind_of(core_pb2.Node)
 NAMESPACE = kind_of(core_pb2.Namespace)
 
-#: The apiservers' own objects need these, and every cluster has had them from its first day.
+#: The apiservers' own objects need these namespaces, and every cluster has had them from its first day.
 FIRST_NAMESPACES = ("default", "h9s-system", "kube-system")
-#: The leader creates them, and they cannot be deleted.
+#: The leader creates these namespaces, and they cannot be deleted.
 SYSTEM_NAMESPACES = (*FIRST_NAMESPACES, "kube-node-lease", "kube-public")
 FOREGROUND_FINALIZER = "foregroundDeletion"
 ORPHAN_FINALIZER = "orphan"
@@ -57,6 +57,7 @@ GENERATED_NAME_ATTEMPTS = 8
 
 def new_uid(rng: random.Random) -> str:
     """Return a version 4 UUID."""
+    # Set the bits of the version and the variant, as `uuid.UUID(int=..., version=4)` does.
     bits = rng.getrandbits(128) & ~(0xF000 << 64 | 0xC000 << 48) | (0x4000 << 64 | 0x8000 << 48)
     digits = f"{bits:032x}"
     return f"{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
@@ -75,8 +76,9 @@ def generated_name(base: str, *, seed: bytes, operation: int, attempt: int) -> s
 def prepare_create(kind: Kind, new: ApiObject, *, uid: str, now: Timestamp, keep_liveness: bool) -> None:
     """Set the fields that only the server writes, in place, before defaults and validation.
 
-    The status starts empty, but for the condition of a gated pod. Only a Node keeps it: its howbelet reports
-    it with the Node, but with `keep_liveness` without the conditions that say which components are alive.
+    The status starts empty, except for the condition of a pod with scheduling gates. A Node keeps its status,
+    because its howbelet sends it with the new Node. With `keep_liveness`, that status loses the conditions
+    that say which components are alive, which are for the leader to set.
     """
     metadata = new.metadata
     metadata.uid = uid

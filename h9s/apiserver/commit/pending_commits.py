@@ -61,10 +61,12 @@ class PendingCommit:
     results: Sequence[OperationResult] = ()
     warnings: Sequence[api_pb2.Warning] = ()
     annotations: AuditAnnotations | None = None
-    #: Since the request came in, the log has confirmed that it was not executed.
+    #: Whether the log has confirmed, since the request came in, that it was not executed before. An error can
+    #: then be reported at once.
     is_confirmed_new: bool = False
-    #: The key whose queue this commit is the first of; "": none.
+    #: The key in whose queue this commit is the first, or "".
     queued_key: str = ""
+    #: The calls to webhooks and workers. It is None until a build has needed one.
     calls: DeferredCalls | None = None
     #: Whether the commit renews a Lease, and may share its revision with other renewals.
     is_renewal: bool = False

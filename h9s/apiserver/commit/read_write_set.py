@@ -21,13 +21,13 @@ class TrackedKey:
 
     def __init__(self, stored: KeyValue | None, operation: int) -> None:
         self.stored = stored
-        #: None: the key is absent, or gets deleted.
+        #: The value after the operations so far. It is None if the key is absent or gets deleted.
         self.value = None if stored is None else stored.value
         #: The index of the operation that the guard is reported for.
         self.operation = operation
-        #: The guard is a precondition of the client: when it fails, the client gets the error.
+        #: Whether the guard is a precondition of the client, who then gets the error if it fails.
         self.is_client_guard = False
-        #: Write the key even if its value does not change.
+        #: Whether the key is written even if its value does not change.
         self.always_write = False
 
     @property

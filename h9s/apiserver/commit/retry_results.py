@@ -34,8 +34,8 @@ _NO_OBJECT = OperationResult("", b"", 0, 0)
 class RetryResults:
     """Answers commits whose first attempt has succeeded at some revision.
 
-    Methods raise ForbiddenError if the caller may not read such objects: the operations need not be those
-    that succeeded.
+    Methods raise ForbiddenError if the caller may not read such objects. That has to be checked again,
+    because a caller can send any operations with the request id of a commit that has succeeded.
     """
 
     def __init__(self, store: Store, *, authorizer: Authorizer, encryption: SecretEncryption) -> None:
@@ -117,7 +117,8 @@ def _results(
 
 
 def _changes_at(store: Store, revision: int) -> dict[str, Change]:
-    """Return the changes of the revision, by key; empty if it is the last one that is not in memory."""
+    """Return the changes of the revision, by key. Return none for `oldest_recent_revision`, whose state is in
+    memory but whose changes are not."""
     if revision <= store.oldest_recent_revision:
         return {}
     ((_, changes),) = store.changes(revision - 1, limit=1)
@@ -142,6 +143,8 @@ def _as_of(store: Store, revision: int, changes: dict[str, Change], key: str) ->
 def _key_of(
     operation: api_pb2.Operation, index: int, seed: bytes, changes: dict[str, Change]
 ) -> tuple[Kind, str]:
+    """Return the kind and the key of the operation's object. Of the names that may have been generated, it
+    has the one that the commit has written."""
     kind, namespace, name = operand_of(operation)
     if name or operation.verb != api_pb2.Operation.CREATE:
         return kind, object_key(kind, namespace, name)

@@ -42,11 +42,11 @@ from h9s.store.protocol import View
 
 MAX_OPERATIONS = 1000
 MAX_TRANSACTION_BYTES = 1536 * 1024
-#: A request with more operations than this is built in steps of `_STEP_OPERATIONS`, some 10 ms each. Below it
-#: is what a controller writes in one batch: its pods are all alike, which is quick.
+#: A request with more operations than this is built in steps of `_STEP_OPERATIONS`, some 10 ms each. One
+#: batch of a controller stays within the limit. Its pods are all alike, so it is quick to build.
 _MAX_UNINTERRUPTED_OPERATIONS = 101
 _STEP_OPERATIONS = 25
-#: Webhooks get copies of each object.
+#: Steps are shorter if there are calls, because each object is copied for the webhooks.
 _STEP_OPERATIONS_WITH_CALLS = 10
 #: Each of these is a step of its own: a schema may take 5 ms, and the check of a role or signature as long.
 _SLOW_TYPES = frozenset(
@@ -121,8 +121,9 @@ def build_in_steps(
             weight = weights[index]
             if weight > HEAVY:
                 yield
+                # A heavy operation fills a whole step, so another pause follows it.
                 spent = STEP_WEIGHT
-            elif index and (not index % step or spent + weight >= STEP_WEIGHT or _is_slow(operation)):
+            elif index > 0 and (index % step == 0 or spent + weight >= STEP_WEIGHT or _is_slow(operation)):
                 yield
                 spent = 0
             spent += weight
@@ -146,7 +147,8 @@ def build_in_steps(
         if error.operation is None:
             error.operation = index
         prepared = Rejection(error, final=not draft.depends_on_state)
-    # An error may come from an operation that was skipped.
+    # Even an error does not count while calls are pending, because it may be caused by an operation that was
+    # skipped for lack of an answer.
     if calls is not None and calls.are_pending:
         raise AnswerPendingError
     return prepared

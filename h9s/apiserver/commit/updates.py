@@ -69,7 +69,9 @@ class _Update:
     def build(self, sent: ApiObject) -> tuple[ApiObject, ApiObject]:
         """Return the new and the old object, if the caller may make that change."""
         draft, index, operation, kind = self.draft, self.index, self.operation, self.kind
-        old, steps, status_only = self.stored, draft.steps(kind), operation.verb == _UPDATE_STATUS
+        old = self.stored
+        steps = draft.steps(kind)
+        status_only = operation.verb == _UPDATE_STATUS
         if operation.verb == _UPDATE_OWNERS:
             sent = object_metadata.with_owners(self.stored, sent)
         else:
@@ -77,7 +79,7 @@ class _Update:
             old = steps.in_version_of(kind, self.stored, sent)
         new = _updated(draft, operation, kind, sent, old, has_revision=self.has_revision)
         draft.authorize_change(index, operation, kind, new, old)
-        # A gateway makes the object from the subresource itself.
+        # A gateway builds the whole object from the subresource, so only other callers need this check.
         if operation.subresource and not status_only and draft.context.caller.request is None:
             steps.require_only_scaled(kind, new, old)
         if _is_resize(operation) and isinstance(new, core_pb2.Pod):
@@ -155,6 +157,8 @@ class _Update:
         else:
             key.value = draft.stored_form(kind, new)
         metadata = new.metadata
+        # A Secret that is encrypted with an old key is written even without a change. That is how keys are
+        # rotated.
         key.always_write |= draft.context.is_outdated(object_key(kind, metadata.namespace, metadata.name))
         if is_gone:
             draft.admission.addresses.release(old, index)
@@ -190,7 +194,8 @@ def _read_updated(
             require_revision(kind, old, key, revision, index)
         require_preconditions(kind, old, key, operation, index)
     except H9sError:
-        # Whoever may not write the object learns that first.
+        # A caller who may not write the object gets ForbiddenError instead of this error. For users,
+        # `authorize_operation` has checked that already.
         if caller.role != ROLE_USER:
             draft.authorize_change(index, operation, kind, sent if old is None else old, old)
         raise

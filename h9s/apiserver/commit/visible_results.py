@@ -35,10 +35,11 @@ def visible_results(
 ) -> Sequence[OperationResult]:
     """Return the results without what the caller may not see.
 
-    As in Kubernetes, whoever creates or updates an object sees it. Other results need the permission `get`,
-    and so do all that are replayed: their operations need not be those that succeeded. For these it raises
-    ForbiddenError if the operations are not allowed. `replayed_in` is the present state, if the results are
-    replayed.
+    As in Kubernetes, whoever creates or updates an object sees it. Other results need the permission `get`.
+
+    `replayed_in` is the present state if the results answer a retry, and otherwise None. A caller can send
+    any operations with the request id of a commit that has succeeded. So all replayed results need the
+    permission `get`, and this raises ForbiddenError if the operations are not allowed.
     """
     if len(results) > 1:
         results = _bounded(operations, results)
@@ -61,7 +62,8 @@ def visible_results(
             for result in results
         ]
     if caller.role == ROLE_NODE:
-        # With the request id of somebody else's commit, it would get any Secret.
+        # A node gets no Secret back. With the request id of somebody else's commit, it could otherwise read
+        # any Secret.
         return [one._replace(value=b"") if one.type_url == _SECRET.type_url else one for one in results]
     return results
 
@@ -111,6 +113,8 @@ def _for_user(
         )
     if is_visible:
         return result
+    # The user may not see the stored object. Show only what the user has sent, and what identifies the
+    # object.
     shown = from_any(operation.object) if _shows_object(operation) else metadata_only(stored)
     if not _shows_object(operation):
         shown.ClearField("metadata")

@@ -20,6 +20,7 @@ from h9s.store.protocol import View
 HEAVY = 2500
 #: What one step of lighter operations may weigh.
 STEP_WEIGHT = 4 * HEAVY
+#: A text or message with fewer bytes than this counts as short.
 _SHORT = 32
 _SHORT_LENGTHS = bytes(range(_SHORT))
 
@@ -38,8 +39,11 @@ def weight_of(operation: api_pb2.Operation, view: View) -> int:
 
 
 def _weight(value: bytes) -> int:
-    """Estimate the number of texts and messages in a serialized object. Each is long, or has a byte with a
-    short length; some other bytes are counted too."""
+    """Estimate the number of texts and messages in a serialized object, without decoding it.
+
+    There can be at most one long one for every `_SHORT` bytes. A short one is preceded by a byte with its
+    length, so all bytes below `_SHORT` are counted. That counts some other bytes too.
+    """
     long = len(value) // _SHORT
     return long if long > HEAVY else long + len(value) - len(value.translate(None, _SHORT_LENGTHS))
 

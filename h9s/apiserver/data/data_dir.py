@@ -33,9 +33,10 @@ class DataIdentity(NamedTuple):
 
     cluster_id: str
     replica_id: str
-    #: 0 for a founding member that never lost its data. Each time it loses its data it gets a new number.
+    #: Tells this data from earlier data of the same replica. It is 0 for a founding member that never lost
+    #: its data. A replica gets a new number each time that it loses its data.
     incarnation: int = 0
-    #: The replica was removed from its cluster, and must not start again.
+    #: Whether the replica was removed from its cluster, and so must not start again.
     removed: bool = False
 
 

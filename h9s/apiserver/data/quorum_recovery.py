@@ -22,6 +22,7 @@ from h9s.raft.transport.connections import split_address
 
 #: How long a replica may take to accept a connection, in seconds.
 _CONNECT_SECONDS = 2.0
+#: The subfolder in which the new data is prepared.
 _NEW = "recovered"
 
 
@@ -37,7 +38,8 @@ def reachable_voters(replica_id: str, configuration: Configuration) -> tuple[lis
     reachable = [
         member.id for member in others if _listens(member.peer_address) or _listens(member.api_address)
     ]
-    return reachable, bool(reachable) and 2 * (len(reachable) + 1) > len(others) + 1
+    is_majority = 2 * (len(reachable) + 1) > len(others) + 1
+    return reachable, bool(reachable) and is_majority
 
 
 def _listens(address: str) -> bool:
@@ -105,7 +107,8 @@ def finish_interrupted(folder: Path, identity: DataIdentity, *, clock: Clock) ->
 def _replace_data(folder: Path, clock: Clock) -> Path:
     """Move the old data away and the new data to its place. The snapshots come last, since they have the
     members."""
-    new, aside = folder / _NEW, folder / data_dir.SET_ASIDE
+    new = folder / _NEW
+    aside = folder / data_dir.SET_ASIDE
     if (new / JOURNAL).is_dir():
         aside = data_dir.set_aside(folder, name=timestamp(clock), but=_NEW)
         (new / JOURNAL).rename(folder / JOURNAL)

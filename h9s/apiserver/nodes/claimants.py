@@ -1,8 +1,11 @@
-"""Refuses the daemons of a second machine with one name while the first answers; see `machine_names`.
+"""Keeps two machines from running under one name; see `machine_names`.
 
-The first machine is the one whose address the Node has. A howbelet stores its address by compare-and-swap,
-so of two machines that start at the same time, exactly one stays. For a server without a Node it is the
-address of its replica.
+A daemon that calls with the name of a machine is a claimant. The holder of the name is the machine whose
+address the Node has, or the replica's address for a server without a Node. A claimant at another address is
+refused for as long as the holder answers.
+
+A howbelet stores its address by compare-and-swap, so of two machines that start at the same time, exactly one
+stays.
 """
 
 from __future__ import annotations
@@ -30,13 +33,14 @@ from h9s.syntax.addresses import host_of
 
 logger = logging.getLogger(__name__)
 
-#: As `certificate_at`, with the address and the name.
+#: Asks an address for its certificate with a DNS name, as `peer_certificates.certificate_at` does.
 AskForCertificate = Callable[[str, str], Awaitable[bytes | None]]
 
-#: How long it counts that the first machine answers.
+#: How long the result that the holder answers is cached.
 _PRESENT_SECONDS = 1.0
-#: That it is absent counts for this multiple of the time that it took to find out. A time-out must not delay
-#: every call, and a machine that refuses the connection may be about to start h9s.
+#: The result that the holder is absent is cached for this multiple of the time that it took to find out. So a
+#: timeout does not delay every call, while a machine that refuses the connection, and may be about to start
+#: h9s, is soon asked again.
 _ABSENT_FACTOR = 10
 
 
@@ -90,6 +94,9 @@ class Claimants:
         return _Holder(found.peer_address, pki.APISERVER_NAME, found.connected) if found else None
 
     def _probe(self, claimant: Claimant, holder: _Holder) -> asyncio.Task[bool | None]:
+        """Return a task, possibly a recent one, that finds out whether the holder answers. Its result is None
+        if the holder is too slow to tell."""
+
         async def answers() -> bool | None:
             began, seconds = self._clock.monotonic(), _PRESENT_SECONDS
             try:
@@ -106,7 +113,8 @@ class Claimants:
             finally:
                 new.until = self._clock.monotonic() + seconds
 
-        last, subject = self._probes.get(claimant.name), (claimant, holder.address)
+        last = self._probes.get(claimant.name)
+        subject = (claimant, holder.address)
         if last is not None and last.subject == subject and self._clock.monotonic() < last.until:
             return last.task
         new = self._probes[claimant.name] = _Probe(subject, asyncio.create_task(answers()))

@@ -64,7 +64,7 @@ class _Node(NamedTuple):
     name: str
     is_ready: bool
     states: Mapping[str, tuple[str, str]]
-    #: Its howbe-ingress is silent because it was turned off.
+    #: Whether the node still has the condition of a howbe-ingress that was turned off.
     has_leftover: bool
 
 

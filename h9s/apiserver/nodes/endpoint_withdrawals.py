@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 from h9s._pb import services_pb2
 
-#: Older pods that are not ready any more are forgotten: all proxies have applied that long ago.
+#: How many pods that are no longer ready are remembered. Older ones can be forgotten, because all proxies
+#: have applied their change long ago.
 _MAX_PODS = 20_000
 
 
@@ -32,17 +33,22 @@ class EndpointWithdrawals:
         self._silence_seconds = silence_seconds
         #: By slice: the uids of its ready pods.
         self._slices: dict[str, frozenset[str]] = {}
-        #: By uid: the number of slices that have the pod as ready; and the revision since which none does.
+        #: By uid: the number of slices that have the pod as ready.
         self._ready: dict[str, int] = {}
+        #: By uid: the revision since which no slice has the pod as ready.
         self._withdrawn: dict[str, int] = {}
         self._proxies: dict[str, _Proxy] = {}
+        #: Until this time, a new leader may not have heard from all proxies.
         self._warmed_up_at = 0.0
 
     # -- slices
 
     def replace_slices(self, slices: Iterable[tuple[str, services_pb2.EndpointSlice, int]]) -> None:
-        """Replace all slices; each comes with its key and revision. Pods that are not ready count as such
-        since the revision of their slice: the real one is not known, and not later."""
+        """Replace all slices. Each comes with its key and revision.
+
+        It is not known when a pod in them ceased to be ready. The revision of its slice is taken instead,
+        which is safe because the real one cannot be later.
+        """
         self._slices.clear()
         self._ready.clear()
         unready: dict[str, int] = {}

@@ -26,8 +26,9 @@ from h9s.store.protocol import Leadership, Store
 _REPORTS_PER_GRACE_PERIOD = 5
 #: A change is reported after this delay, together with others of the same moment.
 _BATCH_SECONDS = 0.05
-#: How often a howbelet sends a message, in grace periods, and after how many missed ones it counts as hung.
+#: How often a howbelet sends a message, in grace periods.
 _MESSAGE_INTERVAL = 4
+#: After so many intervals without a message, a howbelet counts as hung.
 _MAX_MISSED_MESSAGES = 2
 
 
@@ -44,10 +45,10 @@ class HeartbeatStreams:
         self._grace_period = grace_period
         #: How often a howbelet should send a message, in seconds.
         self.interval = _MESSAGE_INTERVAL * grace_period
-        #: By node: an error set here ends its stream.
+        #: The open streams, by node. Setting an exception on the future ends the stream.
         self._open: dict[str, asyncio.Future[str]] = {}
-        #: Nodes whose stream has ended since the last report, with the field of the report that they belong
-        #: to.
+        #: The nodes whose stream has ended since the last report. Each has the name of the field of
+        #: `HeartbeatReport` that says why: "lost", "stopping" or "unhealthy".
         self._ended: dict[str, str] = {}
         self._changed = asyncio.Event()
         #: Since when reports fail, monotonic.

@@ -96,7 +96,7 @@ class HowbeletChannels:
 
     async def _check_health(self, address: str) -> None:
         """Call gRPC's health service to see whether the howbelet answers. Howbelets do not have this service,
-        but it is their event loop that says so."""
+        but their refusal comes from their event loop, and so proves that the loop runs."""
         health = health_pb2_grpc.HealthStub(self.to(address, bulk=True))
         try:
             await health.Check(health_pb2.HealthCheckRequest(), timeout=QUESTION_SECONDS)
@@ -108,7 +108,8 @@ class HowbeletChannels:
         async with open_channel(address, self.config, target_name=HOWBELET_NAME) as channel:
             await channel.channel_ready()
             on_handshake()
-            # The howbelet's event loop refuses the call, and any such end will do.
+            # Howbelets have no health service. The refusal comes from their event loop, which is all that
+            # this has to show.
             with suppress(grpc.aio.AioRpcError):
                 await health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest())
 
@@ -158,7 +159,9 @@ class HowbeletProbe:
         for proven in (ProbeResult.HEALTHY, ProbeResult.HUNG):
             if proven in results:
                 return proven
-        # At the own address of a node behind NAT, another machine may refuse or accept.
+        # Neither address has proved that the howbelet runs. If this machine has a tunnel, go by the first
+        # address, which leads through it: at the own address of a node behind NAT, another machine may refuse
+        # or accept the connection.
         return results[0 if self._has_tunnel() else -1]
 
     async def _probe_at(self, address: str) -> ProbeResult:
@@ -171,7 +174,8 @@ class HowbeletProbe:
         try:
             host, port = split_address(address)
             writer = await _connect(host, port)
-            # Nodes at loopback addresses share a kernel, and a frozen howbelet stands for a lost machine.
+            # An accepted connection shows that the machine is up, but not at a loopback address. Such nodes
+            # share this machine's kernel, and there a frozen howbelet stands for a lost machine.
             if not ip_address(writer.get_extra_info("sockname")[0]).is_loopback:
                 so_far = ProbeResult.SLOW
             writer.close()

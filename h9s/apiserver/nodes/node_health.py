@@ -1,9 +1,12 @@
 """Decides from heartbeats and probes whether nodes are ready. Pure: times are seconds of one monotonic clock.
 
-Pods keep running while their howbelet restarts. So a node without heartbeats is probed: if its machine
-refuses connections at the howbelet's port, the machine is up, and the node stays ready for a while. So it
-does if the machine accepts them, since its kernel does that even when no program gets the processor. If
-nothing answers, the node is lost soon.
+Pods keep running while their howbelet restarts. So a node without heartbeats is not lost at once, but probed
+with a connection to the howbelet's port:
+
+- If the connection is refused, the machine is up, and the node stays ready for a while.
+- If it is accepted, the node stays ready for a while too, even if the howbelet does not answer. The kernel
+  accepts connections even when no program gets the processor.
+- If nothing answers, the node is lost soon.
 """
 
 from __future__ import annotations
@@ -27,9 +30,10 @@ _READY = ("True", HOWBELET_READY)
 
 #: How long a howbelet may be down while its machine is up: Kubernetes' grace period for a kubelet.
 RESTART_SECONDS = 40.0
-#: In grace periods: without heartbeats for so long, a node is probed; and so often. The first probe ends
-#: within the grace period, unless this replica is starved. Then the node is not lost before it has ended.
+#: In grace periods: a node is probed after so long without heartbeats. The first probe ends within the grace
+#: period, unless this replica is starved. Even then, the node is not lost before that probe has ended.
 _PROBE_AFTER = 0.6
+#: In grace periods: how often a silent node is probed.
 _PROBE_INTERVAL = 0.3
 #: In grace periods: a node whose connection broke and whose machine does not answer is lost after so long.
 _DISCONNECTED_GRACE = 0.2
@@ -109,7 +113,7 @@ class NodeHealth:
         self.grace_period = grace_period
         self._restart_period = max(RESTART_SECONDS, grace_period)
         self._nodes: dict[str, _Node] = {}
-        #: How many are silent for no known reason.
+        #: How many nodes are silent for no known reason.
         self._silent = 0
         self._held_up_at = float("-inf")
 
@@ -190,8 +194,10 @@ class NodeHealth:
             node.deadline = now + self.grace_period
         elif result is not ProbeResult.NO_ANSWER:
             deadline = now + self.grace_period
-            # If many are silent although they answer, the cause is probably this replica, not the nodes.
-            if not (node.is_stopped or (result is not ProbeResult.SLOW and self._many_are_silent())):
+            # If many nodes are silent although they answer, the cause is probably this replica.
+            is_replica_at_fault = result is not ProbeResult.SLOW and self._many_are_silent()
+            if not node.is_stopped and not is_replica_at_fault:
+                # Answers to probes keep a node without heartbeats ready only for a limited time.
                 latest = node.last_heartbeat + _OVERLOAD_GRACE * self.grace_period
                 since = max(node.last_heartbeat, min(self._held_up_at, latest))
                 deadline = min(deadline, since + _SLOW_GRACE * self.grace_period)

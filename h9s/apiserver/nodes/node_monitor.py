@@ -75,10 +75,12 @@ class NodeMonitor:
         self._interval = grace_period / _CHECKS_PER_GRACE_PERIOD
         self._wake = asyncio.Event()
         self._term = 0
-        #: The time of the last check, on the clock and on that of `_now`.
+        #: The time of the last check, on the monotonic clock.
         self._checked_at = clock.monotonic()
+        #: The time of the last check as `_now` counts it.
         self._listened = 0.0
-        #: Node key -> its mod_revision, and status and reason of Ready then: saves decoding the unchanged.
+        #: By the key of a Node: its mod_revision, and the status and reason of its condition Ready. With
+        #: this, unchanged Nodes need not be decoded.
         self._ready: dict[str, tuple[int, tuple[str, str]]] = {}
         #: The Nodes of the last check, and until when its result is valid for them.
         self._checked: list[KeyValue] = []
@@ -104,15 +106,17 @@ class NodeMonitor:
         NotLeaderError."""
         require_leading(self._store.leadership())
         metrics.HEARTBEATS.inc(len(report.alive))
-        view, health, now = self._store.view(), self._node_health, self._now()
-        missing, news = [], bool(report.lost or report.stopping or report.unhealthy)
+        view = self._store.view()
+        health = self._node_health
+        now = self._now()
+        missing, has_news = [], bool(report.lost or report.stopping or report.unhealthy)
 
         def exists(name: str) -> bool:
             return view.get(object_key(NODE, "", name)) is not None
 
         for name in report.alive:
             if exists(name):
-                news |= health.heartbeat(name, now=now)
+                has_news |= health.heartbeat(name, now=now)
             else:
                 missing.append(name)
         # Deleted nodes do not count as silent.
@@ -123,7 +127,7 @@ class NodeMonitor:
         ):
             for name in filter(exists, names):
                 record(name, now=now)
-        if news:
+        if has_news:
             self._check_soon()
         return missing
 
@@ -179,7 +183,8 @@ class NodeMonitor:
         )
 
     def _now(self) -> float:
-        """Return the seconds for which this replica has received heartbeats."""
+        """Return the time that `NodeHealth` goes by: the seconds in which this replica could receive
+        heartbeats. Most of a long pause of this process does not count."""
         since = self._clock.monotonic() - self._checked_at
         return self._listened + min(since, _MAX_PAUSE * self._interval)
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-#: Traefik takes up a change after up to 2 s. Then, unless it has a default certificate, it makes an RSA key
-#: before the change acts, and may still be busy with that of the change before.
+#: Traefik notices a change after up to 2 s. Unless it has a default certificate, it then generates an RSA key
+#: before the change takes effect, and it may still be busy with the key for the previous change.
 LAG_SECONDS = 4.0
-#: A proxy still counts between two watches, and while it moves to another gateway.
+#: How long a proxy is remembered after its watch. That covers the gap between two watches, and a move to
+#: another gateway.
 _MEMORY_SECONDS = 5.0
 
 

@@ -1,7 +1,7 @@
 """Gives the label of the control plane to servers that have registered without it.
 
-Pods that avoid this label may run on such a server, and may have no other node. So a server waits for its
-label while a workload would lose it, and an event says so.
+Pods whose node affinity avoids this label may already run on such a server, and may have no other node. So
+the label is withheld while it would keep a workload off the server, and an event says so.
 """
 
 from __future__ import annotations

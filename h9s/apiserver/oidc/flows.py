@@ -45,7 +45,8 @@ async def authorize(
     provider: Provider, redirect_uri: str, *, offline: bool, rng: random.Random
 ) -> AskProviderResponse:
     """Return where to send the browser. With `offline`, ask for a refresh token."""
-    state, verifier = _text(rng.randbytes(16)), _text(rng.randbytes(32))
+    state = _text(rng.randbytes(16))
+    verifier = _text(rng.randbytes(32))
     scopes = await scopes_of(provider, offline=offline)
     query = {
         "response_type": "code",
@@ -60,7 +61,9 @@ async def authorize(
     # Entra ID needs no prompt, and would answer one with "Need admin approval" where users may not consent.
     if offline and not _is_entra(metadata):
         # The standard wants consent for offline_access. Google has a parameter in place of that scope.
-        query |= {"prompt": "consent"} | ({} if _OFFLINE in scopes else {"access_type": "offline"})
+        query["prompt"] = "consent"
+        if _OFFLINE not in scopes:
+            query["access_type"] = "offline"
     endpoint = metadata["authorization_endpoint"]
     url = f"{endpoint}{'&' if '?' in endpoint else '?'}{urlencode(query)}"
     return AskProviderResponse(url=url, state=state, verifier=verifier)
@@ -93,11 +96,9 @@ async def begin_device(provider: Provider, *, rng: random.Random) -> AskProvider
     # The last is Google's name.
     names = ("verification_uri_complete", "verification_uri", "verification_url")
     url = next((document[name] for name in names if is_https(document.get(name))), "")
-    code, user_code, interval = (
-        document.get("device_code"),
-        document.get("user_code"),
-        document.get("interval"),
-    )
+    code = document.get("device_code")
+    user_code = document.get("user_code")
+    interval = document.get("interval")
     if not (url and isinstance(code, str) and isinstance(user_code, str)):
         raise ProviderError("the provider's response has no code or no https:// URL")
     seconds = interval if isinstance(interval, int) and 0 < interval <= 60 else 5
@@ -125,7 +126,8 @@ async def refresh(provider: Provider, refresh_token: str) -> Grant:
 
 async def try_client(provider: Provider) -> list[str]:
     """Check keys, endpoints, client and secret, as far as that goes without a person. Return the warnings."""
-    # A provider checks the client before the code.
+    # Redeem a made-up code. A provider checks the client before the code, so its error tells whether it
+    # accepts the client.
     form = {"grant_type": "authorization_code", "code": "trial", "redirect_uri": "http://localhost:8000"}
     answer = await provider.post(_TOKEN_ENDPOINT, form | {"code_verifier": _hash("trial")})
     if answer.refuses_client or answer.status == 401 or not answer.document.get("error"):
@@ -145,8 +147,8 @@ async def try_client(provider: Provider) -> list[str]:
 
 
 async def scopes_of(provider: Provider, *, offline: bool) -> list[str]:
-    """Return the scopes of the setting, or the usual ones. Some providers refuse a scope that they do not
-    have."""
+    """Return the scopes to ask for: those of the setting, or else those of `_USUAL_SCOPES` that the provider
+    supports. Some providers refuse a scope that they do not have."""
     supported = (await provider.metadata()).get("scopes_supported")
     supported = supported if isinstance(supported, list) else ["email", "profile", _OFFLINE]
     wanted = provider.setting.scopes or [each for each in _USUAL_SCOPES if each in supported]
@@ -154,12 +156,13 @@ async def scopes_of(provider: Provider, *, offline: bool) -> list[str]:
 
 
 async def _device_problem(provider: Provider) -> str:
-    metadata, issuer = await provider.metadata(), provider.setting.issuer.removesuffix("/")
+    metadata = await provider.metadata()
+    issuer = provider.setting.issuer.removesuffix("/")
     if not metadata.get(DEVICE_ENDPOINT):
         return "the provider has no device flow, so `howbectl login` needs a browser"
     is_dex = (metadata[DEVICE_ENDPOINT], metadata["jwks_uri"]) == (f"{issuer}/device/code", f"{issuer}/keys")
     if is_dex and provider.setting.client_secret:
-        # It reads the secret only from the form, and then puts it into a URL for the person's browser.
+        # Dex reads the secret only from the form, and then puts it into a URL for the person's browser.
         return (
             "Dex's device flow would show the client's secret to anybody. For --device, make the client "
             "public and run `howbectl oidc set --client-secret-file /dev/null`"
@@ -179,6 +182,8 @@ def _challenge(verifier: str) -> dict[str, str]:
 
 async def _grant(provider: Provider, answer: Answer) -> Grant:
     if answer.status != 200:
+        # A status from 429 (too many requests) upwards is a problem of the provider, and says nothing about
+        # the user.
         is_refusal = answer.status in range(400, 429) and "error" in answer.document
         raise (UnauthenticatedError if is_refusal else ProviderError)(_refusal(answer))
     id_token, refresh_token = (_string(answer.document, name) for name in ("id_token", "refresh_token"))

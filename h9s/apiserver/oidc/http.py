@@ -65,7 +65,8 @@ class Https:
             "Accept": "application/json",
             **({"Authorization": authorization} if authorization else {}),
         }
-        timeout, body = aiohttp.ClientTimeout(total=TIMEOUT_SECONDS), bytearray()
+        timeout = aiohttp.ClientTimeout(total=TIMEOUT_SECONDS)
+        body = bytearray()
         try:
             async with (
                 aiohttp.ClientSession(timeout=timeout, trust_env=True, headers=headers) as session,

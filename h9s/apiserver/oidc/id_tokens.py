@@ -12,7 +12,8 @@ from h9s.errors import UnauthenticatedError
 from h9s.pki import ROLE_USER, Identity, Validity
 from h9s.settings.table import Oidc
 
-#: By the type of key. Not those with a shared secret: whoever knows the client's could sign.
+#: The accepted algorithms, by the type of key. Those with a shared secret are left out, because whoever knows
+#: the client's secret could sign tokens with them.
 _ALGORITHMS = {
     "RSA": ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"],
     "P-256": ["ES256"],
@@ -22,7 +23,8 @@ _ALGORITHMS = {
 }
 _MAX_KEYS = 100
 _RSA_BITS = range(2048, 8193)
-#: Signed with the same keys, and possibly for the same audience.
+#: The types of tokens that are no ID tokens, but are signed with the same keys and may have the same
+#: audience.
 _OTHER_TYPES = ("at+jwt", "logout+jwt")
 #: The caller compares the times with its own clock.
 _OPTIONS = {"require": ["exp", "iat", "sub"], "verify_exp": False, "verify_nbf": False, "verify_iat": False}
@@ -47,8 +49,12 @@ def keys_in(key_set: Mapping[str, Any]) -> list[Key]:
     """Return the keys of a JSON Web Key Set that can sign ID tokens. Providers also publish others."""
     import jwt
 
-    listed, keys = key_set.get("keys"), []
-    for each in listed[:_MAX_KEYS] if isinstance(listed, list) else ():
+    listed = key_set.get("keys")
+    if not isinstance(listed, list):
+        return []
+    keys = []
+    for each in listed[:_MAX_KEYS]:
+        # A key with "d" has its private part published, so anybody could sign with it.
         if not isinstance(each, dict) or each.get("use", "sig") != "sig" or "d" in each:
             continue
         known = _ALGORITHMS.get(str(each.get("crv", each.get("kty"))), [])
@@ -145,6 +151,8 @@ def user_of(claims: Mapping[str, Any], setting: Oidc, *, uid: str) -> Identity:
             f"the claim {setting.groups_claim!r} of the ID token is not a list of names"
         )
     groups = dict.fromkeys(setting.groups_prefix + group for group in listed)
+    # Groups with the reserved prefix are dropped, so that a provider cannot make anybody a member of the
+    # system's groups.
     own_groups = [group for group in groups if not group.startswith(RESERVED)]
     return identity(f"{setting.username_prefix}{name}", own_groups, setting.issuer, uid, claims["exp"])
 
@@ -173,9 +181,11 @@ def _other_claim(claims: Mapping[str, Any]) -> str:
 def missing_claims(claims: Mapping[str, Any], setting: Oidc) -> set[str]:
     """Return the claims that the setting reads and the token lacks. An address and its verification count
     only together, so that the verification of one address never vouches for another."""
-    name = {"email", _VERIFIED} if setting.username_claim == "email" else {setting.username_claim}
-    missing = {each for each in (*name, setting.groups_claim) if each and claims.get(each) is None}
-    return missing | name if missing & name else missing
+    name_claims = {"email", _VERIFIED} if setting.username_claim == "email" else {setting.username_claim}
+    missing = {each for each in (*name_claims, setting.groups_claim) if each and claims.get(each) is None}
+    if missing & name_claims:
+        missing |= name_claims
+    return missing
 
 
 def setting_object(uid: str) -> tuple[str, str, str, str]:

@@ -1,7 +1,7 @@
 """One provider: its endpoints, its keys, and the tokens that they have signed.
 
-Whatever tokens arrive, a replica has one request for keys under way, and pauses between two. While the
-provider is down, the last keys stay.
+Anybody can send tokens with unknown keys. So a replica has at most one request for keys under way, and pauses
+between two of them. While the provider is down, the last keys stay in use.
 """
 
 from __future__ import annotations
@@ -80,7 +80,8 @@ class Provider:
         """Check a token that the provider has just sent, and take the claims that it lacks from UserInfo.
         Raises UnauthenticatedError and ProviderError."""
         claims = await self._claims(text, pause=0)
-        missing, url = id_tokens.missing_claims(claims, self.setting), self._metadata.get("userinfo_endpoint")
+        missing = id_tokens.missing_claims(claims, self.setting)
+        url = self._metadata.get("userinfo_endpoint")
         if not (missing and access_token and is_https(url)):
             return self._token_of(claims)
         try:
@@ -108,8 +109,10 @@ class Provider:
 
     async def post(self, endpoint: str, form: Mapping[str, str]) -> Answer:
         """Send a form, as the cluster's client, to an endpoint of `metadata`. Raises ProviderError."""
-        metadata, setting = await self.metadata(), self.setting
-        url, form = metadata[endpoint], {**form, "client_id": setting.client_id}
+        metadata = await self.metadata()
+        setting = self.setting
+        url = metadata[endpoint]
+        form = {**form, "client_id": setting.client_id}
         methods = metadata.get("token_endpoint_auth_methods_supported")
         methods = methods if isinstance(methods, list) else ["client_secret_basic", "client_secret_post"]
         with_secret = {**form, "client_secret": setting.client_secret} if setting.client_secret else form
@@ -123,6 +126,7 @@ class Provider:
                 return first
             # Discovery does not tell the method of one client, and Pocket ID ignores Basic beside client_id.
             second = await self._http.request(url, with_secret)
+        # If sending the secret in the form does not work either, the first answer says best what is wrong.
         return first if second.refuses_client or second.document.get("error") == "invalid_request" else second
 
     def close(self) -> None:
@@ -204,7 +208,9 @@ def _check_metadata(metadata: Mapping[str, Any], issuer: str) -> None:
         raise ProviderError(
             f"the provider calls itself {str(metadata.get('issuer'))[:256]!r}, not {issuer!r}"
         )
-    needed = ("jwks_uri", "authorization_endpoint", "token_endpoint")
-    for name in (*needed, DEVICE_ENDPOINT) if metadata.get(DEVICE_ENDPOINT) else needed:
+    needed = ["jwks_uri", "authorization_endpoint", "token_endpoint"]
+    if metadata.get(DEVICE_ENDPOINT):
+        needed.append(DEVICE_ENDPOINT)
+    for name in needed:
         if not is_https(metadata.get(name)):
             raise ProviderError(f"the provider's {name} is not an https:// URL")

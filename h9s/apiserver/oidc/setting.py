@@ -32,6 +32,7 @@ class CurrentProvider:
         self._store = store
         self._encryption = encryption
         self._clock = clock
+        #: The last provider, with the revision of the setting that it was made from.
         self._known: tuple[int, Provider] | None = None
 
     def get(self) -> Provider | None:

@@ -19,7 +19,8 @@ from h9s.concurrency.tasks import shielded
 from h9s.programs.worker_processes import Workers
 from h9s.store.model import KeyValue
 
-#: Costs are in bytes of JSON that take as long to parse. This is a few milliseconds.
+#: The budget of one turn, which takes a few milliseconds. The unit of all costs is the time for parsing one
+#: byte of JSON.
 _TURN_COST = 48 * 1024
 _OBJECT_COST = 200
 _REQUIREMENT_COST = 20
@@ -32,7 +33,7 @@ _MAX_TEXT_LENGTH = 64
 
 #: A key, its revision, and paths into the content.
 _CacheKey: TypeAlias = tuple[str, int, frozenset[str]]
-#: By path, as `_shortened` gives them; without empty ones.
+#: The values of fields by their paths, as `_shortened` gives them. Empty values are left out.
 _Texts: TypeAlias = dict[str, str]
 
 
@@ -57,9 +58,10 @@ class CustomObjectReads:
         job = self._jobs.get(key)
         if job is None:
             job = self._jobs[key] = asyncio.create_task(self._in_worker(key, found.value))
-            # Nobody may be left to take its error.
+            # Retrieve the job's error, so that asyncio does not log it if no read waits for the job any more.
             job.add_done_callback(lambda done: done.cancelled() or done.exception())
-        # Other reads wait for it too, and a list that has timed out comes again.
+        # The job goes on if this read is cancelled: other reads may wait for it, and a list that has timed
+        # out is retried.
         return await shielded(job)
 
     async def _in_worker(self, key: _CacheKey, value: bytes) -> _Texts:

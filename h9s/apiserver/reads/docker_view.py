@@ -67,7 +67,8 @@ class DockerViewReader:
     async def _part(self, view: View, namespace: str) -> DockerViewPart:
         own_pods: dict[tuple[str, str], list[Pod]] = {}
         for pod in await of_stacks(view, Pod, namespace):
-            # A proxy has to let these go now, although they may still run.
+            # Pods that are being deleted or are on a lost node may still run, but a proxy must stop sending
+            # them traffic now.
             if not (pod.metadata.HasField("deletion_timestamp") or pods.is_on_lost_node(pod)):
                 own_pods.setdefault(_owner(pod), []).append(pod)
         workloads: list[Deployment | DaemonSet | Job] = [
@@ -78,7 +79,10 @@ class DockerViewReader:
         part = DockerViewPart()
         for owner, workload in {_owner(each): each for each in workloads}.items():
             spec = workload.spec.template.spec
-            for container in (*spec.init_containers, *spec.containers) if all(owner) else ():
+            if not all(owner):
+                # The workload lacks the name of its stack or of its service.
+                continue
+            for container in (*spec.init_containers, *spec.containers):
                 service = _service(self._encryption.view(view), workload, container)
                 found = (each for pod in own_pods.get(owner, ()) for each in _containers(pod, container))
                 service.containers.extend(sorted(found, key=lambda each: each.created_at))
@@ -104,6 +108,7 @@ async def of_stacks(view: View, cls: type[M], namespace: str) -> list[M]:
 
 
 def _owner(message: ApiObject) -> tuple[str, str]:
+    """Return the stack and the service that the object belongs to."""
     return message.metadata.labels.get(STACK_LABEL, ""), message.metadata.labels.get(SERVICE_LABEL, "")
 
 
@@ -130,13 +135,13 @@ def _service(view: View, workload: Deployment | DaemonSet | Job, container: Cont
 
 
 def _inferred(
-    workload: Deployment | DaemonSet | Job, container: Container, named: Service
+    workload: Deployment | DaemonSet | Job, container: Container, service: Service
 ) -> ServiceDescription:
     """Describe a service that was deployed before anything read the view. Its objects lack some of its
     labels, which may be the ones that protect it, so Traefik must not route to it."""
     stack, name = _owner(workload)
     template = workload.spec.template.metadata
-    found = ServiceDescription(
+    description = ServiceDescription(
         namespace=workload.metadata.namespace,
         name=template.annotations.get(for_container(SERVICE_LABEL, container.name), name),
         labels=_docker_labels(template),
@@ -144,14 +149,15 @@ def _inferred(
     )
     for label in sorted(template.labels):
         if label.startswith((OWN_NETWORK, SHARED_NETWORK)):
-            found.networks.append(label.removeprefix(SHARED_NETWORK).replace(OWN_NETWORK, f"{stack}_"))
+            description.networks.append(label.removeprefix(SHARED_NETWORK).replace(OWN_NETWORK, f"{stack}_"))
     if workload.spec.template.spec.host_network:
-        found.networks.append("host")
-    for port in named.spec.ports:
+        description.networks.append("host")
+    for port in service.spec.ports:
+        # The port "any" is only a placeholder in the Service.
         if port.name != "any":
-            found.ports.add(target=port.port, protocol=port.protocol.lower())
-    docker_view.hide_from_traefik(found)
-    return found
+            description.ports.add(target=port.port, protocol=port.protocol.lower())
+    docker_view.hide_from_traefik(description)
+    return description
 
 
 def _docker_labels(metadata: ObjectMeta) -> dict[str, str]:
@@ -172,7 +178,7 @@ def _containers(pod: Pod, container: Container) -> Iterator[DockerContainer]:
     """Yield the pod's container of that name, once its node has reported it."""
     details = _image_details(pod, container.name)
     for status in (each for each in pods.container_statuses(pod.status) if each.name == container.name):
-        found = DockerContainer(
+        shown = DockerContainer(
             pod_uid=pod.metadata.uid,
             node_name=pod.spec.node_name,
             created_at=pod.metadata.creation_timestamp.seconds,
@@ -181,18 +187,18 @@ def _containers(pod: Pod, container: Container) -> Iterator[DockerContainer]:
         )
         ended = status.state if status.state.HasField("terminated") else status.last_state
         if status.state.HasField("running") and not pods.is_terminal(pod):
-            found.state, found.address = "running", pod.status.pod_ip
-            found.started_at = status.state.running.started_at.seconds
-            found.exposed_ports.extend(filter(_PORT.fullmatch, details.exposed_ports))
+            shown.state, shown.address = "running", pod.status.pod_ip
+            shown.started_at = status.state.running.started_at.seconds
+            shown.exposed_ports.extend(filter(_PORT.fullmatch, details.exposed_ports))
             has_probe = container.HasField("startup_probe") or container.HasField("readiness_probe")
             if not status.ready:
                 has_failed = details.health == "unhealthy" or (has_probe and status.started)
-                found.health = "unhealthy" if has_failed else "starting"
+                shown.health = "unhealthy" if has_failed else "starting"
             elif has_probe or details.health == "healthy":
-                found.health = "healthy"
+                shown.health = "healthy"
         elif ended.HasField("terminated"):
-            found.state, found.exit_code = "exited", ended.terminated.exit_code
-        yield found
+            shown.state, shown.exit_code = "exited", ended.terminated.exit_code
+        yield shown
 
 
 def _image_details(pod: Pod, container: str) -> ContainerImageDetails:

@@ -26,7 +26,7 @@ _SLICE = 200
 MAX_PAGE_BYTES = 4 * 1024 * 1024
 _MAX_KEPT_VIEWS = 32
 _MAX_KEPT_OBJECTS = 20_000
-#: Views of newer revisions than this are built on the event loop.
+#: A view that is at most this many revisions old is built on the event loop, an older one in a thread.
 _MAX_RECENT_REVISIONS = 100
 _KEEP_SECONDS = 30.0
 
@@ -105,7 +105,9 @@ async def fill_page(
     Set the continue token where there is more. `version_of` gives what to list in place of a stored value.
     """
     response.revision = view.revision
-    remaining, size = limit or -1, 0
+    # Without a limit, this counts down from -1 and never reaches 0.
+    remaining = limit or -1
+    size = 0
     scanned = after
     while True:
         found = view.scan(selection.prefix, after=scanned, limit=_SLICE)

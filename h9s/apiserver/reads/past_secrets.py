@@ -1,5 +1,7 @@
-"""What a user without `get` on `secrethistory` gets of Secrets: no value that was replaced or deleted before
-the request began."""
+"""Hides the past values of Secrets from users who lack the permission `get` on `secrethistory`.
+
+A value is past if it was replaced or deleted before the request began.
+"""
 
 from __future__ import annotations
 
@@ -48,8 +50,11 @@ class PresentSecrets:
 
     def filter_events(self, response: api_pb2.WatchResponse, *, keep_all: bool = False) -> None:
         """Remove past values of Secrets from the events of a watch that starts in the past, in place.
-        Replaced versions are left out, since a controller would take one without values for the truth;
-        deletions have only the metadata. With `keep_all`, replaced versions stay, without values."""
+
+        The event of a deletion keeps only the metadata. The event of a replaced version is left out, because
+        a controller would take a Secret without values for the truth. With `keep_all`, that event stays,
+        without values.
+        """
         for index in reversed(range(len(response.events))):
             event = response.events[index]
             stored = event.object
@@ -65,7 +70,8 @@ class PresentSecrets:
                 del response.events[index]
 
     def hide_past(self, objects: Iterable[api_pb2.Object]) -> None:
-        """Leave only the keys of replaced versions, in place."""
+        """Hide the values of the Secrets that have been replaced or deleted, in place. The names of their
+        entries stay."""
         for stored in filter(self.is_past, objects):
             _hide(stored, None)
 

@@ -88,7 +88,8 @@ class PermittedReads:
                 return
         elif change.key != object_key(_USER, "", caller.name):
             return
-        # What the caller could see before the watch began is not known.
+        # If the change is from before the watch began, it is not known what the caller could see until then.
+        # So it counts as a change of the permissions.
         if change.revision <= self._decided_at or not self._is_still_the_same(change.revision):
             raise CompactedError(f"the permissions of {caller.name!r} have changed")
 
@@ -119,7 +120,10 @@ class PermittedReads:
         for key in sorted(self._store.view().group(_NAMESPACES)):
             namespace = key.removeprefix(_NAMESPACES)
             grants = self._authorizer.grants(self._caller, namespace)
-            for kind in kinds if grants.rules != everywhere else ():
+            if grants.rules == everywhere:
+                # The bindings of this namespace give the caller nothing more.
+                continue
+            for kind in kinds:
                 if all(grants.allows(Attributes.of_kind(verb, kind, namespace)) for verb in _VERBS):
                     yield kind, namespace
 

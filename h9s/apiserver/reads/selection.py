@@ -24,7 +24,8 @@ from h9s.pki import Identity
 from h9s.store.model import KeyRange, KeyValue
 
 _MAX_CACHED_OBJECTS = 2048
-#: Old versions stay until newer ones displace them, and each of Helm's releases can have a megabyte.
+#: The cache needs a limit in bytes too: old versions stay until newer ones displace them, and each of Helm's
+#: releases can have a megabyte.
 _MAX_CACHED_BYTES = 8 << 20
 #: A longer value is decoded once for all watches, instead of being searched by each.
 _MAX_SEARCHED_BYTES = 16 * 1024
@@ -156,7 +157,8 @@ def select(
 ) -> Selection:
     """Return the selection of a List or Watch that is authorized. `kind` is that of the key, if it may be a
     custom one. Raises InvalidError."""
-    label_selector, field_selector = Selector.parse(labels), FieldSelector.parse(fields)
+    label_selector = Selector.parse(labels)
+    field_selector = FieldSelector.parse(fields)
     kind = kind or (kind_by(key.group, key.kind) if key.kind else None)
     predicate = _predicate(label_selector, field_selector, objects, kind)
     metadata_only = metadata_only or sees_only_metadata(caller, kind)
@@ -248,7 +250,8 @@ def _predicate(
 ) -> Predicate | None:
     if not labels and not fields:
         return None
-    # Protobuf stores a string as it is, and a search for one is far quicker than decoding.
+    # A selected object must contain the texts that the selectors ask for. Protobuf stores strings as they
+    # are, so searching the bytes for the longest text rules out most objects far quicker than decoding them.
     needed = [
         each.values[0]
         for each in labels.requirements

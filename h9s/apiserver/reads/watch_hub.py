@@ -67,6 +67,7 @@ class Watcher:
         if kind is not None and kind.definition is not None:
             self.definition_key = object_key(DEFINITION, "", kind.definition.metadata.name)
             self._definition_revision = int(kind.definition.metadata.resource_version)
+        #: Whether the definition of the watched custom kind has been deleted.
         self._is_undefined = False
         self._bookmark_periods = bookmark_periods
         self._require_leader = require_leader
@@ -76,7 +77,7 @@ class Watcher:
         self._previous = previous
         #: All changes up to this revision were delivered.
         self.revision = after_revision
-        #: The next revision with a change for this watch; 0: none. It may turn out to have none.
+        #: The next revision that may have a change for this watch, or 0 if the watch has caught up.
         self._next_revision = after_revision + 1 if after_revision < hub.revision else 0
         self._bookmark_due = True
         self._woken: asyncio.Future[None] | None = None
@@ -96,6 +97,7 @@ class Watcher:
             response = await (self._read() if self._is_recent else self._read_old())
             if self.authorize is not None:
                 self.authorize()
+            # A bookmark waits until the watch has caught up, unless that can take too long for the client.
             if response.events or (self._bookmark_due and (not self._next_revision or self._is_slow)):
                 self._bookmark_due, self._silent_periods = False, 0
                 response.revision = self.revision
@@ -191,9 +193,11 @@ class Watcher:
                 current, before = opened.current, opened.previous
                 if custom is not None and is_custom_key(change.key):
                     if self._is_slow:
-                        # Also what is not selected fills the response, so that a bookmark can follow.
+                        # Objects that are not selected count towards the size too, so that the response ends
+                        # in time and a bookmark can be sent.
                         size += sum(len(each.value) for each in (current, before) if each is not None)
-                    current, before = await custom.selected(current), await custom.selected(before)
+                    current = await custom.selected(current)
+                    before = await custom.selected(before)
                 elif (selects := selection.selects) is not None:
                     current = current if current is not None and selects(current) else None
                     before = before if before is not None and selects(before) else None

@@ -26,7 +26,8 @@ from h9s.errors import (
 from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, ROLE_USER, Identity
 
 _AUTHENTICATION, _AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
-#: Each item of a review takes some microseconds, and is quoted in refusals.
+#: The size of a review is limited, because each of its items takes some microseconds and is quoted in
+#: refusals.
 _MAX_REVIEW_BYTES = 16 * 1024
 #: Describing so many definitions without their schemas takes a few milliseconds.
 _DESCRIPTIONS_PER_TURN = 100
@@ -57,7 +58,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         self, request: access_pb2.IssueCertificateRequest, caller: Identity, context: ServicerContext
     ) -> access_pb2.IssueCertificateResponse:
         """Return a certificate for a User."""
-        # Always: a User of this name may have been replaced a moment ago.
+        # The certificate has the User's uid, and a User of this name may have been replaced a moment ago.
         await self.store.read_barrier(timeout=self.timeout(context))
         response = self.credentials.certificate(caller, request)
         self.audit.record(caller, certificate_attributes(request), expires=response.expires_at.ToJsonString())
@@ -184,7 +185,8 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         """Return what discovery and OpenAPI show of the custom kinds."""
         _require_short(request.ByteSize())
         await self.store.read_barrier(timeout=self.timeout(context))
-        response, wanted = access_pb2.DiscoverResponse(), set(request.with_schemas)
+        response = access_pb2.DiscoverResponse()
+        wanted = set(request.with_schemas)
         for kind in self.authorizer.definitions.custom_kinds():
             assert kind.definition is not None
             with_schemas = kind.definition.metadata.name in wanted

@@ -102,7 +102,8 @@ class Service:
         return self.store.view()
 
     async def authorize(self, caller: Identity, attributes: Attributes, context: ServicerContext) -> None:
-        """Raise ForbiddenError if the caller lacks the permission, also behind a read barrier."""
+        """Raise ForbiddenError if the caller lacks the permission. A user is refused only after a read
+        barrier, since this replica may be behind."""
         decide = functools.partial(self.authorizer.authorize, caller, attributes)
         await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
 
@@ -141,6 +142,7 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
                     await self.claimants.admit(
                         claimant, timeout=min(self.request_timeout, self.timeout(context))
                     )
+            # From here on, the committer writes refusals of these methods to the audit log.
             is_recorded = method in _COMMITTING
             if caller.is_revocable and method in _STREAMS:
                 serve = functools.partial(handler, self)

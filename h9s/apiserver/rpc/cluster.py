@@ -55,7 +55,7 @@ logger = logging.getLogger(__name__)
 
 DEFAULT_TTL_SECONDS = 3600
 _MAX_ACCESSES = 2000
-#: Between two pauses for the event loop.
+#: How many accesses of a review are decided between two pauses for the event loop.
 _ACCESSES_AT_ONCE = 20
 
 _TOKEN_KIND = kind_of(cluster_pb2.JoinToken)

@@ -75,16 +75,19 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
     async def FindProxies(
         self, request: FindProxiesRequest, caller: Identity, context: ServicerContext
     ) -> FindProxiesResponse:
-        """Return the proxies that a deploy of the stack has to know about. Editors can write any record, so a
-        proxy counts as running only if its stack may read the view."""
+        """Return the proxies that a deploy of the stack has to know about.
+
+        Each stack describes its proxy in a ConfigMap, its record. Whoever edits a namespace can write
+        anything there, so a proxy counts as running only if its stack may read the view.
+        """
         # Every deploy needs this right, and viewers lack it.
         await self.authorize(caller, Attributes.of_kind("list", kind_of(Secret), request.namespace), context)
         view = await self.current_view(context)
         ingresses = await of_stacks(view, Ingress, request.namespace)
-        _, own = _record(view, request.namespace, docker_view.record_name(request.stack))
+        _, own_record = _record(view, request.namespace, docker_view.record_name(request.stack))
         answer = FindProxiesResponse(
-            options=own.options,
-            own_proxy=own.proxy,
+            options=own_record.options,
+            own_proxy=own_record.proxy,
             granted=self._may_read(view, request.namespace, docker_view.account_name(request.stack)),
             confined=_is_confined(view, request.namespace),
             has_ingresses=any(each.metadata.labels[STACK_LABEL] == request.stack for each in ingresses),
@@ -95,11 +98,11 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
                 stack, record = _record(view, namespace, key.rpartition("/")[2])
                 if record.namespace == namespace and (namespace, stack) != (request.namespace, request.stack):
                     answer.has_namesake |= stack == request.stack and record.options.routing == "proxy"
-                    reads = self._may_read(view, namespace, docker_view.account_name(stack))
-                    answer.has_readers |= reads
+                    may_read_view = self._may_read(view, namespace, docker_view.account_name(stack))
+                    answer.has_readers |= may_read_view
                     if record.HasField("proxy"):
                         record.proxy.stack = stack
-                        record.proxy.runs &= reads
+                        record.proxy.runs &= may_read_view
                         answer.proxies.append(record.proxy)
                 await asyncio.sleep(0)
         if answer.confined:

@@ -1,7 +1,7 @@
 """Errors on the wire: an exception's gRPC status and its `ErrorDetail`.
 
-The table itself is `h9s.errors`; the way back is the client's. An error that is not one of ours is
-a bug in h9s: it is logged with its traceback and the caller learns no more than that.
+`h9s.errors` says which status each error has, and the client turns a status back into an exception. An error
+that is not one of ours is a bug in h9s: it is logged with its traceback, and the caller learns only its type.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from h9s.errors import (
     UnavailableError,
 )
 
-#: Of an error in a call's trailing headers, in bytes: the detail grows by a third on its way, and the status'
-#: own message to three times its length where it is not ASCII.
+#: The limits for an error in a call's trailing headers, in bytes. They leave room for the encoding: the
+#: detail grows by a third, and the status' own message to three times its length where it is not ASCII.
 _MAX_DETAIL_BYTES = 3600
 _MAX_MESSAGE_LENGTH = 2000
 _MAX_PROBLEM_LENGTH = 200
@@ -52,9 +52,12 @@ def detail_of(error: H9sError) -> api_pb2.ErrorDetail:
 
 
 def within_headers(detail: api_pb2.ErrorDetail) -> api_pb2.ErrorDetail:
-    """Return what fits into a call's trailing headers: clients take 8 KiB of them, and show nothing of an
-    error that is longer. Long values are cut out of the messages first, so that every field's name stays;
-    then the last problems go."""
+    """Return the detail, shortened to fit into a call's trailing headers. Clients accept 8 KiB of those, and
+    show nothing of an error that is longer.
+
+    Long values are cut out of the messages first, so that every field's name stays. If that is not enough,
+    the last problems are dropped.
+    """
     if detail.ByteSize() <= _MAX_DETAIL_BYTES:
         return detail
     message = detail.message
@@ -83,7 +86,8 @@ def within_headers(detail: api_pb2.ErrorDetail) -> api_pb2.ErrorDetail:
 
 
 def _cut_inside(text: str) -> str:
-    """Return a problem names the value first and the rule last."""
+    """Return a long text without its middle. A problem names the value first and the rule last, so both ends
+    matter."""
     if len(text) <= _MAX_PROBLEM_LENGTH:
         return text
     half = _MAX_PROBLEM_LENGTH // 2

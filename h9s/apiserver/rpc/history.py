@@ -91,7 +91,9 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
             )
         await self._catch_up(request.stale_ok, (first, last), context)
         # For the caller, the namespace was empty until it was created.
-        first, last = max(first, oldest), last and max(last, oldest)
+        first = max(first, oldest)
+        if last:
+            last = max(last, oldest)
         if last > self.store.revision:
             raise FutureRevisionError.of(last, latest=self.store.revision)
         response = await self.store.read_history(
@@ -159,7 +161,11 @@ def _require_not_negative(*numbers: int) -> None:
 
 
 def _resolved(past: HistoryView, revision: int) -> history_pb2.ResolveResponse:
-    """`revision` 0: the oldest. The state at the first revision can be read, but its record is gone."""
+    """Return the revision with its time. The revision 0 stands for the oldest one.
+
+    The state at the first revision of the history can be read, but its record is gone, so that revision has
+    no time.
+    """
     revision = revision or min(past.first_revision + 1, past.revision)
     if revision == past.first_revision:
         return history_pb2.ResolveResponse(revision=revision)

@@ -41,7 +41,8 @@ from h9s.placement import node_affinity
 from h9s.placement.volume_matching import node_affinity_terms
 from h9s.store.protocol import View
 
-MAX_PODS, MAX_PATHS = 500, 2000
+MAX_PODS = 500
+MAX_PATHS = 2000
 #: Time enough for a disk to spin up.
 LOOK_SECONDS = 15.0
 
@@ -96,7 +97,8 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
         pod security, policies and webhooks, as the pod itself would."""
         trial = copy.deepcopy(pod)
         trial.metadata.namespace, trial.metadata.name, trial.metadata.generate_name = namespace, "", "look-"
-        # With it, a claim could take the place of a hostPath before that is judged.
+        # With this label, admission could replace a hostPath by an adopted folder's claim before the hostPath
+        # is judged.
         trial.metadata.labels.pop(SERVICE_LABEL, "")
         request = api_pb2.CommitRequest(dry_run=True)
         if find(view, Namespace, "", namespace) is None:
@@ -107,7 +109,8 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
         try:
             await self.committer.commit(request, caller, timeout=self.timeout(context))
         except QuotaExceededError:
-            # Quota is the last step. The service's present pod may be what fills it.
+            # The quota is checked last, so all else has passed. The service's present pod may be what
+            # fills the quota.
             return
 
     async def _ask(self, node: Node, paths: Sequence[str]) -> NodeFolders:
@@ -130,13 +133,15 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
 
 
 async def _claims_of_others(view: View, request: FindFoldersRequest) -> list[PersistentVolumeClaim]:
+    """Return the claims of host folders that belong to other stacks, in all namespaces."""
     own = {(request.namespace, pod.metadata.labels.get(STACK_LABEL)) for pod in request.pods}
     found = []
     for count, stored in enumerate(view.scan(kind_of(PersistentVolumeClaim).key_prefix)):
         if host_folders.FOLDER.encode() in stored.value:
             claim = PersistentVolumeClaim.FromString(stored.value)
             is_own = (claim.metadata.namespace, claim.metadata.labels.get(STACK_LABEL)) in own
-            found += [claim] if host_folders.folder_of(claim) and not is_own else []
+            if host_folders.folder_of(claim) and not is_own:
+                found.append(claim)
         if count % 1000 == 999:
             await asyncio.sleep(0)
     return found

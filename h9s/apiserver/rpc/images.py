@@ -24,8 +24,10 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError, InvalidError, RefusedError, UnavailableError
 from h9s.pki import Identity
 
-#: How long a howbelet may take to write a chunk, and to check the whole archive.
-_CHUNK_SECONDS, _CHECK_SECONDS = 60.0, 3600.0
+#: How long a howbelet may take to write a chunk.
+_CHUNK_SECONDS = 60.0
+#: How long it may take to check the whole archive.
+_CHECK_SECONDS = 3600.0
 
 
 class _Receiver:
@@ -80,9 +82,9 @@ class _Upload:
                 self._calls.callback(receiver.cancel)
                 answer = await receiver.exchange(None)
                 self._receivers.append(receiver)
-                self._note(
-                    receiver, answer if isinstance(answer, H9sError) else await receiver.exchange(start)
-                )
+                if not isinstance(answer, H9sError):
+                    answer = await receiver.exchange(start)
+                self._note(receiver, answer)
         self._require_receivers()
 
     async def send(self, request: UploadImageRequest) -> UploadImageResponse:
@@ -96,6 +98,8 @@ class _Upload:
         return next(answer for answer in answers if isinstance(answer, UploadImageResponse))
 
     def _note(self, receiver: _Receiver, answer: UploadImageResponse | H9sError) -> None:
+        """Drop the receiver if its answer is an error. An InvalidError is raised instead, because no node
+        would take that archive."""
         if isinstance(answer, InvalidError):
             raise answer
         if isinstance(answer, H9sError):

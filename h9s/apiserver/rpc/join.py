@@ -76,8 +76,9 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
     identity: ServerIdentity
     api_addresses: Sequence[str]
     cluster_id: str
-    #: The files; None: there are none.
+    #: The file of the cluster's own join tokens, if it has one.
     token_file: JoinTokenFile | None
+    #: The file of the keys that encrypt Secrets, if there is one.
     secret_keys: Path | None
 
     @grpc_method
@@ -193,7 +194,8 @@ def _require_valid_name(name: str) -> None:
 def is_expired(token: cluster_pb2.JoinToken, now: float) -> bool:
     """Return whether the token is expired. One that is valid for longer than any may be was created by a fast
     clock, and counts as expired too."""
-    return not now < token.spec.expires_at.seconds <= now + MAX_TTL_SECONDS + _CLOCK_SKEW_SECONDS
+    expires_at = token.spec.expires_at.seconds
+    return expires_at <= now or expires_at > now + MAX_TTL_SECONDS + _CLOCK_SKEW_SECONDS
 
 
 def check_token(view: View, token_id: str, secret: str, *, now: float) -> None:

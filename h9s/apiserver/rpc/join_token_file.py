@@ -48,15 +48,15 @@ class JoinTokenFile:
         self._cluster_id = cluster_id
         self._version: tuple[int, ...] = ()
         self._tokens = JoinTokens()
-        #: By token. Deriving one takes long.
+        #: The derived key of each token. It is cached because deriving it takes long.
         self._keys: dict[str, bytes] = {}
         self._lock = asyncio.Lock()
 
     def load(self) -> JoinTokens:
         """Return the tokens that the file contains now.
 
-        Raises RefusedError if it cannot be read: the old ones may have been replaced because somebody else
-        knows them.
+        Raises RefusedError if the file cannot be read. The tokens that were read before are not used then,
+        since they may have been replaced because somebody else knows them.
         """
         try:
             found = self.path.stat()

@@ -153,7 +153,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             response = None
             while True:
                 # Check again for each event: the pod that refers to the object may be gone.
-                if kind is not None and by_reference and (response is None or response.events):
+                is_bookmark = response is not None and not response.events
+                if kind is not None and by_reference and not is_bookmark:
                     authorize_reference(caller, kind, key.namespace, key.name, self.store.view())
                 if response is not None:
                     await context.write(response)
@@ -202,7 +203,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         await session.run(requests, context.write)
 
     def _present_secrets(self, read: Read, selection: Selection) -> PresentSecrets | None:
-        """None if the read may show all that it finds."""
+        """Return the filter that hides past values of Secrets, or None if the read may show all that it
+        finds."""
         has_values = read.kind in (None, SECRET) and not selection.metadata_only
         if has_values and self._access.hides_past_secrets(read.caller, read.key.namespace):
             return PresentSecrets(self.store)
@@ -293,7 +295,9 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         if revision > store.revision or not (revision or request.stale_ok):
             # This replica may only not have applied the revision yet.
             await store.read_barrier(timeout=self.timeout(context))
-        return revision or (await revision_at(store, request.at_ms) if request.at_ms else 0)
+        if not revision and request.at_ms:
+            return await revision_at(store, request.at_ms)
+        return revision
 
     async def _view(self, read: Read, revision: int, keys: KeyRange) -> View:
         """Return the state of `keys`. Raises CompactedError, HistoryNotHeldError, FutureRevisionError."""
@@ -303,7 +307,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         return await self._old_views.at(revision, keys)
 
     async def _require_existing(self, revision: int, context: ServicerContext) -> None:
-        """Raise FutureRevisionError if the revision does not exist. Without a leader, nobody knows."""
+        """Raise FutureRevisionError if the revision does not exist. Without a leader that cannot be decided,
+        so nothing is raised."""
         if revision < 0:
             raise InvalidError(f"revision {revision} is negative")
         if revision <= self.store.revision:

@@ -26,13 +26,16 @@ from h9s.presentation.plans import NOTICE, sentence
 from h9s.programs.worker_processes import WorkerLimitError, Workers
 from h9s.store.protocol import View
 
-MAX_OPERATIONS, MAX_NODES = 10_000, 200
+MAX_OPERATIONS = 10_000
+MAX_NODES = 200
 #: The processor time that a worker may spend on a plan.
 _SECONDS = 40.0
-#: With more nodes, two processes share the losses.
+#: If the loss of more nodes than this is tried, two processes share the work.
 _NODES_OF_ONE_PROCESS = 12
-#: Each holds a copy of the cluster while it waits.
-_MAX_AT_ONCE, _MAX_OF_ONE_USER = 8, 4
+#: How many plans may be in progress. Each holds a copy of the cluster while it waits for a worker.
+_MAX_AT_ONCE = 8
+_MAX_OF_ONE_USER = 4
+#: How many stuck objects get a note of their own.
 _MOST_STUCK = 5
 _CATCH_UP_SECONDS = 0.5
 _HIDDEN = "objects that you may not list are affected"
@@ -46,7 +49,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
     """Predicts what changes and the loss of machines would cause. A plan sees the whole cluster, but its
     caller learns only of objects that it may list."""
 
-    #: Not those of admission, which must not wait for a plan.
+    #: Plans have workers of their own, because admission must not wait for a plan.
     workers: Workers
     #: The author of each plan that is being made.
     _under_way: list[str] = field(default_factory=list)
@@ -65,15 +68,15 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         response = PlanResponse(revision=view.revision)
         if not (asked.operations or has_losses):
             return response
-        nodes = len(view.group(f"{NODE.key_prefix}/")) if request.any_node else 0
-        if nodes > MAX_NODES:
-            raise TooLargeError(f"{nodes} nodes are too many to try each; the limit is {MAX_NODES}")
+        node_count = len(view.group(f"{NODE.key_prefix}/")) if request.any_node else 0
+        if node_count > MAX_NODES:
+            raise TooLargeError(f"{node_count} nodes are too many to try each; the limit is {MAX_NODES}")
         author = author_of(caller)
         if len(self._under_way) >= _MAX_AT_ONCE or self._under_way.count(author) >= _MAX_OF_ONE_USER:
             raise OverloadedError(f"{len(self._under_way)} plans are already in progress")
         self._under_way.append(author)
         try:
-            first, *others = await self._make(asked, view, caller, nodes)
+            first, *others = await self._make(asked, view, caller, node_count)
         except WorkerLimitError as error:
             raise TooLargeError(f"the plan was {error.message}") from error
         finally:
@@ -86,20 +89,25 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         return response
 
     async def _make(
-        self, request: PlanRequest, view: View, caller: Identity, nodes: int
+        self, request: PlanRequest, view: View, caller: Identity, node_count: int
     ) -> list[PlanResponse]:
         """Return the answers of the worker processes among which the losses of the nodes are divided."""
         stored = []
         for part in copied(view):
             stored += part
             await asyncio.sleep(0)
-        sees = all(self.authorizer.allows(caller, Attributes.of_kind("list", of, "")) for of in (NODE, POD))
-        status = (await confirmed_status(self.store.status)).SerializeToString()
-        snapshot = Snapshot(stored, view.revision, status, self.clock.wall(), shows_nodes=sees)
-        shares = (
-            [slice(nodes // 2), slice(nodes // 2, None)] if nodes > _NODES_OF_ONE_PROCESS else [slice(None)]
+        shows_nodes = all(
+            self.authorizer.allows(caller, Attributes.of_kind("list", of, "")) for of in (NODE, POD)
         )
-        asked, author = request.SerializeToString(), author_of(caller)
+        status = (await confirmed_status(self.store.status)).SerializeToString()
+        snapshot = Snapshot(stored, view.revision, status, self.clock.wall(), shows_nodes=shows_nodes)
+        shares = (
+            [slice(node_count // 2), slice(node_count // 2, None)]
+            if node_count > _NODES_OF_ONE_PROCESS
+            else [slice(None)]
+        )
+        asked = request.SerializeToString()
+        author = author_of(caller)
         jobs = (
             self.workers.run(make_plan, snapshot, asked, share, seconds=_SECONDS, queue=f"{index} {author}")
             for index, share in enumerate(shares)
@@ -129,11 +137,17 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         return asked
 
     async def _hide_from(self, caller: Identity, response: PlanResponse) -> None:
+        """Remove from the response, in place, the objects that the caller may not list. A finding without a
+        name says that there are some."""
+
         @cache
         def may_list(group: str, name: str, namespace: str) -> bool:
-            # Findings speak of pods too, and those of Ingresses of Services.
-            kinds = {_KINDS.get((group, name), POD), *([POD] if namespace else [])}
-            kinds.update([_KINDS["", "Service"]] if name == "Ingress" else [])
+            # A finding about an object can also name its pods, and one about an Ingress its Services.
+            kinds = {_KINDS.get((group, name), POD)}
+            if namespace:
+                kinds.add(POD)
+            if name == "Ingress":
+                kinds.add(_KINDS["", "Service"])
             return all(
                 self.authorizer.allows(caller, Attributes.of_kind("list", kind, namespace)) for kind in kinds
             )

@@ -138,7 +138,8 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> None:
         """Forward an `exec` or an `attach` to the pod's howbelet. Without `must_run`, it is enough that the
         container has run."""
-        view, start = await self.current_view(context), first.start
+        view = await self.current_view(context)
+        start = first.start
         pod = require(view, core_pb2.Pod, start.namespace, start.pod)
         start.container = choose_container(pod, start.container)
         await self._admit(caller, subresource, start)
@@ -238,8 +239,11 @@ class EvictionsService(Service, api_pb2_grpc.EvictionsServicer):
 
 
 def _needed_to_inspect(request: api_pb2.InspectNodeRequest) -> Attributes:
-    """Return the permission that the request needs. Asking for an image needs only that to create pods:
-    whoever may run pods in a namespace learns by that which image a name means, and has it pulled."""
+    """Return the permission that the request needs.
+
+    Asking which image a name means needs only the permission to create pods. Whoever may run pods in a
+    namespace can have that image pulled, and learn the answer, anyway.
+    """
     if request.path.startswith(IMAGE_ID_PATH) and not (request.metrics or request.pods):
         return Attributes("create", "", "pods", "", request.path.split("/")[1])
     return Attributes("get", "", "nodes", "proxy", "", request.node_name)
@@ -252,6 +256,8 @@ async def _with_first(first: T, others: AsyncIterator[T]) -> AsyncIterator[T]:
 
 
 def _node(view: View, pod: core_pb2.Pod) -> core_pb2.Node:
+    """Return the pod's node. Raises InvalidError if it has none yet, and UnavailableError if the node is
+    gone. Dry runs call this only for these errors."""
     name = pod.spec.node_name
     if not name:
         raise InvalidError(f"pod {pod.metadata.name!r} is not running: it is waiting for a node")

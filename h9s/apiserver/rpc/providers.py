@@ -88,6 +88,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
                 return await self._step(request, caller, context)
         except UnauthenticatedError as error:
             answer = self.failed_sign_ins.count(request.request.source_address, error)
+            # Failures beyond the rate limit are kept out of the audit log.
             if answer is error:
                 self.audit.record(behind(caller, request.request, Identity(name="", role="")), _LOGIN, error)
             return AskProviderResponse(error=answer.message)
@@ -150,10 +151,8 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
         )
         if signing_request:
             issued = self.credentials.bearer_certificate(signing_request)
-            response.certificate, response.ca = (
-                issued.certificate_pem.decode(),
-                issued.trusted_ca_pem.decode(),
-            )
+            response.certificate = issued.certificate_pem.decode()
+            response.ca = issued.trusted_ca_pem.decode()
             response.servers.extend(filter(None, (each.api_address for each in self.store.status().replicas)))
             gateways = gateways_in(self._slices.at(self.store.view()))
             response.gateways.extend(format_address(each.address, each.port) for each in gateways)

@@ -51,6 +51,7 @@ class SavedLogsService(Service, saved_logs_pb2_grpc.SavedLogsServicer):
     ) -> FindSavedLogsResponse:
         """Return the logs that match, on all nodes that answer. The answer names the other nodes."""
         view = await self._admit(request, caller, context)
+        # This only raises InvalidError for a bad selector, before any node is asked.
         Selector.parse(request.label_selector)
         nodes = [core_pb2.Node.FromString(found.value) for found in view.scan(collection_prefix(NODE))]
         timeout = min(_TIMEOUT_SECONDS, self.timeout(context))
@@ -92,7 +93,8 @@ class SavedLogsService(Service, saved_logs_pb2_grpc.SavedLogsServicer):
     async def _admit(
         self, request: FindSavedLogsRequest | ReadSavedLogRequest, caller: Identity, context: ServicerContext
     ) -> View:
-        """Check the permission, and note in the request when its namespace was created."""
+        """Check the permission, and return the current state. Also note in the request when its namespace was
+        created, so that howbelets can tell it from an earlier namespace of that name."""
         decide = partial(self.authorizer.authorize_pod_access, caller, "log", request.namespace, request.pod)
         await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
         if not request.namespace:

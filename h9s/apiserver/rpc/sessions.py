@@ -16,8 +16,9 @@ from h9s.errors import InvalidError, UnauthenticatedError
 from h9s.monitoring.certificates import CertificateInfo
 from h9s.pki import Identity
 
+#: The least number of bytes of an attempt id, which must not be guessed. See `auth.session_leases`.
 _SHORTEST_ATTEMPT = 16
-#: What the audit log calls them.
+#: What the audit log calls the making of a link, a sign-in and a sign-out.
 _LINK = Attributes("create", OWN_GROUP, "signinlinks")
 _SIGN_IN = Attributes("create", OWN_GROUP, "sessions")
 _SIGN_OUT = Attributes("delete", OWN_GROUP, "sessions")
@@ -56,6 +57,7 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
             )
         except UnauthenticatedError as error:
             answer = self.failed_sign_ins.count(request.request.source_address, error)
+            # Failures beyond the rate limit are kept out of the audit log.
             if answer is error:
                 self.audit.record(
                     behind(caller, request.request, Identity(name="", role="")), _SIGN_IN, error

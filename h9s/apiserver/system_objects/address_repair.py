@@ -43,18 +43,18 @@ def lacks_addresses(message: ApiObject, ranges: Ranges, uid_of: Callable[[str], 
     owner."""
     claims = required_allocations(message)
     if isinstance(message, core_pb2.Node):
-        empty = not message.spec.pod_cidr
+        has_empty_field = not message.spec.pod_cidr
     else:
         spec = cast(services_pb2.Service, message).spec
-        pools = uses_builtin_load_balancer(spec) and bool(ranges.load_balancers)
-        empty = (
+        uses_pools = uses_builtin_load_balancer(spec) and bool(ranges.load_balancers)
+        has_empty_field = (
             (has_cluster_ip(spec) and not spec.cluster_ip)
             or (needs_node_ports(spec) and not all(port.node_port for port in spec.ports))
             or (needs_health_check_port(spec) and not spec.health_check_node_port)
         )
-        if not pools:
+        if not uses_pools:
             claims = {name: value for name, value in claims.items() if not name.startswith(LOAD_BALANCER)}
-    return empty or any(uid_of(name) != message.metadata.uid for name in claims)
+    return has_empty_field or any(uid_of(name) != message.metadata.uid for name in claims)
 
 
 class AddressRepair:

@@ -22,7 +22,10 @@ from h9s.store.protocol import Store
 
 logger = logging.getLogger(__name__)
 
-_LOOK_SECONDS, _UPGRADE_LOOK_SECONDS = 0.05, 2.0
+#: How often a starting replica checks whether the system objects exist.
+_LOOK_SECONDS = 0.05
+#: How often the objects of an earlier release are checked.
+_UPGRADE_LOOK_SECONDS = 2.0
 
 
 async def create_system_objects(

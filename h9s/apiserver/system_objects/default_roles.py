@@ -26,7 +26,7 @@ _READ = "get list watch"
 _WRITE = "create delete deletecollection patch update"
 #: By group: what `view` reads and `edit` also writes, beside the kinds whose `access` says so.
 _OTHER_EDITABLE = {"events.k8s.io": ["events"], "extensions": ["ingresses"]}
-#: The same for what both only read.
+#: By group: what both `view` and `edit` only read, beside the kinds whose `access` says so.
 _OTHER_READ_ONLY = {
     "": ["bindings", "pods/log"],
     "extensions": ["ingresses/status"],

@@ -36,8 +36,7 @@ _FIXED = {key: json.dumps([value]) for key, value in _LISTS.items()}
 
 
 class ExtensionAuthentication:
-    """Keeps the ConfigMap as it should be. It does nothing on a follower, or until all replicas know
-    APIServices."""
+    """Keeps the ConfigMap as it should be. It does nothing on a follower."""
 
     def __init__(self, store: Store, committer: Committer, identity: ServerIdentity) -> None:
         self._store = store

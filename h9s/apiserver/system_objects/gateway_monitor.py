@@ -9,9 +9,10 @@ from h9s.api.objects import collection_prefix
 from h9s.apiserver.errors import require_leading
 from h9s.store.protocol import Store
 
-#: After so many checks without an announcement, a gateway is not ready, and then forgotten. Checks are a
-#: second apart. They are counted instead of time, so that a leader that was stalled blames nobody.
+#: After so many checks without an announcement, a gateway is not ready. Checks are a second apart. They are
+#: counted instead of time, so that a leader that was stalled blames nobody.
 CHECKS_UNTIL_UNREADY = 5
+#: After so many, the gateway is removed from the endpoints.
 CHECKS_UNTIL_FORGOTTEN = 3600
 
 _SLICES = collection_prefix(kind_of(services_pb2.EndpointSlice), API_NAMESPACE) + SLICE_PREFIX

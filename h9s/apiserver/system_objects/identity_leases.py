@@ -1,4 +1,9 @@
-"""Ends the identity leases of processes that have gone silent. See `h9s.client.daemons.identity_lease`."""
+"""Ends the identity leases of processes that have gone silent.
+
+A scheduler, controller manager or notifier writes its Lease with a long duration, and then only tells the
+leader that it is alive (see `h9s.client.daemons.identity_lease`). When that stops, the leader shortens the
+Lease so that it has expired.
+"""
 
 from __future__ import annotations
 
@@ -67,7 +72,8 @@ class IdentityLeases:
                     await self._end(found)
 
     async def _end(self, found: KeyValue) -> None:
-        lease, now = Lease.FromString(found.value), int(self._clock.wall())
+        lease = Lease.FromString(found.value)
+        now = int(self._clock.wall())
         if COMPONENT_LABEL not in lease.metadata.labels:
             return
         if lease.spec.lease_duration_seconds == WATCHED_SECONDS:

@@ -38,15 +38,14 @@ _SLICE = 200
 
 
 class SystemRoles:
-    """Keeps the default roles and the aggregated ClusterRoles. It does nothing on a follower, or until all
-    replicas know roles that act."""
+    """Keeps the default roles and the aggregated ClusterRoles. It does nothing on a follower."""
 
     def __init__(self, store: Store, committer: Committer) -> None:
         self._store = store
         self._committer = committer
         #: The term in which the default objects were last restored.
         self._restored_term: int | None = None
-        #: The stored ClusterRoles when their rules were last found or made right.
+        #: The stored ClusterRoles at the last check that left nothing to do.
         self._aggregated: Mapping[str, KeyValue] | None = None
         self._last_warning = ""
 
@@ -147,9 +146,14 @@ async def _selected_by(role: ClusterRole, roles: Mapping[str, ClusterRole]) -> s
 
 
 def _parts_of(name: str, selected: Mapping[str, set[str]]) -> list[str]:
-    """Return the roles with rules of their own that an aggregated role selects, also through others. That
-    way, roles that select each other do not keep a rule alive."""
-    reached, pending = {name}, [name]
+    """Return the names of the roles whose rules an aggregated role gets: those that it selects, directly or
+    through other aggregated roles. `selected` has the roles that each aggregated role selects.
+
+    The stored rules of aggregated roles do not count. Otherwise two roles that select each other would keep a
+    removed rule for ever.
+    """
+    reached = {name}
+    pending = [name]
     while pending:
         new = selected.get(pending.pop(), set()) - reached
         reached |= new

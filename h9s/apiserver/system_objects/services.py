@@ -132,7 +132,8 @@ def corrections(view: View, wanted: Sequence[ApiObject]) -> list[api_pb2.Operati
 
 def _stored_objects(view: View) -> list[KeyValue]:
     """Return all objects that `corrections` may look at."""
-    services, slices = kind_of(services_pb2.Service), kind_of(services_pb2.EndpointSlice)
+    services = kind_of(services_pb2.Service)
+    slices = kind_of(services_pb2.EndpointSlice)
     found = (
         view.get(object_key(services, API_NAMESPACE, API_SERVICE)),
         view.get(object_key(services, DNS_NAMESPACE, DNS)),
@@ -144,24 +145,24 @@ def _stored_objects(view: View) -> list[KeyValue]:
 
 def _correction(view: View, wanted: Any) -> api_pb2.Operation | None:
     metadata = wanted.metadata
-    known = find(view, type(wanted), metadata.namespace, metadata.name)
-    if known is None:
+    stored = find(view, type(wanted), metadata.namespace, metadata.name)
+    if stored is None:
         return operations.create(wanted)
-    right = type(wanted)()
-    right.CopyFrom(wanted)
-    right.metadata.CopyFrom(known.metadata)
-    right.metadata.labels.update(metadata.labels)
-    if isinstance(right, services_pb2.Service):
+    corrected = type(wanted)()
+    corrected.CopyFrom(wanted)
+    corrected.metadata.CopyFrom(stored.metadata)
+    corrected.metadata.labels.update(metadata.labels)
+    if isinstance(corrected, services_pb2.Service):
         # The address of a Service never changes.
-        right.spec.ClearField("cluster_ip")
-        right.spec.ClearField("cluster_ips")
-        keep_allocated(right.spec, known.spec)
-        right.spec.cluster_ip = right.spec.cluster_ip or wanted.spec.cluster_ip
-        right.spec.cluster_ips[:] = [right.spec.cluster_ip]
-        right.status.CopyFrom(known.status)
-        if not known.HasField("status"):
-            right.ClearField("status")
-    return None if right == known else operations.update(right)
+        corrected.spec.ClearField("cluster_ip")
+        corrected.spec.ClearField("cluster_ips")
+        keep_allocated(corrected.spec, stored.spec)
+        corrected.spec.cluster_ip = corrected.spec.cluster_ip or wanted.spec.cluster_ip
+        corrected.spec.cluster_ips[:] = [corrected.spec.cluster_ip]
+        corrected.status.CopyFrom(stored.status)
+        if not stored.HasField("status"):
+            corrected.ClearField("status")
+    return None if corrected == stored else operations.update(corrected)
 
 
 class SystemServices:
@@ -192,13 +193,13 @@ class SystemServices:
         gateways = self._gateways.check()
         replicas = await self._endpoints(self._store.status().replicas)
         view = self._store.view()
-        found = (stored, replicas, gateways, _stored_objects(view))
-        if found == self._correct:
+        inputs = (stored, replicas, gateways, _stored_objects(view))
+        if inputs == self._correct:
             # The usual case, and quick: unchanged objects are the same Python objects.
             return
         network = network_pb2.ClusterNetwork.FromString(stored.value)
         operations_due = corrections(view, desired(network, replicas=replicas, gateways=gateways))
-        self._correct = () if operations_due else found
+        self._correct = () if operations_due else inputs
         warning = ""
         for operation in operations_due:
             try:

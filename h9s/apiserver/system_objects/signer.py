@@ -44,9 +44,12 @@ from h9s.store.protocol import Store
 logger = logging.getLogger(__name__)
 
 _KIND = kind_of(CertificateSigningRequest)
-_LOOK_SECONDS, _RETRY_SECONDS = 0.5, 2.0
-#: As in Kubernetes: how long a request stays after its answer, and without one.
-_ANSWERED_SECONDS, _UNANSWERED_SECONDS = 3600, 24 * 3600
+_LOOK_SECONDS = 0.5
+_RETRY_SECONDS = 2.0
+#: How long a request is kept after its answer, as in Kubernetes.
+_ANSWERED_SECONDS = 3600
+#: How long it is kept without an answer.
+_UNANSWERED_SECONDS = 24 * 3600
 #: Requests between two pauses for the event loop.
 _SLICE = 200
 
@@ -106,12 +109,14 @@ class Signer:
         wanted = certificate_requests.requested_user(request)
         name = wanted.metadata.name
         if find(self._store.view(), User, "", name) is None:
-            # Only while the request is there: the certificate needs the uid that the User then has.
+            # The User is created first, because the certificate needs its uid. That happens only if the
+            # request is still stored and unchanged.
             await self._committer.commit_own(operations.unchanged(request), operations.create(wanted))
         user = find(self._store.view(), User, "", name)
         if user is None or user.metadata.HasField("deletion_timestamp"):
             raise InvalidError(f"the user {name!r} has been revoked")
-        # The approver has seen only the groups of the request.
+        # The certificate would have the groups of the User, but the approver has seen only those of the
+        # request.
         if {*user.spec.groups} != {*wanted.spec.groups}:
             raise InvalidError(
                 f"the user {name!r} exists, with other groups than the request's organizations (O): "

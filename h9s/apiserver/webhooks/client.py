@@ -32,7 +32,8 @@ MAX_ANSWER_BYTES = 8 * 1024 * 1024
 MAX_SECONDS = 28
 #: New connections to one webhook at the same time: each takes the event loop a millisecond or two.
 _MAX_HANDSHAKES = 4
-#: Of the handshakes of all webhooks together, in one turn of the event loop. Each takes 2 to 4 ms.
+#: The budget for steps of TLS handshakes in one turn of the event loop, for all webhooks together. Each step
+#: takes 2 to 4 ms.
 _HANDSHAKE_STEPS_PER_TURN = 1
 _IDLE_SECONDS = 30.0
 #: The part of a call's time after which an endpoint that has not accepted gives way to the next one.
@@ -77,7 +78,7 @@ class _Pool:
         self.handshakes = asyncio.Semaphore(_MAX_HANDSHAKES)
         #: The endpoints that have not accepted a connection.
         self.failed: set[Endpoint] = set()
-        #: With the timers that close them; the latest last.
+        #: The idle connections, with the timers that close them. The one that was used last comes last.
         self.idle: dict[_Link, asyncio.TimerHandle] = {}
         #: Drops the pool when it has no calls.
         self.expiry: asyncio.TimerHandle | None = None
@@ -132,7 +133,7 @@ class WebhookClient:
             async with time_limit(seconds), pool.slots:
                 return await self._post(pool, config, location, body, seconds)
         except TimeoutError:
-            # Clients search for Go's words.
+            # Some clients recognize a timeout by "context deadline exceeded", which is how Go words it.
             cause = f"no complete answer within the timeout of {seconds} s (context deadline exceeded)"
         except H9sError as error:
             cause = error.message
@@ -169,6 +170,7 @@ class WebhookClient:
         try:
             return await _exchange(pool, link, location, body)
         except H9sError:
+            # Retry only on a reused connection, and only if nothing of an answer has arrived.
             if link.is_new or link.exchange.beginning:
                 raise
         # The server has probably closed the connection while it was idle.

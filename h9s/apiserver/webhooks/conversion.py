@@ -17,7 +17,7 @@ from h9s.programs.worker_processes import Workers
 
 #: The limit for the objects in one ConversionReview, unless one alone is larger.
 _BATCH_BYTES = 1024 * 1024
-#: Each object takes as long as so many more bytes would.
+#: The fixed cost of converting one object, as a number of bytes that is added to its size.
 _OBJECT_BYTES = 1024
 
 
@@ -52,7 +52,8 @@ class Converter:
         self, definition: CustomResourceDefinition, objects: list[bytes], api_version: str
     ) -> list[bytes]:
         name, declared = definition.metadata.name, definition.SerializeToString()
-        queue, size = f"conversion/{name}", len(declared) + sum(len(each) + _OBJECT_BYTES for each in objects)
+        queue = f"conversion/{name}"
+        size = len(declared) + sum(len(each) + _OBJECT_BYTES for each in objects)
         given = declared, objects, api_version
         if definition.spec.conversion.strategy != "Webhook":
             return await self._work.run(queue, size, conversion_reviews.renamed, *given)

@@ -13,7 +13,7 @@ Arguments = TypeVarTuple("Arguments")
 
 #: A job of this size takes a few milliseconds.
 INLINE_BYTES = 12 * 1024
-#: Each job takes as long as so many more bytes would.
+#: The fixed cost of one job, as a number of bytes that is added to its size.
 _JOB_BYTES = 1536
 _WORKER_SECONDS = 10.0
 

@@ -107,12 +107,14 @@ class DynamicAdmission:
     ) -> None:
         """Admit an `exec`, `attach` or `portforward`. `options` has the fields of Kubernetes' PodExecOptions
         and so on."""
-        kind, name, rest = _POD, pod, caller.request
-        if rest is not None and rest.subresource == "proxy" and subresource == "portforward":
-            kind = _SERVICE if rest.resource == _SERVICE.plural else _POD
+        # A gateway serves the subresource `proxy` with a port-forward. Webhooks and policies see the proxy
+        # request that the client has made.
+        kind, name, rest_request = _POD, pod, caller.request
+        if rest_request is not None and rest_request.subresource == "proxy" and subresource == "portforward":
+            kind = _SERVICE if rest_request.resource == _SERVICE.plural else _POD
             subresource, options = "proxy", {}
             # The path has `[scheme:]name[:port]`.
-            parts = rest.name.split(":")
+            parts = rest_request.name.split(":")
             name = parts[1] if len(parts) > 2 else parts[0]
         if not any(self.matches(kind, CONNECT, subresource, caller)):
             return
@@ -171,8 +173,9 @@ class AdmissionSnapshot:
 def _is_exempt(kind: Kind, caller: Identity) -> bool:
     """Return whether the request skips webhooks and policies.
 
-    Some requests must work however those fail: removing them, managing the cluster and its users, the
-    apiservers' own writes, and the Leases that keep components and virtual addresses active.
+    Some requests must work even if webhooks or policies are broken: those that remove webhooks and policies
+    or manage the cluster and its users, the apiservers' own writes, and the writes of the Leases that keep
+    components and virtual addresses active.
     """
     if kind.group == ADMISSION_GROUP or kind.is_own:
         return True

@@ -22,8 +22,9 @@ from h9s.api.objects import from_any
 from h9s.api.patch.standard import json_patch
 from h9s.errors import InvalidError
 
+#: A mutation that changes one of these fields is refused.
 _IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace")
-#: The apiserver sets them. What a mutation does to them is ignored.
+#: The apiserver sets these fields of the metadata, so a mutation's changes to them are ignored.
 _SERVER_METADATA = (
     "uid",
     "resourceVersion",
@@ -103,6 +104,8 @@ def _document(shown: Shown) -> Document:
 
 
 def _changed(shown: Shown, before: Document, after: Any) -> bytes | None:
+    """Return the serialized object for the mutated document `after`, or None if the object is the same as
+    before. Raises InvalidError."""
     for path in _IDENTITY:
         if (_at(after, path) or "") != (_at(before, path) or ""):
             raise InvalidError(f"{path} cannot be changed")
@@ -117,6 +120,8 @@ def _changed(shown: Shown, before: Document, after: Any) -> bytes | None:
 
 
 def _read(shown: Shown, live: ApiObject, before: Document, after: Document) -> ApiObject:
+    """Return the object that the mutated document `after` describes, with the server's metadata from
+    `before`. `live` is the object before the mutation."""
     metadata = after["metadata"] if isinstance(after.get("metadata"), dict) else {}
     after["metadata"] = {name: value for name, value in metadata.items() if name not in _SERVER_METADATA} | {
         name: value for name, value in before["metadata"].items() if name in _SERVER_METADATA

@@ -104,9 +104,8 @@ def _object_labels(request: AdmissionRequest) -> list[Mapping[str, str]]:
 
 
 def _selects_resource(rule: Rule, kind: Kind, operation: str, subresource: str) -> bool:
-    if not _lists(rule.operations, operation) or rule.scope == (
-        "Cluster" if kind.namespaced else "Namespaced"
-    ):
+    other_scope = "Cluster" if kind.namespaced else "Namespaced"
+    if not _lists(rule.operations, operation) or rule.scope == other_scope:
         return False
     for name in rule.resources:
         resource, _, part = name.partition("/")

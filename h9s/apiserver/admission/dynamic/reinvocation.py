@@ -9,11 +9,16 @@ from h9s.apiserver.admission.dynamic.request import AdmissionRequest
 
 
 class Invocations:
-    """The mutations of one request. In the first pass all are due. In the second, those are due that have
-    run, have asked for it, and whose result was changed afterwards."""
+    """Tracks which mutating webhooks and policies have to run for one request.
+
+    In the first pass, all of them run. One runs again in the second pass if its reinvocationPolicy is
+    IfNeeded, and another mutation has changed the object since it ran.
+    """
 
     def __init__(self) -> None:
         self._is_second_pass = False
+        #: The object after each mutation that may run again. Every change makes a new Python object, so
+        #: comparing with `is` tells whether the object was changed since.
         self._results: dict[Hashable, ApiObject | None] = {}
 
     def is_due(self, key: Hashable, request: AdmissionRequest) -> bool:
@@ -22,7 +27,8 @@ class Invocations:
         return not self._is_second_pass or self._results.get(key, request.object) is not request.object
 
     def record(self, key: Hashable, request: AdmissionRequest, *, reinvoke: bool) -> None:
-        """Record that a mutation has run, and has left this request."""
+        """Record that a mutation has run. `request` is its result, and `reinvoke` says whether it may run
+        again."""
         if reinvoke:
             self._results[key] = request.object
 

@@ -55,9 +55,11 @@ def operation_of(
             return CREATE, "eviction"
         case api_pb2.Operation.UPDATE_STATUS:
             return UPDATE, operation.subresource or "status"
-    rest = caller.request
-    subresource = operation.subresource or (rest.subresource if rest else "")
-    if subresource == "binding" or (rest is not None and (rest.api_group, rest.resource) == ("", "bindings")):
+    rest_request = caller.request
+    subresource = operation.subresource or (rest_request.subresource if rest_request else "")
+    if subresource == "binding" or (
+        rest_request is not None and (rest_request.api_group, rest_request.resource) == ("", "bindings")
+    ):
         return CREATE, "binding"
     if subresource in _UPDATED_PARTS:
         return UPDATE, subresource

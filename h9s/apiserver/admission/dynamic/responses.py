@@ -14,8 +14,9 @@ from h9s.syntax import names
 
 _MAX_MESSAGE_LENGTH = 8000
 _MAX_REASON_LENGTH = 200
-#: The longest warning, cause or audit annotation, and how many of each sort count.
+#: The longest warning, cause or audit annotation that is kept from an answer.
 _MAX_TEXT_LENGTH = 1024
+#: How many warnings, causes and audit annotations are kept, each. Further ones are dropped.
 _MAX_TEXTS = 32
 
 
@@ -89,6 +90,7 @@ def _patch(response: dict[str, Any], envelope: Envelope, *, is_mutating: bool) -
             raise CallError("its answer has a patch, which only a mutating webhook may return")
         require_equal("response.patchType", response.get("patchType"), "JSONPatch")
     elif not is_mutating:
+        # In v1beta1, the patch of a validating webhook is no error. It is ignored.
         return b""
     try:
         patch = base64.b64decode(encoded.replace("\n", "").replace("\r", ""), validate=True)

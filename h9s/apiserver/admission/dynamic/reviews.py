@@ -1,4 +1,5 @@
-"""Shows a request to webhooks and policies as in an AdmissionReview, and takes over what they change."""
+"""Shows a request to webhooks and policies as in an AdmissionReview, and applies the changes that they
+make."""
 
 from __future__ import annotations
 
@@ -71,7 +72,8 @@ class Reviews:
     async def with_patch(self, request: AdmissionRequest, api_version: str, patch: bytes) -> AdmissionRequest:
         """Return the request after a JSON patch of the object that `request_json` shows; the same request if
         that changes nothing. Raises InvalidError, TooLargeError."""
-        # A few `copy` operations can make megabytes; an escape could hide one.
+        # A short patch can make megabytes with a few `copy` operations, so such a patch counts as large and
+        # runs in a worker. JSON can also spell the letters of "copy" as escapes, from \u0063 to \u0079.
         may_grow = b"copy" in patch or b"\\u006" in patch or b"\\u007" in patch
         size = len(patch) + (INLINE_BYTES if may_grow else 0)
         return await self._change(request, api_version, documents.patched, patch, size)
@@ -111,7 +113,8 @@ class Reviews:
         return await self._work.run(_queue(kind), len(shown.value), documents.render, shown)
 
     async def _shown(self, kind: Kind, obj: ApiObject, api_version: str, subresource: str) -> Shown:
-        obj, declared = await self._in_version(kind, obj, api_version), None
+        obj = await self._in_version(kind, obj, api_version)
+        declared = None
         if subresource == "scale" and kind.definition is not None:
             version = version_of(kind.definition, api_version)
             declared = CustomResourceDefinitionVersion(

@@ -76,7 +76,8 @@ class _Configured:
 
     def candidates(self, view: View, kind: Kind, operation: str, subresource: str) -> list[_Webhook]:
         """Return the webhooks that have a rule for such requests."""
-        webhooks, key = self.all(view), (kind, operation, subresource)
+        webhooks = self.all(view)
+        key = (kind, operation, subresource)
         found = self._candidates.get(key)
         if found is None:
             found = [each for each in webhooks if may_match(each.settings.rules, *key)]
@@ -108,7 +109,7 @@ class Webhooks:
         self._rng = rng
         self._mutating = _Configured(webhooks_pb2.MutatingWebhookConfiguration, "mutating")
         self._validating = _Configured(webhooks_pb2.ValidatingWebhookConfiguration, "validating")
-        #: The keys of those whose last call has failed, so that only the first failure is logged.
+        #: The keys of the webhooks whose last call has failed, so that only the first failure is logged.
         self._failing: set[str] = set()
 
     def is_configured(self) -> bool:
@@ -158,7 +159,8 @@ class Webhooks:
             for webhook in self._candidates(self._validating, request)
             if (version := _matching_version(webhook.settings, request))
         ]
-        # Once for each version, and not by each of the calls.
+        # Render the request once for each version now. Otherwise each of the concurrent calls would render
+        # it.
         for version in {version for _, version in matching}:
             await self._reviews.request_json(request, version)
         calls = (self._ask(webhook, request, version) for webhook, version in matching)
@@ -173,7 +175,8 @@ class Webhooks:
         return configured.candidates(self._store.view(), request.kind, request.operation, request.subresource)
 
     async def _ask(self, webhook: _Webhook, request: AdmissionRequest, version: str) -> Response | None:
-        """Return the response that allows the request; None if the matchConditions do not select it."""
+        """Return the response that allows the request, or None if the matchConditions do not select the
+        request. A failure that the failurePolicy ignores gives an empty response. Raises AdmissionError."""
         settings = webhook.settings
         shown = await self._reviews.request_json(request, version)
         try:

@@ -33,7 +33,8 @@ class BoundPolicies(Generic[P, B]):
     def at(self, view: View) -> list[tuple[P, B]]:
         """Return the policies with their bindings, in the order of their names. This takes constant time
         while none of them changes."""
-        policies, bindings = self._policies.at(view), self._bindings.at(view)
+        policies = self._policies.at(view)
+        bindings = self._bindings.at(view)
         if policies is not self._sources[0] or bindings is not self._sources[1]:
             by_name = {policy.metadata.name: policy for policy in policies}
             self._sources, self._candidates = (policies, bindings), {}
@@ -49,7 +50,8 @@ class BoundPolicies(Generic[P, B]):
         pairs = self.at(view)
         if not pairs:
             return pairs
-        # Rules name versions, and those of a custom kind change with its definition.
+        # Rules name versions, and the versions of a custom kind change with its definition. So the definition
+        # is part of the cache key.
         revision = kind.definition and (kind.definition.metadata.uid, kind.definition.metadata.generation)
         key = (kind.group, kind.kind, revision, operation, subresource)
         if key not in self._candidates:

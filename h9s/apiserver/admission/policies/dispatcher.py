@@ -73,7 +73,8 @@ class Policies:
     def rules(self) -> AdmissionRules:
         """Return the rules that `matches` goes by now."""
         view = self._store.view()
-        mutating, validating = self._mutating.at(view), self._validating.at(view)
+        mutating = self._mutating.at(view)
+        validating = self._validating.at(view)
         return AdmissionRules(
             mutating=tuple(policy.spec.match_constraints.resource_rules for policy, _ in mutating),
             validating=tuple(policy.spec.match_constraints.resource_rules for policy, _ in validating),
@@ -250,10 +251,8 @@ def _fail(policy: Policy, binding: Binding, request: AdmissionRequest, message: 
 
 
 def _refusal(policy: Policy, binding: Binding, request: AdmissionRequest, failure: Failure) -> AdmissionError:
-    cause, reason = (
-        f"{_names(policy, binding)} denied request: {failure.message}",
-        failure.reason or "Invalid",
-    )
+    cause = f"{_names(policy, binding)} denied request: {failure.message}"
+    reason = failure.reason or "Invalid"
     error = AdmissionError(
         forbidden(Attributes.of_kind("", request.kind, name=request.name), cause),
         code=_CODES[reason],

@@ -59,8 +59,9 @@ class Evaluator:
     ) -> Outcome:
         """Run the job in a worker, and return its outcome.
 
-        A worker knows no roles. So a job that meets new access checks runs again with their answers; the cost
-        of a check limits how often.
+        Expressions can ask whether somebody has a permission, but a worker does not know the roles. So it
+        returns such access checks unanswered, this method answers them, and the job runs again. Each check
+        uses up some of CEL's cost budget, which limits the number of rounds.
         """
         answers: dict[AccessCheck, bool] = {}
         while True:

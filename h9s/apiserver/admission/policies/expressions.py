@@ -79,6 +79,7 @@ class Environment:
 
     def _variable(self, name: str) -> Any:
         if name not in self._computed:
+            # A variable that refers to itself finds this error, instead of recursing for ever.
             self._computed[name] = cel.EvaluationError(f"variable {name!r} needs its own value")
             try:
                 self._computed[name] = self._evaluate(self._definitions[name], None)
@@ -93,10 +94,12 @@ class Environment:
         check = AccessCheck(**dataclasses.asdict(question))
         if check not in self._answers:
             self._unanswered[check] = None
+        # Without an answer, any value will do: `finish` discards the outcome, and the job runs again.
         return self._answers.get(check, False)
 
 
 def validate(inputs: Inputs, serialized: bytes) -> Outcome:
+    """Evaluate a serialized ValidatingAdmissionPolicySpec."""
     spec = ValidatingAdmissionPolicySpec.FromString(serialized)
     environment = Environment(inputs, spec.variables)
     outcome = environment.match(condition.expression for condition in spec.match_conditions)

@@ -21,8 +21,9 @@ def validate(inputs: Inputs, spec: bytes) -> Outcome:
 
 
 def mutate(inputs: Inputs, spec: bytes, position: int, definition: bytes) -> Outcome:
-    """Apply one mutation of a serialized MutatingAdmissionPolicySpec; the first one only if the match
-    conditions hold. `definition` is serialized, for a custom kind, otherwise empty."""
+    """Apply the mutation at `position` of a serialized MutatingAdmissionPolicySpec. The match conditions are
+    evaluated only before the first mutation. `definition` is the serialized CustomResourceDefinition of a
+    custom kind, and otherwise empty."""
     from h9s.apiserver.admission.policies import mutations
 
     return mutations.mutate(inputs, spec, position, definition)

@@ -24,6 +24,8 @@ from h9s.errors import InvalidError, TooLargeError
 
 
 def mutate(inputs: Inputs, serialized: bytes, position: int, definition: bytes) -> Outcome:
+    """Apply one mutation of a serialized MutatingAdmissionPolicySpec. `jobs.mutate` describes the
+    arguments."""
     spec = MutatingAdmissionPolicySpec.FromString(serialized)
     environment = Environment(inputs, spec.variables)
     if position == 0:
@@ -63,7 +65,7 @@ def _patched(document: Document, operations: list[Any]) -> Document:
     try:
         return json_patch(document, operations) if operations else document
     except InvalidError as error:
-        # As in Kubernetes, `test` is a condition of the patch.
+        # As in Kubernetes, a failed `test` operation is no error. It means that the patch does not apply.
         if error.__cause__ and isinstance(error.__cause__.__cause__, jsonpatch.JsonPatchTestFailed):
             return document
         raise

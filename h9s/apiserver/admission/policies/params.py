@@ -15,13 +15,15 @@ from h9s.apiserver.stored_objects import find
 from h9s.errors import InvalidError
 from h9s.store.protocol import View
 
-#: So many objects, or bytes, are decoded in one turn of the event loop.
-_SLICE, _SLICE_BYTES = 100, 1 << 20
+#: How many objects, and how many bytes, are decoded in one turn of the event loop.
+_SLICE = 100
+_SLICE_BYTES = 1 << 20
+#: The type of policy for each type of binding.
 _POLICIES = {
     pb.ValidatingAdmissionPolicyBinding: pb.ValidatingAdmissionPolicy,
     pb.MutatingAdmissionPolicyBinding: pb.MutatingAdmissionPolicy,
 }
-#: The kinds that `needed_to_write` has something to say about.
+#: The types of objects that can name parameters: policies and their bindings.
 NAMING_PARAMS = frozenset({*_POLICIES, *_POLICIES.values()})
 
 
@@ -36,9 +38,11 @@ def kind_of_params(param_kind: pb.ParamKind, custom_kinds: CustomKinds) -> Kind 
 
 
 def needed_to_write(new: Any, old: Any, view: View, custom_kinds: CustomKinds) -> Attributes | None:
-    """Return the permission to read parameters that the writer of a policy or binding needs, or None if it
-    names no new ones. The writer needs it because a message can show the parameters."""
-    if type(new) not in _POLICIES:
+    """Return the permission to read parameters that the writer of a policy or binding needs, or None if the
+    write names no new parameters. A policy's messages can show its parameters, so the writer could otherwise
+    read any object."""
+    is_policy = type(new) not in _POLICIES
+    if is_policy:
         if not new.spec.HasField("param_kind") or (old and old.spec.param_kind == new.spec.param_kind):
             return None
         return _reading("get", new.spec.param_kind, custom_kinds)
@@ -65,7 +69,10 @@ async def find_params(view: View, kind: Kind, reference: pb.ParamRef, namespace:
     work, or if it needs parameters and there are none."""
     if reference.namespace and not kind.namespaced:
         raise InvalidError("paramRef.namespace must not be provided for a cluster-scoped paramKind")
-    namespace = (reference.namespace or namespace) if kind.namespaced else ""
+    if not kind.namespaced:
+        namespace = ""
+    elif reference.namespace:
+        namespace = reference.namespace
     if kind.namespaced and not namespace:
         raise InvalidError("paramRef needs a namespace, since the binding matches a cluster-scoped resource")
     if reference.name:

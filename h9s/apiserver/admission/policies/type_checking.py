@@ -16,7 +16,8 @@ from h9s.api.kinds import KINDS, Kind
 #: As in Kubernetes, further kinds are not checked.
 _MAX_KINDS = 10
 _SCALARS = {"bool": "boolean", "double": "number", "int32": "integer", "int64": "integer", "string": "string"}
-#: JSON has something else in their place than their fields.
+#: In JSON, these types are strings, numbers or free-form values instead of objects with their fields. So they
+#: get no schema.
 _UNTYPED = ("Duration", "FieldsV1", "IntOrString", "MicroTime", "Quantity", "RawExtension", "Time")
 
 
@@ -36,7 +37,8 @@ def matched_subjects(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> 
     found: dict[Subject, None] = {}
     kinds = [*KINDS, *custom]
     for rule in policy.spec.match_constraints.resource_rules:
-        groups, resources = set(rule.api_groups), set(rule.resources)
+        groups = set(rule.api_groups)
+        resources = set(rule.resources)
         named = (kind for kind in kinds if kind.plural in resources and kind.group in groups)
         for kind, version in product(named, rule.api_versions[:_MAX_KINDS]):
             if subject := _subject(kind, version):

@@ -41,7 +41,7 @@ _CLAIM = kind_of(volumes_pb2.PersistentVolumeClaim)
 _MAX_EXISTING = 200
 _MAX_WARNINGS = 20
 _MAX_PROBLEMS = 5
-#: A warning becomes a header.
+#: A warning must be short enough for an HTTP header.
 _MAX_WARNING_LENGTH = 4096
 
 
@@ -88,7 +88,7 @@ class Security:
         """Warn about what the workload's pods will be refused for. Only joining a shared network is refused
         at once, so that a deploy does not replace running pods with ones that cannot start."""
         policy = _policy(self._keys.peek(NAMESPACE, "", new.metadata.namespace))
-        self._note(policy, template, index)
+        self._audit_and_warn(policy, template, index)
         if not policy.is_confined:
             return
         # A controller only passes on the template of the owner, which has been admitted.
@@ -116,7 +116,8 @@ class Security:
         if not policy.is_confined or not joined:
             return ""
         if policy.allowed_networks is not None:
-            listed, missing = list(policy.listed_networks), joined - policy.allowed_networks
+            listed = list(policy.listed_networks)
+            missing = joined - policy.allowed_networks
         elif self._cluster_level() >= shared_networks.LEVEL:
             # The upgrade has ended, and the leader is about to list the networks that are in use.
             listed = networks.stored_networks(self._keys, namespace)
@@ -138,7 +139,7 @@ class Security:
         policy = _policy(self._keys.read_object(NAMESPACE, "", pod.metadata.namespace, index).value)
         if policy.enforce.level != PRIVILEGED:
             self._audit(index, "enforce-policy", str(policy.enforce))
-        self._note(policy, pod, index)
+        self._audit_and_warn(policy, pod, index)
         if found := _verdict(policy.enforce, pod):
             raise _forbidden(pod, found)
         if policy.is_confined and (problems := confinement.pod_problems(pod)):
@@ -151,7 +152,9 @@ class Security:
         if policy.enforce.level != PRIVILEGED:
             raise _forbidden(claim, f'PodSecurity "{policy.enforce}": {_host_folder(claim)}')
 
-    def _note(self, policy: Policy, pod: core_pb2.Pod | core_pb2.PodTemplateSpec, index: int) -> None:
+    def _audit_and_warn(
+        self, policy: Policy, pod: core_pb2.Pod | core_pb2.PodTemplateSpec, index: int
+    ) -> None:
         if found := _verdict(policy.audit, pod):
             self._audit(index, "audit-violations", f"would violate {found}")
         is_enforced = isinstance(pod, core_pb2.Pod) and policy.warn == policy.enforce
@@ -169,7 +172,8 @@ class Security:
         if problems := _listed(Confinement(self._keys, name, policies).problems(new)):
             raise _forbidden(new, f"{CONFINED}: {problems}")
         if claims_of(new) - claims_of(old):
-            # Of two namespaces that claim the same at once, each writes what the other depends on.
+            # Two confined namespaces must not take the same host or port at the same time. Each transaction
+            # writes its own Namespace and guards the others, so the second one is built again.
             own.always_write = True
             for other in policies:
                 if policies[other].is_confined:
@@ -188,10 +192,13 @@ class Security:
             self._warn(index, warning)
         for label in sorted({*overridden_labels(new.metadata)} - {*overridden_labels(before)}):
             self._warn(index, f"the label {label} has no effect while the namespace has {CONFINED}=true")
-        policy, earlier = policy_of(new.metadata), policy_of(before)
-        now, then = policy.enforce, earlier.enforce
-        if now.level != PRIVILEGED and (now.level > then.level or now.version != then.version):
-            self._warn(index, *self._existing_host_folders(name), *self._existing_pods(name, now))
+        policy = policy_of(new.metadata)
+        earlier = policy_of(before)
+        standard, earlier_standard = policy.enforce, earlier.enforce
+        if standard.level != PRIVILEGED and (
+            standard.level > earlier_standard.level or standard.version != earlier_standard.version
+        ):
+            self._warn(index, *self._existing_host_folders(name), *self._existing_pods(name, standard))
         has_changed = (
             policy.hosts != earlier.hosts
             or policy.auth_urls != earlier.auth_urls
@@ -263,7 +270,10 @@ def _policy(namespace: bytes | None) -> Policy:
 
 
 def _verdict(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> str:
-    found = standard.level != PRIVILEGED and violations(standard, pod.metadata.annotations, pod.spec)
+    """Return the message that says how the pod violates the standard, or "" if it does not."""
+    if standard.level == PRIVILEGED:
+        return ""
+    found = violations(standard, pod.metadata.annotations, pod.spec)
     return f'PodSecurity "{standard}": {", ".join(map(str, found))}' if found else ""
 
 
@@ -278,10 +288,8 @@ def _host_folder(claim: ApiObject | None) -> str:
 def _require_same_provider(new: config_pb2.Secret, old: config_pb2.Secret) -> None:
     """Raise InvalidError if the Secret with the setting of OpenID Connect is changed in place. Sessions are
     bound to the uid of the setting, so they would outlast such a change."""
-    if (new.metadata.namespace, new.metadata.name) == (
-        oidc.NAMESPACE,
-        oidc.SECRET_NAME,
-    ) and new.data != old.data:
+    is_setting = (new.metadata.namespace, new.metadata.name) == (oidc.NAMESPACE, oidc.SECRET_NAME)
+    if is_setting and new.data != old.data:
         problem = "cannot be changed in place: use `howbectl oidc set`, or delete and create the Secret"
         raise errors.invalid(
             kind_of(new), oidc.SECRET_NAME, [FieldError("data", problem, FieldCode.IMMUTABLE)]

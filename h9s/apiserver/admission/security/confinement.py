@@ -1,5 +1,5 @@
-"""What a confined namespace may not have beside privileged pods: whatever takes the traffic or the files of
-others. Pure."""
+"""The rules for a confined namespace that go beyond Pod Security: it must not take the traffic or the files
+of other namespaces. Pure."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ from h9s.apiserver.admission.security.policy import Policy
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.syntax.caches import bounded_cache, cached_property
 
-INGRESS, SERVICE = kind_of(networking_pb2.Ingress), kind_of(services_pb2.Service)
+INGRESS = kind_of(networking_pb2.Ingress)
+SERVICE = kind_of(services_pb2.Service)
 _FIRST_UNPRIVILEGED_PORT = 1024
 
 
 def pod_problems(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> list[str]:
-    """Return what the level baseline allows, although the node does it with its own address, as root."""
+    """Return the pod's problems that the level baseline does not cover. Most are things that the node would
+    do for the pod as root and from its own address, such as mounting a share."""
     names = (each.name for each in pod.spec.volumes if each.HasField("nfs"))
     problems = [f'volume "{name}" must not name an NFS export: use a claim' for name in names]
     problems += [
@@ -108,13 +110,20 @@ class Confinement:
                 yield f'host "{host}" {problem} (see the namespace\'s annotation {INGRESS_HOSTS})'
 
     def _host_problem(self, host: str) -> str:
-        own, wildcard = self._hosts or (), f"*.{host.partition('.')[2]}"
-        if host in own:
+        """Return why the namespace may not use the host, or "" if it may.
+
+        A namespace with reserved hosts may use only those, and the hosts under a reserved wildcard. A
+        namespace without any may use every host but no wildcard. A host that is not reserved by name must not
+        belong to another namespace.
+        """
+        reserved = self._hosts or ()
+        wildcard = f"*.{host.partition('.')[2]}"
+        if host in reserved:
             return ""
-        if wildcard not in own and (self._hosts is not None or host == wildcard):
+        if wildcard not in reserved and (self._hosts is not None or host == wildcard):
             return "is not reserved for this namespace"
         taken = self._hosts_of_others
-        is_taken = host in taken or (wildcard in taken and wildcard not in own)
+        is_taken = host in taken or (wildcard in taken and wildcard not in reserved)
         return "belongs to another namespace" if is_taken else ""
 
     def _service_problems(self, service: services_pb2.Service) -> Iterator[str]:

@@ -1,6 +1,8 @@
-"""Judges the annotations with which a pod asks for what Docker can and Kubernetes' fields cannot say. Pure.
+"""Judges the annotations with which a pod asks for Docker settings that Kubernetes has no fields for. Pure.
 
-Each is held to what the standards allow for the nearest field. What is not understood does not pass.
+Each annotation may ask for only as much as the Pod Security Standards allow for the most similar field. A
+value that cannot be parsed is a violation. The functions in `_RULES` return what is wrong with a value, or
+"".
 """
 
 from __future__ import annotations
@@ -42,6 +44,7 @@ def _ulimits(value: str) -> str:
         if found is None or found[1] not in _ULIMITS:
             return f"must not include {entry[:_MAX_SHOWN]!r}"
         limit = _ULIMITS[found[1]]
+        # The soft and the hard limit are both checked. -1 means unlimited.
         if any((math.inf if each == "-1" else int(each)) > limit for each in found.groups("0")[1:]):
             return f"must not raise {found[1]} above {limit}"
     return ""
@@ -54,8 +57,8 @@ def _tmpfs(value: str) -> str:
 
 
 def _user(value: str) -> str:
-    """Return what is wrong with the user, or "". Only the image knows whether another name is root's; with
-    runAsNonRoot, a howbelet starts no such container."""
+    """Return what is wrong with the user, or "". Only the image knows whether another name also has the uid
+    0. That case is left to the howbelet, which starts no such container in a pod with runAsNonRoot."""
     is_root = value and re.fullmatch(r"root|[-+]?0*", value.partition(":")[0].strip())
     return "must not name root or 0" if is_root else ""
 
@@ -87,4 +90,5 @@ def violations(annotations: Mapping[str, str], level: int) -> Iterator[tuple[str
 
 
 def _general_form(key: str) -> str:
+    """Return the key of an annotation without the prefix that names a container."""
     return key.rpartition(stack_labels.for_container("", ""))[2]

@@ -61,9 +61,11 @@ def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
             _LEVELS.index(level) if level in _LEVELS else invalid, int(version[1]) if version else _LATEST
         )
 
-    enforce, warn = standard("enforce", RESTRICTED), standard("warn", PRIVILEGED)
+    enforce = standard("enforce", RESTRICTED)
+    warn = standard("warn", PRIVILEGED)
     if is_confined(namespace):
-        # Earlier versions of the standards have gaps.
+        # A confined namespace gets at least baseline, and the latest version, because earlier versions of the
+        # standards have gaps.
         enforce = Standard(max(enforce.level, BASELINE))
     if f"{PREFIX}warn" not in labels:
         # Otherwise a workload would be accepted without a word, and never get a pod.

@@ -1,6 +1,7 @@
 """The Pod Security Standards, in the words and order of Kubernetes 1.34. Pure.
 
-Kubernetes asks less of a pod with `os.name: windows`. Here it would run on Linux, so it is judged like any.
+Kubernetes asks less of a pod with `os.name: windows`. Here such a pod would run on Linux, so it is judged
+like any other. A `version` in this module is a minor version of Kubernetes, such as 34 for 1.34.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ _CAPABILITIES = frozenset(
     "AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID "  # noqa: SIM905
     "SYS_CHROOT".split()
 )
-#: These two: with the version from which on each is allowed.
+#: The allowed sysctls, each with the first version that allows it.
 _SYSCTLS = {
     "kernel.shm_rmid_forced": 0,
     **{
@@ -31,6 +32,7 @@ _SYSCTLS = {
         for name in names.split()
     },
 }
+#: The allowed SELinux types, each with the first version that allows it.
 _SELINUX_TYPES = {
     "": 0,
     "container_t": 0,
@@ -104,8 +106,8 @@ class _Pod:
 
 
 def _baseline(pod: _Pod) -> Iterator[Violation]:
-    """Yield the violations of the level baseline. Like `_restricted`, this also yields some rules that hold,
-    without a detail."""
+    """Yield the violations of the level baseline. Like `_restricted`, this may also yield a Violation with an
+    empty detail for a rule that the pod keeps. `violations` drops those."""
     spec = pod.spec
     yield _apparmor(pod)
     if pod.is_baseline or pod.version < 22:
@@ -154,7 +156,8 @@ def _restricted(pod: _Pod) -> Iterator[Violation]:
         for each in pod.spec.volumes
         if each.HasField("nfs") or each.HasField("host_path")
     }
-    who, used = _named("volume", types), _named("restricted volume type", sorted(set(types.values())))
+    who = _named("volume", types)
+    used = _named("restricted volume type", sorted(set(types.values())))
     if who:
         yield Violation("restricted volume types", f"{_use(who)} {used}")
     says = "must not set securityContext.runAsNonRoot=false"
@@ -201,7 +204,7 @@ def _without_seccomp(pod: _Pod) -> str:
 
 
 def _is_unconfined(profile: Any) -> bool:
-    # Docker takes a profile of this name for none.
+    # To Docker, a profile with the name "unconfined" means no profile at all.
     return "unconfined" in (profile.type.lower(), profile.localhost_profile.lower())
 
 
@@ -234,10 +237,12 @@ def _selinux(pod: _Pod) -> str:
 
 
 def _has(allowed_since: Mapping[str, int], name: str, pod: _Pod) -> bool:
+    """Return whether the version by which the pod is judged allows this name."""
     return name in allowed_since and allowed_since[name] <= pod.version
 
 
 def _is(context: Any, field: str, value: int) -> bool:
+    """Return whether the field of a security context is explicitly set to this value."""
     return bool(context.HasField(field) and getattr(context, field) == value)
 
 
