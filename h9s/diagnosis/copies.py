@@ -31,7 +31,8 @@ class Copies:
         self._ready = ready_names(nodes)
         self._claims = {key_of(each): each for each in claims}
         self._records = list(filter(has_data, records))
-        self._can_replicate = sum(not replication.offer_of(node).refusal for node in nodes) >= 2
+        nodes_taking_copies = sum(not replication.offer_of(node).refusal for node in nodes)
+        self._can_replicate = nodes_taking_copies >= replication.COPY_COUNT
         #: The volumes that not all nodes can use, each with those that can.
         self._local: list[tuple[PersistentVolume, set[str]]] = []
         #: The claimed host paths that name no node. Their data is wherever their pods have run.

@@ -6,7 +6,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api import rules
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
-from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, NEW, OPEN, PORTS, STALE
+from h9s.api.volumes.replication import CLOSED, CLOSING, COPY_COUNT, CURRENT, NEW, OPEN, PORTS, STALE
 from h9s.errors import FieldCode
 
 
@@ -23,7 +23,7 @@ def status_errors(record: ReplicatedVolume) -> FieldErrors:
     status = record.status
     errors = check.enum("status.link", status.link, ("", OPEN, CLOSING, CLOSED))
     nodes = [each.node_name for each in status.copies]
-    if len(nodes) > 2 or len(set(nodes)) < len(nodes):
+    if len(nodes) > COPY_COUNT or len(set(nodes)) < len(nodes):
         errors += check.error("status.copies", "must be at most two, on different nodes")
     if status.primary not in (nodes or [""]):
         errors += check.error("status.primary", "must be the node of a copy")

@@ -36,6 +36,10 @@ CANNOT_GROW = "it cannot grow"
 #: The reason of the event about a claim whose volume had no room left.
 RAN_FULL = "VolumeFull"
 
+#: How many copies a replicated volume has when it is complete: the primary and its peer. This is not a
+#: setting, because DRBD 8.4 connects exactly two nodes.
+COPY_COUNT = 2
+
 #: Below the node ports and the kernel's ephemeral ports. Each volume of the cluster has one.
 PORTS = range(17400, 18400)
 

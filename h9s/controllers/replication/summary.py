@@ -111,7 +111,10 @@ def _phase_in_use(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCop
 def _is_replicating(observed: ObservedVolume, peer: VolumeCopy) -> bool:
     """Return whether both copies are current, and each node that still reports says that they are linked."""
     # A peer that is not ready could not take over, whatever the primary has last said about it.
-    if not observed.is_ready(peer.node_name) or len(replication.current_nodes(observed.record)) != 2:
+    if (
+        not observed.is_ready(peer.node_name)
+        or len(replication.current_nodes(observed.record)) != replication.COPY_COUNT
+    ):
         return False
     reporting = [each for each in observed.record.status.copies if not observed.is_silent(each.node_name)]
     return all(each.report.connection in ESTABLISHED for each in reporting)

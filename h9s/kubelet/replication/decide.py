@@ -36,6 +36,7 @@ from h9s.api.volumes.replication import (
     CLOSED,
     CLOSING,
     CONSISTENT,
+    COPY_COUNT,
     CURRENT,
     ESTABLISHED,
     INCONSISTENT,
@@ -237,7 +238,7 @@ def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
     """Return whether the node's copy is retired, and not worth keeping."""
     if not any(each.id == seen.copy_id for each in record.status.retired):
         return False
-    has_two_successors = len(current_nodes(record)) == 2
+    has_two_successors = len(current_nodes(record)) == COPY_COUNT
     is_in_the_way = copy_on(record, seen.node) is not None
     return record.spec.released or has_two_successors or is_in_the_way
 
@@ -546,4 +547,4 @@ def _shares_group_and_peer(record: ReplicatedVolume, other: ReplicatedVolume) ->
     """Return whether two volumes are in one group, and are both current on the same two nodes."""
     if not record.spec.group or other.spec.group != record.spec.group:
         return False
-    return len(current_nodes(other)) == 2 and current_nodes(other) == current_nodes(record)
+    return len(current_nodes(other)) == COPY_COUNT and current_nodes(other) == current_nodes(record)

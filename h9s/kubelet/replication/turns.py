@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
-from h9s.api.volumes.replication import copy_on, current_nodes
+from h9s.api.volumes.replication import COPY_COUNT, copy_on, current_nodes
 from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Device
 
 #: A resync with so little left is not worth a pause, and the next one begins while it ends.
@@ -76,7 +76,7 @@ def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device],
     """Return the resync or comparison that a volume runs or waits for, as `node` sees it."""
     status = record.status
     primary = copy_on(record, status.primary)
-    if primary is None or len(status.copies) < 2 or status.restored:
+    if primary is None or len(status.copies) < COPY_COUNT or status.restored:
         return None
     # A node trusts its own device. Both ends of other nodes' work must agree, since the last report of a lost
     # node stays.
@@ -106,7 +106,7 @@ def _awaited_comparison(
     record: ReplicatedVolume, primary: VolumeCopy, now: int, *, is_own: bool
 ) -> int | None:
     """Return the kind of the comparison that an idle volume waits for, or None if it waits for none."""
-    if not primary.report.mounted or primary.report.problem or len(current_nodes(record)) != 2:
+    if not primary.report.mounted or primary.report.problem or len(current_nodes(record)) != COPY_COUNT:
         return None
     if record.status.comparison.requested:
         return _COMPARISON

@@ -11,6 +11,7 @@ import copy
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes import replication_records as records
 from h9s.api.volumes.replication import (
+    COPY_COUNT,
     INCONSISTENT,
     copy_on,
     current_nodes,
@@ -70,10 +71,10 @@ def _grow(seen: Observed, record: ReplicatedVolume) -> Step | None:
     if status.size_bytes >= record.spec.size_bytes:
         return None
     grown = {each.node_name for each in status.copies if each.report.size_bytes >= record.spec.size_bytes}
-    if len(grown) == 2 and device.connection == "VerifyS":
+    if len(grown) == COPY_COUNT and device.connection == "VerifyS":
         # A comparison may take hours.
         return Step.STOP_COMPARISON
-    if len(grown) == 2 and _is_idle(device):
+    if len(grown) == COPY_COUNT and _is_idle(device):
         return Step.GROW_VOLUME
     has_no_peer = not device.is_connected and current_nodes(record) == [seen.node]
     if has_no_peer and seen.node in grown:
@@ -97,7 +98,7 @@ def must_grow_soon(seen: Observed, record: ReplicatedVolume) -> bool:
 
 def _compare(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> Step | Commit | None:
     """Return the commit with the result of a comparison that has ended, or else COMPARE if one is due."""
-    if not _is_idle(seen.device) or len(current_nodes(record)) != 2:
+    if not _is_idle(seen.device) or len(current_nodes(record)) != COPY_COUNT:
         return None
     last = record.status.comparison
     # In another epoch, the connection may have broken before the comparison was complete.
