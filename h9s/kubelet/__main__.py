@@ -79,7 +79,7 @@ main.params += click_options()
 
 
 async def _run(arguments: Arguments) -> None:
-    # Bad values are refused before anything is done.
+    # The settings are built here only so that invalid options are refused before anything is done.
     arguments.settings(arguments.address, has_docker=False)
     machine_shuts_down = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, machine_shuts_down.set)
@@ -92,7 +92,7 @@ async def _run(arguments: Arguments) -> None:
             await _clean_up(arguments, cluster)
             return
         address = "" if arguments.remove_pods else arguments.effective_address(config)
-        prepared = await open_runtime(
+        chosen = await open_runtime(
             arguments.runtime,
             node_name=arguments.node_name,
             cluster=cluster,
@@ -104,11 +104,11 @@ async def _run(arguments: Arguments) -> None:
             pod_network=arguments.pod_network,
             bounds_pods=not arguments.remove_pods and arguments.eviction(address).bounds_pods,
         )
-        logger.info("runtime %s (%s): %s", prepared.runtime.name, prepared.info.version, prepared.reason)
+        logger.info("runtime %s (%s): %s", chosen.runtime.name, chosen.info.version, chosen.reason)
         try:
             if arguments.remove_pods:
                 grace = arguments.longest_grace
-                count = await remove_all_pods(prepared.runtime, clock=SystemClock(), longest_grace=grace)
+                count = await remove_all_pods(chosen.runtime, clock=SystemClock(), longest_grace=grace)
                 nfs = NfsMounts(
                     arguments.data_dir / linux_mounts.NFS_FOLDER, timeout_seconds=_UNMOUNT_SECONDS
                 )
@@ -118,10 +118,10 @@ async def _run(arguments: Arguments) -> None:
                 _remove_logs(arguments)
                 logger.info("removed %d pods", count)
             else:
-                settings = arguments.settings(address, has_docker=prepared.runtime.name == "docker")
-                await _serve(arguments, settings, config, prepared, machine_shuts_down)
+                settings = arguments.settings(address, has_docker=chosen.runtime.name == "docker")
+                await _serve(arguments, settings, config, chosen, machine_shuts_down)
         finally:
-            await prepared.runtime.close()
+            await chosen.runtime.close()
         if arguments.cleanup:
             await _clean_up(arguments, cluster)
 
@@ -136,7 +136,7 @@ async def _serve(
     arguments: Arguments,
     settings: HowbeletSettings,
     config: ClientConfig,
-    prepared: ChosenRuntime,
+    chosen: ChosenRuntime,
     machine_shuts_down: asyncio.Event,
 ) -> None:
     clock = SystemClock()
@@ -144,25 +144,25 @@ async def _serve(
     with usage_error_from_os(f"cannot listen at {settings.address}"):
         scrapes, warning = open_scrape_port(settings.address, settings.port)
     settings = replace(settings, scrape_port=scrapes.getsockname()[1])
-    gauges = Gauges(settings.eviction, prepared.info, data_dir=arguments.data_dir, pods=prepared.pods_cgroup)
+    gauges = Gauges(settings.eviction, chosen.info, data_dir=arguments.data_dir, pods=chosen.pods_cgroup)
     transport = GrpcTransport(config, changed_options=PATIENT_OPTIONS)
     async with BatchingClient(
         config, clock=clock, rng=system_random(), name="howbelet", transport=transport
     ) as client:
         howbelet = Howbelet(
             client,
-            prepared.runtime,
+            chosen.runtime,
             clock=clock,
             data_dir=arguments.data_dir,
             settings=settings,
-            network=prepared.network,
-            image_store=prepared.image_store,
+            network=chosen.network,
+            image_store=chosen.image_store,
             read_gauges=gauges.read,
         )
         if warning:
             logger.warning("%s", warning)
             howbelet.context.recorder.record(howbelet.context.node, "Warning", "MetricsPortTaken", warning)
-        reports = NodeReports(howbelet.context, prepared.info, howbelet.known_pods, howbelet.usage)
+        reports = NodeReports(howbelet.context, chosen.info, howbelet.known_pods, howbelet.usage)
         server = await _start_server(howbelet, reports)
         renewal = CertificateRenewal(
             arguments.client_config or config_path(arguments.data_dir),
@@ -173,7 +173,7 @@ async def _serve(
             async with asyncio.TaskGroup() as group:
                 tasks = [
                     group.create_task(renewal.run(), name="certificate"),
-                    group.create_task(howbelet.run(prepared.info), name="howbelet"),
+                    group.create_task(howbelet.run(chosen.info), name="howbelet"),
                 ]
                 if config.ca:
                     tasks.append(
@@ -196,7 +196,9 @@ async def _serve(
 async def _start_server(howbelet: Howbelet, reports: NodeReports) -> grpc.aio.Server:
     """Serve the apiservers and the other nodes."""
     context, images = howbelet.context, howbelet.loaded_images
-    client, settings, is_secure = context.client, context.settings, bool(context.client.config.ca)
+    client = context.client
+    settings = context.settings
+    is_secure = bool(context.client.config.ca)
     pods = PodsServer(
         context.desired,
         context.runtime,

@@ -332,8 +332,8 @@ class Arguments:
         )
 
     def _is_guest(self, address: str) -> bool:
-        """Return whether the node belongs to a cluster on somebody's own machine. The images and the disk
-        there are theirs."""
+        """Return whether the node belongs to a cluster on somebody's own machine. The images and the disk of
+        such a machine also serve its owner's other work, so the defaults leave them alone."""
         return is_ip(address) and ip_address(address).is_loopback and not self.docker_host
 
 

@@ -87,7 +87,8 @@ logger = logging.getLogger(__name__)
 _LAST_REPORT_SECONDS = 3.0
 #: Events are for people: writing them must not delay the pods.
 _EVENTS_INTERVAL_SECONDS = 1.0
-#: How long a deploy's question waits for a pull, which goes on. A call may take 30 s.
+#: How long `image_id` waits for a pull before it answers that the pull is still running. It has to answer
+#: before the caller's timeout of 30 s.
 _PULL_ANSWER_SECONDS = 20.0
 
 
@@ -307,6 +308,7 @@ class Howbelet:
             self._snapshots = VolumeSnapshotManager(client, store, jobs, node_name=node_name)
 
     async def _reclaim_copies(self) -> bool:
+        """Free disk space by removing staging copies and block snapshots. Return whether there were any."""
         assert self.captures is not None
         had_staging_copies = await self.captures.give_way()
         replication_gave_way = await self._replication.give_way()
@@ -315,8 +317,10 @@ class Howbelet:
     async def image_id(self, uid: str, name: str) -> str:
         """Return the id that the image name of a pod's container stands for now; see `IMAGE_ID_PATH`. Raises
         H9sError."""
-        name, pull = name.removesuffix(PULL_SUFFIX), name.endswith(PULL_SUFFIX)
-        pod, worker = self.desired.get(uid), self._workers.get(uid)
+        pull = name.endswith(PULL_SUFFIX)
+        name = name.removesuffix(PULL_SUFFIX)
+        pod = self.desired.get(uid)
+        worker = self._workers.get(uid)
         container = None if pod is None else container_roles.find(pod, name)
         if pod is None or worker is None or container is None:
             raise NotFoundError(f"this node has no container {name!r} of that pod")
@@ -451,9 +455,10 @@ class Howbelet:
 
     def _has_known_status(self, pod: core_pb2.Pod) -> bool:
         """Return whether a pod's status is the one that its worker has reported, so that the worker need not
-        run. It does run if the pod has ended or has a deadline: it reads those from the API."""
-        waits = pods.is_terminal(pod) or pod.spec.HasField("active_deadline_seconds")
-        return not waits and self._statuses.is_reported(pod)
+        run. The result is False for a pod that has ended or has a deadline, because its worker acts on the
+        status in the API."""
+        needs_stored_status = pods.is_terminal(pod) or pod.spec.HasField("active_deadline_seconds")
+        return not needs_stored_status and self._statuses.is_reported(pod)
 
     def _on_reference_change(self, uid: str) -> None:
         self._run_options.touch(uid)
@@ -520,9 +525,11 @@ class Howbelet:
             await asyncio.sleep(pause)
 
     def _compare(self, everything: Mapping[str, ObservedPod]) -> None:
+        """Wake each pod whose worker has not seen the runtime's present state, and update the metrics."""
         for uid in sorted(self._workers.keys() | everything.keys() | self.desired.uids()):
-            worker, there = self._workers.get(uid), everything.get(uid)
-            if worker is None or there is None or there != worker.observed:
+            worker = self._workers.get(uid)
+            in_runtime = everything.get(uid)
+            if worker is None or in_runtime is None or in_runtime != worker.observed:
                 self._pods.wake(uid)
         self._log_links.resync(everything, self._workers.keys())
         self._has_compared = True

@@ -40,7 +40,7 @@ class ChosenRuntime:
     runtime: Runtime
     info: RuntimeInfo
     reason: str
-    #: Connects the pods; None: the runtime does.
+    #: The network that connects the pods, or None if the runtime connects them.
     network: PodNetwork | None = None
     #: This is None if the runtime has no images.
     image_store: ImageStore | None = None
@@ -69,28 +69,33 @@ async def open_runtime(
     that has pods of this node; with 0, it has to answer at once.
     """
     address = engine_address or os.environ.get("DOCKER_HOST") or DEFAULT_ENGINE
-    memory = data_dir / "runtime"
-    before = memory.read_text(encoding="ascii").strip() if memory.exists() else ""
-    if wish == "process" or (wish == "auto" and before == "process"):
-        prepared = await _open_process(data_dir, clock, "as requested" if wish == "process" else "as before")
+    choice_file = data_dir / "runtime"
+    last_choice = choice_file.read_text(encoding="ascii").strip() if choice_file.exists() else ""
+    if wish == "process" or (wish == "auto" and last_choice == "process"):
+        chosen = await _open_process(data_dir, clock, "as requested" if wish == "process" else "as before")
     elif not address.startswith(ADDRESS_SCHEMES):
         raise UsageError(f"the Docker Engine's address {address!r} is neither unix:// nor tcp://")
     else:
-        memory_file, known, problem = data_dir / "engine.json", None, ""
-        if before == "docker" and engine_timeout_seconds:
+        memory_file = data_dir / "engine.json"
+        known = None
+        engine_problem = ""
+        # `known` is what the last run has stored about the engine. With it, the howbelet can start although
+        # the engine does not answer, so it waits only briefly.
+        if last_choice == "docker" and engine_timeout_seconds:
             known = recall(memory_file)
             seconds = engine_timeout_seconds if known is None else _RESTART_SECONDS
-            problem = await _await_engine(address, clock=clock, seconds=seconds)
+            engine_problem = await _await_engine(address, clock=clock, seconds=seconds)
         owner = Owner(cluster, node_name)
+        # Find out why h9s cannot connect the pods itself. The reason is "" if it can.
         if pod_network == "engine":
-            hindered = "as requested"
-        elif known is not None and problem and known.connects_pods:
-            hindered = ""
+            why_no_network = "as requested"
+        elif known is not None and engine_problem and known.connects_pods:
+            why_no_network = ""
         else:
-            hindered = unavailable_reason(address)
-        if hindered and pod_network == "cluster":
-            raise UsageError(f"pods of this node could not reach other nodes: {hindered}")
-        network = None if hindered else PodNetwork(cluster=cluster, node=node_name, clock=clock)
+            why_no_network = unavailable_reason(address)
+        if why_no_network and pod_network == "cluster":
+            raise UsageError(f"pods of this node could not reach other nodes: {why_no_network}")
+        network = None if why_no_network else PodNetwork(cluster=cluster, node=node_name, clock=clock)
         try:
             runtime = DockerRuntime(
                 DockerClient(address, clock=clock),
@@ -102,22 +107,23 @@ async def open_runtime(
                 memory_file=memory_file,
             )
             reason = "as requested" if wish == "docker" else f"a Docker Engine responds at {address}"
-            if known is not None and problem:
-                reason = f"as before, but {problem}"
-                preparing = runtime.prepare_from(known, problem)
+            if known is not None and engine_problem:
+                reason = f"as before, but {engine_problem}"
+                preparing = runtime.prepare_from(known, engine_problem)
             else:
                 preparing = runtime.prepare()
-            prepared = await _prepare_docker(runtime, preparing, network, reason)
-            if hindered:
+            chosen = await _prepare_docker(runtime, preparing, network, reason)
+            if why_no_network:
                 logger.warning(
-                    "the Docker Engine connects pods, so they only reach pods of this machine: %s", hindered
+                    "the Docker Engine connects pods, so they only reach pods of this machine: %s",
+                    why_no_network,
                 )
         except RuntimeFailureError as error:
-            if wish == "docker" or before == "docker":
+            if wish == "docker" or last_choice == "docker":
                 raise UsageError(f"this node's runtime is docker, but {error.message}") from error
-            prepared = await _open_process(data_dir, clock, error.message)
-    memory.write_text(f"{prepared.runtime.name}\n", encoding="ascii")
-    return prepared
+            chosen = await _open_process(data_dir, clock, error.message)
+    choice_file.write_text(f"{chosen.runtime.name}\n", encoding="ascii")
+    return chosen
 
 
 async def _await_engine(address: str, *, clock: Clock, seconds: float) -> str:

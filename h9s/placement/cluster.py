@@ -40,8 +40,9 @@ class Cluster:
     exist."""
 
     def __init__(self) -> None:
-        #: The nodes as if they had no pods, and how often that has changed.
+        #: The nodes as if they had no pods.
         self.empty_nodes: dict[str, ObservedNode] = {}
+        #: How often `empty_nodes` has changed.
         self.generation = 0
         self.node_of: dict[Key, str] = {}
         self.counts = PodCounts(self.empty_nodes)
@@ -49,8 +50,9 @@ class Cluster:
         self.pods_per_owner: dict[str, Counter[str]] = {}
         #: The number of pods that have each priority.
         self.priorities = Counter[int]()
-        #: How many pods have come or gone, and that number at each node's last one, in order.
+        #: A number that rises whenever a pod comes or goes, or a node is stored.
         self.revision = 0
+        #: By node: the `revision` of its last change. The node that has changed last comes last.
         self.revisions = OrderedDict[str, int]()
         self._nodes: dict[str, ObservedNode] = {}
         self._pods: dict[str, dict[Key, ObservedPod]] = {}

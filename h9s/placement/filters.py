@@ -37,7 +37,7 @@ class Reason:
     summary: str
     detail: str
     shortage: Shortage | None = None
-    #: Those that the pod would have to tolerate.
+    #: The taints that the pod would have to tolerate.
     taints: tuple[Taint, ...] = ()
     #: What the filter objects to: a taint, a resource, labels as `a=b,c=d`, or what a volume needs.
     subject: str = ""
@@ -160,7 +160,8 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
         # A pod that requests nothing fits even on an overcommitted node.
         if requested and requested > free:
             detail = f"requested {text(requested)}, free {text(max(free, 0))} of {text(allocatable)}"
-            summary, shortage = f"Insufficient {name}", Shortage(name, requested, free, allocatable)
+            summary = f"Insufficient {name}"
+            shortage = Shortage(name, requested, free, allocatable)
             reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage, subject=name))
     for name, amount in requirements.extended:
         offered = node.extended.get(name, 0)
@@ -172,7 +173,8 @@ def _resources(requirements: PodRequirements, node: ObservedNode) -> list[Reason
             subject = name
             if name not in node.extended and (meant := _similar_resource(name, node.extended)):
                 subject += f" (did you mean {meant}?)"
-            summary, shortage = f"Insufficient {subject}", Shortage(name, amount, free, offered)
+            summary = f"Insufficient {subject}"
+            shortage = Shortage(name, amount, free, offered)
             reasons.append(Reason("resources", summary, f"{summary}: {detail}", shortage, subject=subject))
     return reasons
 
@@ -190,7 +192,7 @@ def _memory(count: int) -> str:
     return quantity.format_bytes(count)
 
 
-#: Those whose result does not depend on the pods of a node.
+#: The filters whose result does not depend on the pods of a node.
 STATIC_FILTERS: tuple[Filter, ...] = (
     _valid_pod,
     _schedulable,
@@ -200,7 +202,7 @@ STATIC_FILTERS: tuple[Filter, ...] = (
     _node_selector,
     _node_affinity,
 )
-#: Those that a node can only fail, never pass, because more pods are added to it.
+#: The filters that depend on the pods of a node. Adding a pod can make a node fail them, but never pass.
 CAPACITY_FILTERS: tuple[Filter, ...] = (_host_ports, _resources)
 #: In order: a summary counts a node under the first filter that rejects it.
 FILTERS: tuple[Filter, ...] = (*STATIC_FILTERS, *CAPACITY_FILTERS)

@@ -1,4 +1,7 @@
-"""Which nodes have the images of a pod, as far as StandbyImageSets tell."""
+"""Which nodes have the images of a pod, as far as StandbyImageSets tell.
+
+A StandbyImageSet lists the pinned images that one node keeps ready in case another node fails.
+"""
 
 from __future__ import annotations
 

@@ -37,7 +37,8 @@ class ObservedNode:
     labels: Mapping[str, str] = field(default_factory=dict)
     #: Why it cannot take pods now ("Ready is Unknown: ..."); "" when it is ready.
     not_ready: str = ""
-    #: The taints that a pod must tolerate to be scheduled while the node is not ready; none: no pod can be.
+    #: The taints that a pod must tolerate to be scheduled while the node is not ready. If there are none, no
+    #: pod can be scheduled then.
     not_ready_taints: tuple[Taint, ...] = ()
     unschedulable: bool = False
     taints: tuple[Taint, ...] = ()

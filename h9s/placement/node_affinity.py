@@ -37,7 +37,8 @@ class Requirement(NamedTuple):
             case "DoesNotExist":
                 return found is None
             case "Gt" | "Lt":
-                number, bound = _number(found), _number(self.values[0] if len(self.values) == 1 else None)
+                number = _number(found)
+                bound = _number(self.values[0] if len(self.values) == 1 else None)
                 if number is None or bound is None:
                     return False
                 return number > bound if self.operator == "Gt" else number < bound

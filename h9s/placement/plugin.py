@@ -21,8 +21,9 @@ class CycleState(Protocol):
 
     @property
     def counts(self) -> Sequence[DomainCounts] | None:
-        """The counts that are all that the plugin knows of a node, or None if it knows more. Its answers
-        follow their changes."""
+        """The pod counts on which the plugin's answers about a node depend, or None if they also depend on
+        something else. With counts, nodes whose counts are equal need to be asked about only once, and
+        changing a count changes the answers."""
         ...
 
     def allows(self, node: ObservedNode) -> bool:

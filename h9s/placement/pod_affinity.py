@@ -21,14 +21,15 @@ _TEXTS = {
     _EXISTING: "didn't satisfy existing pods anti-affinity rules",
 }
 
+#: The name of a filter, one of its terms, and the number of pods in each domain that the term is about.
 _Rule: TypeAlias = tuple[str, PodAffinityTerm, DomainCounts]
 
 
 def pre_filter(pod: PodInfo, pods: PodCounts) -> PodAffinityState | None:
     """Return the plugin's state for a pod, or None if the pod has no term and no other pod has one about
     it."""
-    existing = pods.terms_about(pod)
-    if not (existing or pod.has_affinity):
+    terms_of_others = pods.terms_about(pod)
+    if not (terms_of_others or pod.has_affinity):
         return None
 
     def is_wanted(other: PodInfo) -> bool:
@@ -36,33 +37,40 @@ def pre_filter(pod: PodInfo, pods: PodCounts) -> PodAffinityState | None:
         return not other.is_nominated and all(term.matches(other, pods.namespaces) for term in pod.affinity)
 
     def wanted(term: PodAffinityTerm) -> DomainCounts:
+        """Count the pods that match all required affinity terms, in the domains of this term."""
         return pods.count(pod.affinity, pods.topology(term.topology_key), term.selector, is_wanted)
 
     def selected(term: PodAffinityTerm) -> DomainCounts:
+        """Count the pods that the term selects."""
         topology = pods.topology(term.topology_key)
         return pods.count(term, topology, term.selector, lambda other: term.matches(other, pods.namespaces))
 
     def having(weight: int | None, term: PodAffinityTerm) -> DomainCounts:
-        topology, own = pods.topology(term.topology_key), (weight, term)
+        """Count the pods that have this term themselves."""
+        topology = pods.topology(term.topology_key)
+        own = (weight, term)
         return pods.count(own, topology, None, lambda other: own in other.terms_for_others)
 
     return PodAffinityState(
         near=[(_AFFINITY, term, wanted(term)) for term in pod.affinity],
         wants_itself=is_wanted(pod),
         apart=[(_ANTI_AFFINITY, term, selected(term)) for term in pod.anti_affinity]
-        + [(_EXISTING, term, having(weight, term)) for weight, term in existing if weight is None],
+        + [(_EXISTING, term, having(weight, term)) for weight, term in terms_of_others if weight is None],
         preferred=[(weight, selected(term)) for weight, term in pod.preferred]
-        + [(weight, having(weight, term)) for weight, term in existing if weight is not None],
+        + [(weight, having(weight, term)) for weight, term in terms_of_others if weight is not None],
     )
 
 
 class PodAffinityState(NamedTuple):
     """The `CycleState` of inter-pod affinity and anti-affinity."""
 
+    #: The rules that need a matching pod in the node's domain.
     near: Sequence[_Rule]
+    #: Whether the pod matches its own affinity terms.
     wants_itself: bool
+    #: The rules that allow no matching pod in the node's domain.
     apart: Sequence[_Rule]
-    #: With weights; the terms of the pod and those of existing pods.
+    #: The weight and the counts of each preferred term, both of the pod and of existing pods.
     preferred: Sequence[tuple[int, DomainCounts]]
     rejection: str = ""
 
@@ -100,5 +108,6 @@ class PodAffinityState(NamedTuple):
         weights = [sum(weight * counts.at(node) for weight, counts in self.preferred) for node in nodes]
         if not weights or max(weights) == min(weights):
             return [0.0] * len(nodes)
-        highest, width = max(weights), max(weights) - min(weights)
+        highest = max(weights)
+        width = max(weights) - min(weights)
         return [_UNMET_PREFERENCE_COST * (highest - weight) / width for weight in weights]

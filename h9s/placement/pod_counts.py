@@ -1,7 +1,8 @@
 """Counts pods by topology domain, for the plugins that look at other pods.
 
-A count is made when it is first asked for, and then follows each pod that comes or goes. Replicas are matched
-once for all, and only against selectors that name one of their labels.
+A *domain* is the set of nodes that have the same value of a label, such as one zone. A count is made when it
+is first asked for, and then follows each pod that comes or goes. Replicas are matched once for all, and only
+against selectors that name one of their labels.
 """
 
 from __future__ import annotations
@@ -16,9 +17,10 @@ from h9s.placement.node import ObservedNode
 from h9s.placement.pod_info import PodAffinityTerm, PodInfo
 
 T = TypeVar("T", bound=Hashable)
-#: Key and value. Every pod is taken to have the label None.
+#: A label's key and value. In the indexes, every pod also has the label None, under which the selectors are
+#: kept that require no particular label.
 _Label: TypeAlias = tuple[str, str] | None
-#: Counts that are kept at most: nobody says when one is no longer needed.
+#: How many counts are kept. Nothing tells when a count is no longer needed, so all are dropped above this.
 _MAX_COUNTS = 1024
 
 
@@ -102,7 +104,7 @@ class PodCounts:
     changed."""
 
     def __init__(self, nodes: Mapping[str, ObservedNode]) -> None:
-        #: Their labels, by name.
+        #: The labels of each namespace, by its name.
         self.namespaces: dict[str, Mapping[str, str]] = {}
         self._nodes = nodes
         #: By the identity of their PodInfo.
@@ -160,7 +162,8 @@ class PodCounts:
     def topology(
         self, key: str, name: Hashable = None, includes: Callable[[ObservedNode], bool] | None = None
     ) -> Topology:
-        """Return the domains of a node label. `name` stands for what `includes` does."""
+        """Return the domains of a node label. Only the nodes for which `includes` holds count. The result is
+        cached by `name`, which must be equal only for functions that include the same nodes."""
         if (topology := self._topologies.get((key, name))) is None:
             nodes = filter(includes, self._nodes.values())
             domain_of = {node.name: node.labels[key] for node in nodes if key in node.labels}
@@ -170,8 +173,9 @@ class PodCounts:
     def count(
         self, name: Hashable, topology: Topology, among: Selector | None, selects: Callable[[PodInfo], bool]
     ) -> DomainCounts:
-        """Count the pods for which `selects` holds; `name` stands for what that function does. `among` is a
-        selector that all of them match, if one is known."""
+        """Count the pods for which `selects` holds; the result is cached by `name`, which must be equal only
+        for functions that select the same pods. `among` is a selector that all of them match, if one is
+        known."""
         if (counts := self._counts.get((name, id(topology)))) is None:
             counts = self._counts[name, id(topology)] = DomainCounts(topology, selects)
             label = _required_label(among)
@@ -191,6 +195,7 @@ class PodCounts:
 
 
 def _required_label(selector: Selector | None) -> _Label:
+    """Return one label that every pod has which the selector matches, or None if there is no such label."""
     if selector is None:
         return None
     for each in selector.requirements:

@@ -56,8 +56,9 @@ class SpreadConstraint(NamedTuple):
     min_domains: int = 0
     #: False for whenUnsatisfiable: ScheduleAnyway.
     is_required: bool = True
-    #: Whether only nodes count that the pod's node affinity, or its tolerations, allow.
+    #: Whether only the nodes count that the pod's node affinity allows.
     honors_node_affinity: bool = True
+    #: Whether only the nodes count whose taints the pod tolerates.
     honors_taints: bool = False
 
 
@@ -171,10 +172,11 @@ def _selector(
     match_label_keys: Sequence[str] = (),
     mismatch_label_keys: Sequence[str] = (),
 ) -> Selector | None:
-    """Return the selector, restricted by the pod's own labels under those of the keys that it has not got
-    yet.
+    """Return the selector, with a requirement on the pod's own value for each of the given label keys. Keys
+    that were already merged into the selector are skipped.
 
-    None for a selector that is not valid: one such pod must not keep the others from being scheduled.
+    The result is None for a selector that is not valid, because one such pod must not keep the others from
+    being scheduled.
     """
     if selector is None:
         return None

@@ -28,9 +28,9 @@ NO_RESOURCES = Resources()
 
 _ANY_ADDRESS = ("", "0.0.0.0")
 EPHEMERAL_STORAGE = "ephemeral-storage"
-#: These have their own fields.
+#: These resources are in `PodRequirements.requests`, and not among the extended ones.
 _BASIC_RESOURCES = frozenset({"cpu", "memory"})
-#: All pods but BestEffort ones have it without saying so.
+#: All pods but BestEffort ones have this toleration without saying so.
 _MEMORY_TOLERATION = Toleration(PRESSURE_TAINTS[MEMORY_PRESSURE].key, "Exists", "", NO_SCHEDULE)
 
 
@@ -60,7 +60,7 @@ class PodRequirements:
     """Everything that the built-in filters and scores need of a pod."""
 
     requests: Resources = NO_RESOURCES
-    #: Sorted.
+    #: The labels of the pod's nodeSelector, sorted.
     node_selector: tuple[tuple[str, str], ...] = ()
     host_ports: tuple[HostPort, ...] = ()
     #: Requests of ephemeral storage and extended resources (`example.com/dongle`), sorted.
@@ -119,7 +119,8 @@ def _read(spec: core_pb2.PodSpec) -> PodRequirements:
     node_terms: Terms | None = None
     preferences: tuple[NodePreference, ...] = ()
     if spec.HasField("affinity"):
-        node_terms, preferences = required_terms(spec), _preferences(spec)
+        node_terms = required_terms(spec)
+        preferences = _preferences(spec)
     pod = core_pb2.Pod(spec=spec)
     implied = () if pods.qos_class(pod) == "BestEffort" else (_MEMORY_TOLERATION,)
     return PodRequirements(
@@ -157,13 +158,14 @@ def _host_ports(spec: core_pb2.PodSpec) -> tuple[HostPort, ...]:
 
 def _extended_resources(spec: core_pb2.PodSpec) -> tuple[tuple[str, int], ...]:
     """Return the pod's extended resources, added up as `pods.cpu_and_memory_requests` does."""
-    sidecars, most = Counter[str](), Counter[str]()
+    sidecars = Counter[str]()
+    init_peak = Counter[str]()
     for container in spec.init_containers:
         during = sidecars + _own_extended_resources(container)
-        most |= during
+        init_peak |= during
         if container.restart_policy == "Always":
             sidecars = during
-    together = most | sum(map(_own_extended_resources, spec.containers), sidecars)
+    together = init_peak | sum(map(_own_extended_resources, spec.containers), sidecars)
     return tuple(sorted((together | _own_extended_resources(spec)).items()))
 
 

@@ -191,7 +191,8 @@ class Preemption:
         victims = 1
         for wanted, free, largest in zip(pod.requirements.requests, node.free, largest_requests, strict=True):
             if wanted and wanted > free:
-                missing, freed_by_each = wanted - free, largest or 1
+                missing = wanted - free
+                freed_by_each = largest or 1
                 rounded_up = (missing + freed_by_each - 1) // freed_by_each
                 victims = max(victims, rounded_up)
         if victims > len(preemptible):
@@ -328,7 +329,9 @@ class Preemption:
     def _is_healthy(self, key: Key) -> bool:
         """Return whether the pod is ready, on a node that is ready, and not about to go."""
         pod = self._assigned.get(key)
-        if pod is None or key in self._condemned or not (pods.is_active(pod) and pods.is_ready(pod)):
+        if pod is None or key in self._condemned:
+            return False
+        if not pods.is_active(pod) or not pods.is_ready(pod):
             return False
         # A pod of a lost node is still marked as ready until the controller manager has seen the loss.
         node = self._cluster.empty_nodes.get(pod.spec.node_name)
@@ -343,7 +346,8 @@ def _is_good_enough(best: _Harm, next_estimate: _Harm, candidates: int) -> bool:
 def may_preempt(pod: core_pb2.Pod) -> bool:
     """Return whether other pods may be ended to make room for this one.
 
-    A high priority needs a class. Before classes acted, users could write any number into a pod.
+    A high priority needs a class. In releases without PriorityClasses, users could write any number into a
+    pod.
     """
     spec = pod.spec
     return spec.preemption_policy == PREEMPT_LOWER and (spec.priority <= 0 or bool(spec.priority_class_name))
@@ -352,8 +356,9 @@ def may_preempt(pod: core_pb2.Pod) -> bool:
 def _can_be_victim(pod: core_pb2.Pod) -> bool:
     """Return whether ending the pod would make room for good.
 
-    A pod without a priority is from before classes acted. Its replacement may have a higher class, and would
-    preempt the next pod. The replacement of a pinned pod would be on the same node at once.
+    A pod without a priority was created by a release without PriorityClasses. Its replacement may have a
+    higher class, and would preempt the next pod. The replacement of a pinned pod would be on the same node at
+    once.
     """
     return pod.spec.HasField("priority") and not pods.is_pinned(pod)
 

@@ -80,7 +80,8 @@ class Rebalancer:
         for uid, replicas in self._replicas.items():
             if self._namespace in ("", replicas[0].metadata.namespace) and not self._obstacle(uid):
                 counts = Counter(pod.spec.node_name for pod in replicas)
-                # Replicas on one node are alike, but for when they came.
+                # Replicas on one node differ only in when a move brought them, so only the earliest is a
+                # candidate.
                 first = {pod.spec.node_name: pod for pod in sorted(replicas, key=_arrival, reverse=True)}
                 candidates += [
                     (-counts[name], -on_node[name], name, key_of(pod), uid) for name, pod in first.items()
@@ -110,11 +111,13 @@ class Rebalancer:
         for uid, replicas in self._replicas.items():
             if why := self._obstacle(uid):
                 found[why] += sum(self._namespace in ("", pod.metadata.namespace) for pod in replicas)
+        # The plus sign drops the reasons that have no pod in the namespace.
         return +found
 
     def _obstacle(self, uid: str) -> str:
         """Return why the pods of a controller may not move; "" if they may."""
-        replicas, workload = self._replicas[uid], self._workloads.get(uid)
+        replicas = self._replicas[uid]
+        workload = self._workloads.get(uid)
         if workload is None or replicas[0].spec.scheduler_name not in state.SCHEDULER_NAMES:
             return "of no Deployment or ReplicaSet, or of another scheduler"
         owner, spec = controller_of(workload), replicas[0].spec
@@ -129,6 +132,7 @@ class Rebalancer:
             return "with volumes (--with-volumes moves them)"
         if not self._setting.single_replicas and top.spec.replicas == 1:
             return "without a second replica (--single-replicas moves them)"
+        # These numbers are all equal unless a rollout or a scaling is under way.
         counts = {len(replicas), workload.spec.replicas, top.spec.replicas, top.status.replicas}
         if len(counts) > 1 or not all(map(pods.is_ready, replicas)):
             return "of workloads that are rolling out, or have pods that are not ready"
@@ -162,6 +166,7 @@ class Rebalancer:
         return "" if any(self._rests(each, name) for each in left) else name
 
     def _move(self, pod: core_pb2.Pod, destination: str, replicas: list[core_pb2.Pod]) -> Move | None:
+        """Return the pod's move to `destination` if that node is clearly better, and otherwise None."""
         source = pod.spec.node_name
         node = self._objects[core_pb2.Node].get(("", source))
         if node is None or source == destination or self._rests(pod, destination):
@@ -169,27 +174,26 @@ class Rebalancer:
         if not tolerates_taints(requirements_of(pod), observed_node(node)):
             # A cordon or a taint NoSchedule promises that running pods stay.
             return None
+        # The nodes are compared as they would be without the pod.
         self._state.observe(pod, None)
         costs = self._state.costs(_replacement(pod))
         self._state.observe(None, pod)
         if destination not in costs:
             return None
         gain = costs.get(source, math.inf) - costs[destination]
-        here, there = (
+        on_source, on_destination = (
             sum(each.spec.node_name == name for each in replicas) for name in (source, destination)
         )
-        if gain > 0 and here - there >= 2:
-            return Move(
-                pod,
-                destination,
-                f"{source} has {here} of its {len(replicas)} replicas, {destination} has {there}",
-            )
+        if gain > 0 and on_source - on_destination >= 2:
+            at_source = f"{source} has {on_source} of its {len(replicas)} replicas"
+            return Move(pod, destination, f"{at_source}, {destination} has {on_destination}")
         if gain == math.inf:
             return Move(pod, destination, f"{source} no longer meets its constraints")
         why = f"{destination} is less loaded, or meets more of its preferences"
         return Move(pod, destination, why) if gain >= _CLEAR_GAIN else None
 
     def _rests(self, pod: core_pb2.Pod, destination: str) -> bool:
+        """Return whether a move has brought the pod recently, and `destination` has not returned since."""
         moved_at = _arrival(pod)[0]
         return self._is_recent(moved_at) and moved_at >= self._ready_since(destination)
 

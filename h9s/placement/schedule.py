@@ -19,9 +19,12 @@ from h9s.placement.replica_spread import spread_cost
 from h9s.placement.score import Score, score
 from h9s.syntax.caches import cached_property
 
-#: How many rankings are kept at most, and how many nodes in all of them together.
-_MAX_RANKINGS, _MAX_RANKED = 256, 200_000
-#: An owner with pods on more nodes than this gets a ranking of its own. Fewer are quickly passed over.
+#: How many rankings are kept at most.
+_MAX_RANKINGS = 256
+#: How many nodes all rankings together may have.
+_MAX_RANKED = 200_000
+#: An owner with pods on more nodes than this gets a ranking of its own. With fewer, it is quicker to skip
+#: those nodes in a shared ranking.
 _FEW_NODES = 128
 _NO_PODS: Mapping[str, int] = {}
 
@@ -89,6 +92,7 @@ class _Ranking:
     def __init__(self, requirements: PodRequirements, counts: Sequence[DomainCounts], owner: str) -> None:
         self.groups: dict[Hashable, list[Score]] = {}
         self._requirements, self._counts, self._owner = requirements, counts, owner
+        #: By node: the key of its group, and its score.
         self._places: dict[str, tuple[Hashable, Score]] = {}
         self._revision = 0
 
@@ -184,12 +188,15 @@ class NodeChooser:
         suitable = self.suitable(pod.requirements)
         replicas = self._cluster.pods_per_owner.get(pod.owner, _NO_PODS)
         owner = pod.owner if len(replicas) > _FEW_NODES else ""
-        sort = pod.requirements, tuple(each for state in states for each in state.counts or ()), owner
-        ranking = self._rankings.pop(sort, None) or _Ranking(*sort)
+        ranking_key = pod.requirements, tuple(each for state in states for each in state.counts or ()), owner
+        ranking = self._rankings.pop(ranking_key, None) or _Ranking(*ranking_key)
         if self._are_too_many(self._rankings):
             self._rankings.popitem(last=False)
-        self._rankings[sort] = ranking
+        self._rankings[ranking_key] = ranking
         self.work += ranking.update(self._cluster, suitable) + len(ranking.groups)
+        # A group is sorted by score, without the cost of the pod's replicas. So a later node can win only if
+        # it has fewer replicas than all before it. In an owner's own ranking, a group's nodes have equally
+        # many.
         for group in ranking.groups.values():
             fewest = None
             for each in group:

@@ -12,11 +12,11 @@ from h9s.placement.node import ObservedNode
 from h9s.placement.pod_requirements import PodRequirements
 from h9s.placement.taints import PREFER_NO_SCHEDULE, tolerates
 
-#: Costs, where 1 is the cost of a fully loaded node: of a node that meets none of the preferred node
-#: affinity; of a taint PreferNoSchedule that the pod does not tolerate; of a node that is not ready or
-#: cordoned, and can take the pod only because it tolerates that.
+#: The cost of a node that meets none of the preferred node affinity. 1 is the cost of a fully loaded node.
 UNMET_PREFERENCE_COST = 2.0
+#: The cost of each taint PreferNoSchedule that the pod does not tolerate.
 PREFER_NO_SCHEDULE_COST = 3.0
+#: The cost of a node that is not ready or is cordoned, and can take the pod only because it tolerates that.
 NOT_READY_COST = 10.0
 
 

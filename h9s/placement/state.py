@@ -33,7 +33,7 @@ from h9s.placement.volume_cache import StorageCache, is_relevant
 
 #: The kinds that scheduling depends on.
 CLASSES = (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, policy_pb2.PodDisruptionBudget, *STORAGE_CLASSES)
-#: With those that only help to choose among the nodes that fit.
+#: The same kinds, and those that only help to choose among the nodes that fit.
 ALL_CLASSES = (*CLASSES, StandbyImageSet)
 #: `spec.schedulerName` of the pods that are scheduled here.
 SCHEDULER_NAMES = ("", "default-scheduler")
@@ -42,7 +42,7 @@ SCHEDULER_NAMES = ("", "default-scheduler")
 MAX_PODS_PER_ROUND = 500
 #: For the same reason, a round ends when it has looked at so many nodes and possible victims.
 _MAX_WORK_PER_ROUND = 50_000
-#: Of one pod in one round: they share a transaction.
+#: How many victims one pod gets in one round at most, because all are deleted in one transaction.
 _MAX_VICTIMS = 32
 
 
@@ -61,7 +61,7 @@ class SchedulingCycle(NamedTuple):
     bindings: list[Binding]
     unschedulable: list[tuple[core_pb2.Pod, Unschedulable]]
     gated: list[core_pb2.Pod]
-    #: For those of the unschedulable pods for which room is made.
+    #: The nominations of those unschedulable pods for which room is being made.
     nominations: Mapping[Key, Nomination] = MappingProxyType({})
 
 
@@ -78,6 +78,7 @@ class _PendingPod:
 
     @property
     def is_explained(self) -> bool:
+        """Whether the pod's status already has this message and this nominated node."""
         told = pods.unscheduled_message(self.pod), self.pod.status.nominated_node_name
         return told == (self.message, self.nominated_node)
 
@@ -88,7 +89,7 @@ class SchedulingState:
 
     def __init__(self) -> None:
         self._nodes: dict[str, core_pb2.Node] = {}
-        #: It has the assigned pods, which are bound or assumed, and the nominated ones.
+        #: The cluster has the assigned pods, which are bound or assumed, and the nominated ones.
         self._cluster = Cluster()
         self._assigned: dict[Key, core_pb2.Pod] = {}
         self._nominated: dict[Key, _PendingPod] = {}
@@ -109,7 +110,9 @@ class SchedulingState:
         self._dependent: set[Key] = set()
         #: Whether the last round was spent on pods that failed again. Then retries are put off, or the pods
         #: behind them might never have their turn.
-        self._is_stuck = self._owes_retry = False
+        self._is_stuck = False
+        #: Whether a retry of the unschedulable pods was put off for that reason.
+        self._owes_retry = False
         self._sequence = itertools.count()
         #: Pods with scheduling gates that no round has reported yet.
         self._gated: dict[Key, core_pb2.Pod] = {}
@@ -219,14 +222,19 @@ class SchedulingState:
         cycle = SchedulingCycle([], [], list(self._gated.values()), nominations)
         self._gated.clear()
         volumes = self._volume_binding({key: pending.observed for key, pending in queue})
-        preempting, explained = set(self._condemned.values()), dict[Hashable, Unschedulable]()
-        limit, has_advanced, has_freed = self._work + _MAX_WORK_PER_ROUND, False, False
+        preempting = set(self._condemned.values())
+        explained = dict[Hashable, Unschedulable]()
+        work_limit = self._work + _MAX_WORK_PER_ROUND
+        # Whether a pod has got a node, or has had its first turn.
+        has_advanced = False
+        # Whether a pod has given up the room that it held on its nominated node.
+        has_freed = False
         for key, pending in queue:
-            if self._work > limit:
+            if self._work > work_limit:
                 break
             del self._waiting[key]
             self._release_nominated(key)
-            held = pending.nominated_node
+            held_node = pending.nominated_node
             states = self._chooser.pre_filter(pending.observed, volumes.pre_filter(key))
             name = self._choose(pending, states)
             has_advanced |= name is not None or not pending.message
@@ -237,13 +245,13 @@ class SchedulingState:
             else:
                 why = self._set_aside(key, pending, states, explained)
                 # Another write of its status would make the preemption fail that is on its way.
-                if held and key in preempting:
+                if held_node and key in preempting:
                     self._hold_nominated(key, pending)
                     continue
                 cycle.unschedulable.append((pending.pod, why))
                 if nomination := self._preempt(key, pending, states):
                     nominations[key] = nomination
-            has_freed |= held not in ("", name or pending.nominated_node)
+            has_freed |= held_node not in ("", name or pending.nominated_node)
         self._is_stuck = bool(self._waiting) and not has_advanced
         if has_freed or self._owes_retry:
             self._retry_unschedulable()
@@ -298,7 +306,8 @@ class SchedulingState:
         return self._preemption.spared(pod, node_name)
 
     def _ask(self, pod: core_pb2.Pod) -> tuple[ObservedPod, list[CycleState]]:
-        key, observed = key_of(pod), observed_pod(pod)
+        key = key_of(pod)
+        observed = observed_pod(pod)
         return observed, self._chooser.pre_filter(
             observed, self._volume_binding({key: observed}).pre_filter(key)
         )
@@ -310,6 +319,8 @@ class SchedulingState:
         return self._chooser.work + self._preemption.work
 
     def _queue(self) -> list[tuple[Key, _PendingPod]]:
+        """Return the pods of this round in order. Nominated pods first give up their room if a pod of higher
+        priority waits."""
         if self._nominated and self._waiting:
             highest = max(pending.observed.priority for pending in self._waiting.values())
             for key, pending in list(self._nominated.items()):
@@ -322,6 +333,7 @@ class SchedulingState:
         )[:MAX_PODS_PER_ROUND]
 
     def _choose(self, pending: _PendingPod, states: Sequence[CycleState]) -> str | None:
+        """Return the pod's nominated node if it fits there now, and otherwise the best node, if any."""
         pod, name = pending.observed, pending.nominated_node
         if (
             name
@@ -373,6 +385,8 @@ class SchedulingState:
         return why
 
     def _preempt(self, key: Key, pending: _PendingPod, states: Sequence[CycleState]) -> Nomination | None:
+        """Nominate a node for the pod, mark its victims, and hold the room. Return None if no victims
+        help."""
         found = self._nomination(pending, states)
         pending.nominated_node = "" if found is None else found.node
         if found is None:
@@ -387,6 +401,7 @@ class SchedulingState:
         if not may_preempt(pending.pod) or any(state.rejection for state in states):
             return None
         suitable = self._chooser.suitable(pod.requirements)
+        # The pod keeps its nominated node if the pods that are leaving it still make enough room.
         if held in suitable and self._preemption.nominate(pod, states, [held]) == Nomination(held):
             return Nomination(held)
         if min(self._cluster.priorities, default=pod.priority) >= pod.priority:
@@ -405,6 +420,7 @@ class SchedulingState:
             self._cluster.remove(key)
 
     def _pardon(self, victims: Sequence[Key]) -> None:
+        """Take the mark off victims that will not be deleted after all."""
         for key in victims:
             del self._condemned[key]
             self._preemption.forget(self._cluster.node_of[key])
@@ -437,8 +453,11 @@ class SchedulingState:
             nominated = pod.status.nominated_node_name
             self._waiting[key] = _PendingPod(pod, observed_pod(pod), next(self._sequence), nominated)
             return
-        before, known.pod, known.observed = known.observed, pod, observed_pod(pod)
-        # Any change, also the write of an earlier message, makes the write of the last one fail.
+        before = known.observed
+        known.pod = pod
+        known.observed = observed_pod(pod)
+        # Any change of the pod makes a pending write of its status fail. So the pod is also tried again if
+        # its status lacks the latest message.
         if known.observed != before or not known.is_explained:
             self._retry(key)
 
@@ -479,6 +498,7 @@ class SchedulingState:
         name, observed = pod.spec.node_name, observed_pod(pod)
         self._assigned[key] = pod
         if (known := self._cluster.pods_on(name).get(key)) != observed:
+            # A pod that has only begun to terminate still takes its room.
             ending = known and known._replace(info=known.info._replace(is_terminating=True))
             self._unassign(key, frees=observed != ending)
             self._assign(key, pod, observed, name)
@@ -488,9 +508,10 @@ class SchedulingState:
             self._preemption.forget(name)
         else:
             return
-        # Those that wait for room on this node may now wait in vain.
-        for other in self._nominated and self._nominated.keys() & self._cluster.pods_on(name).keys():
-            self._retry(other)
+        # The pods that are nominated for this node may now wait in vain.
+        if self._nominated:
+            for other in self._nominated.keys() & self._cluster.pods_on(name).keys():
+                self._retry(other)
 
     def _assign(self, key: Key, pod: core_pb2.Pod, observed: ObservedPod, node_name: str) -> None:
         self._assigned[key] = pod

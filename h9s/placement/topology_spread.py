@@ -31,16 +31,17 @@ def _state(
     required_keys = tuple(each.topology_key for each in pod.spread_constraints if each.is_required)
 
     def includes(node: ObservedNode) -> bool:
-        return (
-            all(key in node.labels for key in required_keys)
-            and (not constraint.honors_node_affinity or matches_node_affinity(requirements, node))
-            and (not constraint.honors_taints or tolerates_taints(requirements, node))
-        )
+        if not all(key in node.labels for key in required_keys):
+            return False
+        if constraint.honors_node_affinity and not matches_node_affinity(requirements, node):
+            return False
+        return not constraint.honors_taints or tolerates_taints(requirements, node)
 
     def selects(other: PodInfo) -> bool:
         is_counted = not other.is_terminating and other.namespace == pod.namespace
         return is_counted and selector is not None and selector.matches(other.labels)
 
+    # The topology is cached by this key, which has everything that `includes` depends on.
     included = (
         required_keys,
         constraint.honors_node_affinity and (requirements.node_selector, requirements.node_terms),
@@ -86,8 +87,14 @@ class ConstraintState(NamedTuple):
         return Reason("topologySpread", f"node(s) {_UNMET}", detail)
 
     def _skew(self, node: ObservedNode) -> int:
-        constraint, counts, own = self
-        return counts.at(node) + own - (counts.least if counts.topology.size >= constraint.min_domains else 0)
+        """Return how many more pods than the emptiest domain the node's domain would have with this pod.
+        While there are fewer domains than minDomains, the emptiest counts as having none."""
+        constraint, counts, selects_itself = self
+        return (
+            counts.at(node)
+            + selects_itself
+            - (counts.least if counts.topology.size >= constraint.min_domains else 0)
+        )
 
 
 class TopologySpreadState(NamedTuple):
@@ -115,7 +122,8 @@ class TopologySpreadState(NamedTuple):
                 continue
             found = [counts.at(node) if constraint.topology_key in node.labels else None for node in nodes]
             known = [count for count in found if count is not None]
-            least, most = min(known, default=0), max(known, default=0)
+            least = min(known, default=0)
+            most = max(known, default=0)
             for index, count in enumerate(found):
                 if count is None:
                     costs[index] += _FULLEST_DOMAIN_COST

@@ -26,7 +26,8 @@ Volume: TypeAlias = volumes_pb2.PersistentVolume
 
 #: The key of volumes without a claimRef.
 UNCLAIMED: ClaimKey = ("", "")
-#: For a pod that is not on the primary of its replicated volume. It outweighs the nodes' load.
+#: The cost of a node that is not the primary of one of the pod's replicated volumes. It outweighs the nodes'
+#: load.
 _SWITCHOVER_COST = 1.5
 
 
@@ -303,7 +304,8 @@ def _bind_replicated(state: _ClaimState, volume: Volume, node: ObservedNode) -> 
         detail = f"no up-to-date copy of the volume of claim {name}"
         return Reason("volumes", f"node(s) had {detail}", detail, subject=f"reach its volume ({detail})")
     terms = volume_matching.node_affinity_terms(volume) or ()
-    # A pod that names a node without a copy holds nobody up.
+    # A replicated volume is mounted on one node at a time. A pod on a node without a copy cannot be using it,
+    # so that node does not count.
     busy = {each for each in state.used_on if matches_any(terms, each, {})}
     if busy and node.name not in busy:
         detail = f"claim {name} is in use on {min(busy)}"

@@ -37,11 +37,11 @@ class StorageCache:
         key: Any
         if isinstance(obj, volumes_pb2.PersistentVolumeClaim):
             objects, key = self._claims, (metadata.namespace, metadata.name)
-        else:
-            is_volume = isinstance(obj, volumes_pb2.PersistentVolume)
-            objects, key = self._volumes if is_volume else self._classes, metadata.name
-        if isinstance(obj, volumes_pb2.PersistentVolume):
+        elif isinstance(obj, volumes_pb2.PersistentVolume):
+            objects, key = self._volumes, metadata.name
             self._index_volume(self._volumes.get(obj.metadata.name), new)
+        else:
+            objects, key = self._classes, metadata.name
         if new is None:
             objects.pop(key, None)
         else:

@@ -38,8 +38,8 @@ def is_candidate(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persis
 
 
 def is_reserved_for(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """Return whether the volume's claimRef has the claim's uid, or only its name, and then the volume
-    satisfies it."""
+    """Return whether the volume's claimRef reserves it for the claim. A claimRef with the claim's uid always
+    does. One with only its name does if the volume satisfies the claim, and is not being deleted."""
     if not storage.refers_to(volume, claim):
         return False
     return bool(volume.spec.claim_ref.uid) or (

@@ -22,7 +22,8 @@ F = TypeVar("F", bound=Callable[..., Any])
 PASSWORD, SSH_KEY, KNOWN_HOSTS, CA = "password", "ssh-key", "known-hosts", "ca.crt"
 #: The repository of objects and keys, below the target's URL.
 CLUSTER = "cluster"
-#: Others could make restic run a program, as root on every node.
+#: The only environment variables that a Secret may set. Other variables could make restic run a program, as
+#: root on every node.
 VARIABLES = re.compile(
     r"AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|SESSION_TOKEN|DEFAULT_REGION)|"
     r"RESTIC_(REST_USERNAME|REST_PASSWORD|COMPRESSION|PACK_SIZE)|(HTTPS?|NO)_PROXY"
@@ -119,6 +120,7 @@ def _variables(path: str) -> dict[str, str]:
         if binding.value is not None and VARIABLES.fullmatch(name):
             found[name] = binding.value
         elif name or binding.error:
+            # The parser counts the blank lines before an entry as part of it.
             line = binding.original.line + text.removesuffix(text.lstrip()).count("\n")
             raise UsageError(
                 f"{path}:{line}: expected NAME=VALUE with a name that matches {VARIABLES.pattern}"

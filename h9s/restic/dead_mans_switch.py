@@ -13,7 +13,10 @@ import sys
 import threading
 from contextlib import suppress
 
-SILENCE_SECONDS, CLEANUP_SECONDS = 20, 5
+#: The command is interrupted when no byte has arrived for this long.
+SILENCE_SECONDS = 20
+#: How long it then gets to remove its lock, before it is killed.
+CLEANUP_SECONDS = 5
 
 
 def _yield_to_others(nice: int) -> None:
@@ -42,6 +45,7 @@ def _main(folder: str, nice: str, *command: str) -> int:
     threading.Thread(target=_end_with_input, args=(child,), daemon=True).start()
     os.write(2, b"%d\n" % child.pid)
     code = child.wait()
+    # As in a shell, an end by a signal becomes 128 plus the signal's number.
     return code if code >= 0 else 128 - code
 
 

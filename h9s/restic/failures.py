@@ -1,4 +1,5 @@
-"""Makes one error with the cause of what restic writes to standard error. Pure.
+"""Turns the lines that restic writes to standard error, its *complaints*, into one error with the cause.
+Pure.
 
 Version 0.14 ends nearly every failure with code 1, so only the words tell them apart.
 """
@@ -32,10 +33,11 @@ _FULL = (
 _MISSING = r"no such file|does not exist|not found|\(404\)"
 _DENIED = r"access ?denied|permission denied|not permitted|\(403\)"
 TARGET_FULL = "the target is full"
-#: A pack that is too short if it happens again and again; otherwise a connection that broke.
+#: If this complaint keeps coming, a pack file is too short. A single one only means that a connection broke.
 CUT_OFF = "unexpected EOF"
 UNUSABLE = Details(Fault.TARGET_UNUSABLE)
-#: The first that matches a line counts.
+#: Each cause has a pattern, the class of its error, its message and its details. The first cause whose
+#: pattern matches a complaint counts.
 _CAUSES: tuple[tuple[str, type[H9sError], str, Details], ...] = (
     (r"^wrong password or no key", UnauthenticatedError, "the password is wrong", NO_DETAILS),
     (
@@ -82,7 +84,8 @@ _CAUSES: tuple[tuple[str, type[H9sError], str, Details], ...] = (
     ),
 )
 _RETRY = re.compile(r"(.*?) returned error, retrying after \S+:")
-#: In the URL of a REST server or a proxy. restic repeats one that it cannot parse.
+#: A password in the URL of a REST server or a proxy. It is masked, because restic prints a URL that it cannot
+#: parse.
 _PASSWORD = re.compile(r"(://[^:/@\s]*:)\S*@")
 _LONGEST = 300
 

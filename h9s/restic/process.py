@@ -24,8 +24,10 @@ from h9s.restic import dead_mans_switch, failures
 
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
 _BEAT_SECONDS = 0.5
-#: A restic that only waits reads fewer bytes within the timeout, and computes for a smaller share of it.
-_IDLE_BYTES, _IDLE_SHARE = 16 * 1024, 0.02
+#: restic counts as hung if, during a whole timeout, it reads no more than `_IDLE_BYTES` and uses the
+#: processor for no more than `_IDLE_SHARE` of the time.
+_IDLE_BYTES = 16 * 1024
+_IDLE_SHARE = 0.02
 _MOST_COMPLAINTS = 1000
 _LONGEST_LINE_BYTES = 2**26
 
@@ -68,7 +70,8 @@ class Run:
     pid: int = 0
     code: int = 0
     complaints: list[str] = field(default_factory=list)
-    #: Why a backup could not read files, by their paths. No name of theirs is taken for a cause.
+    #: Why a backup could not read files, by their paths. They are kept apart from `complaints`, so that words
+    #: in a file's name are not mistaken for the cause of a failure.
     unread: dict[str, str] = field(default_factory=dict)
 
     @property
@@ -106,6 +109,8 @@ class Run:
                 ending.cancel()
 
     async def _supervise(self, beats: asyncio.StreamWriter, tasks: set[asyncio.Task[object]]) -> None:
+        """Feed the dead man's switch until all tasks have ended. Raises H9sError if restic makes no
+        progress."""
         timeout = self.repository.timeout_seconds
         idle_seconds, last_read, last_computed = 0.0, 0, 0.0
         while True:
@@ -148,8 +153,10 @@ class Run:
                 self.complaints.append(complaint)
             if len(self.unread) > _MOST_COMPLAINTS:
                 raise failures.unreadable(complaint)
+            # The first complaint and the latest ones are kept.
             del self.complaints[1:-_MOST_COMPLAINTS]
-            # Newer versions would go on for a quarter of an hour, with each file.
+            # Give up on an operation that keeps failing. Newer versions of restic would retry it for a
+            # quarter of an hour, and again for each file.
             if operation:
                 times = retries.setdefault(operation, [])
                 times.append(asyncio.get_running_loop().time())

@@ -125,9 +125,10 @@ class Repository:
         for name, complaint in run.unread.items():
             if not (is_live and await asyncio.to_thread(_has_vanished, folder / name)):
                 raise failures.unreadable(complaint)
-        # A name that is missing beside others is only a remark.
+        # If only some of the names are missing, restic says so, but does not fail.
         is_skipped = any(each.endswith("does not exist, skipping") for each in run.complaints)
-        if is_skipped or (run.code and not run.unread) or not summary.get("snapshot_id"):
+        is_incomplete_without_cause = run.code != 0 and not run.unread
+        if is_skipped or is_incomplete_without_cause or not summary.get("snapshot_id"):
             raise failures.failure(run.complaints, "restic has left out files")
         folders = sum(summary[f"dirs_{state}"] for state in ("new", "changed", "unmodified"))
         return Stored(
@@ -211,6 +212,8 @@ class Repository:
     async def _run(
         self, *arguments: str, locks: bool = False, codes: Sequence[int] = (0,), **rest: Any
     ) -> Run:
+        """Run one command. `locks` says that it takes a lock, and `codes` are the exit codes that are no
+        error."""
         # The cleanup removes the caches of repositories that were not used for 30 days.
         cache = (f"--cache-dir={self.cache}", "--cleanup-cache") if self.cache else ("--no-cache",)
         run = Run(self.access, ("--json", *cache, *arguments), **rest)
@@ -218,7 +221,9 @@ class Repository:
             run.on_start = lambda holder: self.on_holder(holder, True)
         code = run.code = await run.finish()
         error = None if code in codes else failures.failure(run.complaints, f"restic exited with code {code}")
-        if locks and (isinstance(error, ConflictError) or not (error or run.complaints)):
+        # restic has surely left no lock if it could not get one, or has ended without any complaint.
+        has_left_no_lock = isinstance(error, ConflictError) or not (error or run.complaints)
+        if locks and has_left_no_lock:
             self.on_holder(run.holder, False)
         if error is not None:
             raise error

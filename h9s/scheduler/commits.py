@@ -56,8 +56,8 @@ def leave_pending(
 
 
 def preemption_message(victim: Victim, pod: core_pb2.Pod, node: str) -> str:
-    """Return the message for the victim's owners, who may not be allowed to know the names in another
-    namespace."""
+    """Return the message for the victim's owners. A pod of another namespace is named by its uid, because
+    they may not be allowed to know the names there."""
     metadata = pod.metadata
     name = metadata.name if metadata.namespace == victim.pod.metadata.namespace else metadata.uid
     text = f"Preempted by pod {name} on node {node}: "
@@ -68,7 +68,8 @@ def preemption_message(victim: Victim, pod: core_pb2.Pod, node: str) -> str:
 
 
 def _preempt(victim: Victim, pod: core_pb2.Pod, node: str, now: Timestamp) -> Iterator[api_pb2.Operation]:
-    marked, message = copy.deepcopy(victim.pod), preemption_message(victim, pod, node)
+    marked = copy.deepcopy(victim.pod)
+    message = preemption_message(victim, pod, node)
     condition = meta_pb2.Condition(
         type="DisruptionTarget", status="True", reason="PreemptionByScheduler", message=message
     )

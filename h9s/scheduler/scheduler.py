@@ -53,7 +53,7 @@ class Scheduler:
     async def lead(self) -> NoReturn:
         """Schedule until cancelled. `watch` must be running. May be run again."""
         # The cache must have all bindings of an earlier leader, or their resources would be given away
-        # again. Any list returns the current revision; there are few leases.
+        # again. Any list returns the current revision, and Leases are listed because there are few of them.
         await self._cache.wait_for((await self._client.list(coordination_pb2.Lease, NAMESPACE)).revision)
         try:
             async with asyncio.TaskGroup() as group:

@@ -1,4 +1,4 @@
-"""The commands that pods ask for, by annotations, before and after their volumes are taken."""
+"""The commands that pods ask for, by annotations, before and after their volumes are backed up."""
 
 from __future__ import annotations
 
@@ -34,32 +34,38 @@ class Hook(NamedTuple):
 def hook_of(pod: core_pb2.Pod, *, is_before: bool) -> Hook | None:
     """Return the hook that the pod asks for before or after a backup, if any. Raises RefusedError for
     annotations that make no sense."""
-    given = pod.metadata.annotations
-    own, prefix = (
-        (backups.BEFORE, backups.VELERO_BEFORE) if is_before else (backups.AFTER, backups.VELERO_AFTER)
-    )
-    if is_before and f"{prefix.removeprefix('pre.')}command" in given and f"{prefix}command" not in given:
+    annotations = pod.metadata.annotations
+    # A pod can ask in two ways: with h9s's own annotation, which has a shell script, or with Velero's
+    # annotations.
+    own = backups.BEFORE if is_before else backups.AFTER
+    prefix = backups.VELERO_BEFORE if is_before else backups.VELERO_AFTER
+    if (
+        is_before
+        and f"{prefix.removeprefix('pre.')}command" in annotations
+        and f"{prefix}command" not in annotations
+    ):
         # Velero's first version of these annotations had no "pre.".
         prefix = prefix.removeprefix("pre.")
-    script, text = given.get(own, ""), given.get(f"{prefix}command", "").strip()
-    if not (script or text):
+    script = annotations.get(own, "")
+    velero_command = annotations.get(f"{prefix}command", "").strip()
+    if not (script or velero_command):
         return None
-    on_error = given.get(f"{prefix}on-error", "Fail")
+    on_error = annotations.get(f"{prefix}on-error", "Fail")
     try:
-        if script and text:
+        if script and velero_command:
             raise ValueError(f"{own} has a command too")
         if on_error not in ("Fail", "Continue"):
             raise ValueError("on-error must be Fail or Continue")
         if script:
             command = ["sh", "-c", script]
-        elif text.startswith("["):
-            command = json.loads(text)
+        elif velero_command.startswith("["):
+            command = json.loads(velero_command)
         else:
-            command = [text]
+            command = [velero_command]
         if not command or not all(isinstance(word, str) for word in command):
             raise ValueError("the command must be a list of strings")
         seconds = parse_duration(
-            given.get(f"{prefix}timeout") or (_OWN_TIMEOUT if script else _VELERO_TIMEOUT)
+            annotations.get(f"{prefix}timeout") or (_OWN_TIMEOUT if script else _VELERO_TIMEOUT)
         )
         if seconds > parse_duration(_OWN_TIMEOUT):
             raise ValueError(
@@ -68,7 +74,7 @@ def hook_of(pod: core_pb2.Pod, *, is_before: bool) -> Hook | None:
             )
     except (ValueError, RecursionError) as error:
         raise RefusedError(f"pod {pod.metadata.name!r} has invalid annotations {prefix}*: {error}") from None
-    container = given.get(f"{prefix}container") or pod.spec.containers[0].name
+    container = annotations.get(f"{prefix}container") or pod.spec.containers[0].name
     return Hook(own if script else f"{prefix}command", command, container, seconds, on_error == "Continue")
 
 

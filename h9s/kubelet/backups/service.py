@@ -55,7 +55,10 @@ class BackupJobsServer(cluster_backups_pb2_grpc.BackupJobsServicer):
     async def _follow(
         self, job: BackupJobRequest, answers: AsyncIterator[BackupJobRequest], context: Context
     ) -> None:
-        news, has_news = deque[BackupJobResponse](), asyncio.Event()
+        """Run the job, and send its responses, or else its progress every second. The caller has to answer
+        each message, and the job is cancelled if it does not."""
+        news = deque[BackupJobResponse]()
+        has_news = asyncio.Event()
 
         def report(response: BackupJobResponse) -> None:
             news.append(response)
@@ -66,7 +69,7 @@ class BackupJobsServer(cluster_backups_pb2_grpc.BackupJobsServicer):
                 BackupJobResponse(lock_holder=holder) if holds else BackupJobResponse(released_holder=holder)
             )
 
-        # A trial must find damage that a cache would hide.
+        # A trial restore uses no cache, because a cache would hide damage in the repository.
         cache = None if job.download.trial else self._node.context.data_dir / "restic-cache"
         repository = Repository(job.repository, cache, on_holder)
         transfers = Transfers(self._node, repository, report)

@@ -37,10 +37,13 @@ from h9s.restic.repository import Repository
 
 logger = logging.getLogger(__name__)
 
-#: Where a download lies until it is whole, and what marks a folder that has only some of its entries yet.
-_INCOMING, _UNFINISHED = ".h9s-restore", ".h9s-restore-unfinished"
+#: The folder that holds a download until it is complete.
+_INCOMING = ".h9s-restore"
+#: The file that marks a folder into which only some of the downloaded entries have been moved.
+_UNFINISHED = ".h9s-restore-unfinished"
 _LIVE_CURE = f"if its files may be read while they change, annotate the claim with {backups.INCLUDE}=live"
-_SYNC_SECONDS, _SPACE_CHECK_SECONDS = 3600.0, 0.2
+_SYNC_SECONDS = 3600.0
+_SPACE_CHECK_SECONDS = 0.2
 
 
 @dataclass(frozen=True)
@@ -102,8 +105,8 @@ class Transfers:
         live = [part for part in job.parts if part not in captured]
         async with AsyncExitStack() as stack:
             if live and hooks:
-                # The hooks enclose the whole upload: what the first one has written must stay until it is
-                # read.
+                # The hooks enclose the whole upload: live volumes are read in place, so what the hook before
+                # the backup has written must stay until the upload has read it.
                 await stack.enter_async_context(hooks())
                 hooks = None
             if captured:
@@ -180,8 +183,8 @@ class Transfers:
         *,
         is_live: bool = False,
     ) -> None:
-        """Upload the paths as one restic snapshot, and note it in the parts. A folder is named from its
-        parent, or its own mode and owner would be lost."""
+        """Upload the paths as one restic snapshot, and note it in the parts. restic is given each path
+        relative to its parent folder. Otherwise it would not store the folder's own mode and owner."""
         first = parts[0]
         tag = "images" if first.type == backups.IMAGE else f"{first.namespace}/{first.name}"
         stored = await self._repository.back_up(
@@ -217,6 +220,7 @@ class Transfers:
             await self._fill_folder(part)
 
     async def _make(self, part: BackupPart, directory: Path) -> None:
+        """Download the part, and put it in the place of `directory`."""
         async with self._scratch(directory.with_name(_INCOMING)) as scratch:
             await _remove(directory)
             await in_thread((await self._fetch(part, scratch)).rename, directory)
@@ -243,8 +247,8 @@ class Transfers:
 
     async def _fetch(self, part: BackupPart, folder: Path, *, is_trial: bool = False) -> Path:
         """Download the part into `folder`, and return its path there. The download stops before the node
-        would evict pods. The free space is watched for that, because sparse files make the part's size no
-        measure."""
+        would evict pods. The free space is watched for that, because the part's size does not tell how much
+        room its sparse files take."""
         only = part.path if part.type == backups.IMAGE else ""
         restoring = asyncio.create_task(
             self._repository.restore(
@@ -308,6 +312,8 @@ class Transfers:
         return self._node.volumes.empty_dirs.path(pod, volume)
 
     async def _volume(self, part: BackupPart) -> PersistentVolume:
+        """Return the volume of a claim's part. Raises RefusedError if it is deleted, or its folder is
+        gone."""
         context = self._node.context
         volume, _ = await context.client.look_up(PersistentVolume, part.volume_name)
         if volume is None or volume.metadata.HasField("deletion_timestamp"):
@@ -362,8 +368,9 @@ def _leads_to(path: Path, handle: int) -> bool:
 
 
 def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:
-    """Return whether the folder is above or among h9s' own files. An installed machine and `h9s up` keep
-    those of all their programs beside the howbelet's."""
+    """Return whether the folder is above or among h9s' own files. Those include the cluster's keys. On an
+    installed machine and with `h9s up`, the files of all other components are beside the howbelet's data
+    directory, so its parent counts too."""
     state = data_dir.resolve()
     if any(state.with_name(name).exists() for name in ("machine.yaml", "howbectl.yaml")):
         state = state.parent

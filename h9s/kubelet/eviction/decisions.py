@@ -18,7 +18,8 @@ from h9s.kubelet.settings.eviction import Signal
 from h9s.placement.pod_requirements import EPHEMERAL_STORAGE, requirements_of
 from h9s.syntax import quantity
 
-#: The signals behind each condition of the node.
+#: The signals behind each condition of the node. A signal is one resource that is measured, such as the free
+#: inodes of a disk.
 SIGNALS = {
     MEMORY_PRESSURE: (Signal.MEMORY,),
     DISK_PRESSURE: (Signal.NODE_BYTES, Signal.IMAGE_BYTES, Signal.NODE_INODES, Signal.IMAGE_INODES),
@@ -28,7 +29,8 @@ ON_IMAGE_DISK = (Signal.IMAGE_BYTES, Signal.IMAGE_INODES)
 _INODES = (Signal.NODE_INODES, Signal.IMAGE_INODES)
 _RESOURCES = {Signal.MEMORY: "memory", Signal.PIDS: "pids", **dict.fromkeys(_INODES, "inodes")}
 #: The usual and the shortest pause between two measurements, in seconds.
-_LONGEST_PAUSE, _SHORTEST_PAUSE = 1.0, 0.1
+_LONGEST_PAUSE = 1.0
+_SHORTEST_PAUSE = 0.1
 
 
 class Level(NamedTuple):
@@ -100,7 +102,8 @@ class Use(NamedTuple):
 
 
 def victim(signal: Signal, level: Level, uses: Iterable[Use]) -> Use | None:
-    """Return the pod to evict, or None if no pod's end would help: what is short is somebody else's."""
+    """Return the pod to evict, or None if no pod's end would help, because something other than pods uses the
+    resource."""
     if not level.is_short:
         return None
     # Rank the pods whose end would free anything.
@@ -158,14 +161,16 @@ def _request(pod: core_pb2.Pod, signal: Signal) -> int:
 
 def shortage(signal: Signal, level: Level) -> str:
     """Return a sentence that says how short the resource is."""
-    available, threshold = _text(signal, level.available), _text(signal, level.threshold)
+    available = _text(signal, level.available)
+    threshold = _text(signal, level.threshold)
     return f"{signal} was {available}, below the threshold of {threshold}"
 
 
 def eviction_message(signal: Signal, level: Level, use: Use) -> str:
     """Return why the pod is evicted. The message begins as Kubernetes' does, because people and alerts search
     for that."""
-    resource, request = _RESOURCES.get(signal, EPHEMERAL_STORAGE), _request(use.pod, signal)
+    resource = _RESOURCES.get(signal, EPHEMERAL_STORAGE)
+    request = _request(use.pod, signal)
     return (
         f"The node was low on resource: {resource}. {shortage(signal, level)}. The pod used"
         f" {_text(signal, use.amount)} and requested {_text(signal, request) if request else 'none'}."
@@ -188,7 +193,9 @@ def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
         for each in pod.spec.volumes
         if each.name in disk.volumes
     ]
-    together = alone = 0
+    # Sidecars and main containers run together, so their limits add up. A regular init container runs only
+    # beside the sidecars that have started before it.
+    long_running_bytes = init_peak_bytes = 0
     inits = {each.name for each in pod.spec.init_containers} - pods.sidecar_names(pod)
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         limit = container.resources.limits.get(EPHEMERAL_STORAGE) or "0"
@@ -196,11 +203,11 @@ def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
             (f"container {container.name}", disk.containers.get(container.name, DiskUse()).bytes, limit)
         )
         if container.name in inits:
-            alone = max(alone, together + quantity.byte_count(limit))
+            init_peak_bytes = max(init_peak_bytes, long_running_bytes + quantity.byte_count(limit))
         else:
-            together += quantity.byte_count(limit)
+            long_running_bytes += quantity.byte_count(limit)
     total = sum(use.bytes for use in (*disk.containers.values(), *disk.volumes.values()))
-    checks.append(("the pod", total, quantity.format_bytes(max(together, alone))))
+    checks.append(("the pod", total, quantity.format_bytes(max(long_running_bytes, init_peak_bytes))))
     for what, used, limit in checks:
         if 0 < quantity.byte_count(limit or "0") < used:
             return f"Ephemeral storage: {what} used {_size(used)}, more than its limit of {limit}."
@@ -210,13 +217,14 @@ def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
 def pause(before: Reading, after: Reading, seconds: float) -> float:
     """Return how long to wait before the next measurement. The sooner a falling level would be short, the
     shorter the wait."""
-    found = _LONGEST_PAUSE
+    wait_seconds = _LONGEST_PAUSE
     for signal, level in after.levels.items():
         fall = before.levels.get(signal, level).available - level.available
-        # Every level wavers a little.
+        # Every level wavers a little, so a fall of less than 5% of the threshold a second is ignored.
+        # Otherwise the wait is a quarter of the time until the level would reach the threshold.
         if fall > level.threshold * seconds / 20:
-            found = min(found, (level.available - level.threshold) / fall * seconds / 4)
-    return max(found, _SHORTEST_PAUSE)
+            wait_seconds = min(wait_seconds, (level.available - level.threshold) / fall * seconds / 4)
+    return max(wait_seconds, _SHORTEST_PAUSE)
 
 
 def _text(signal: Signal, amount: int) -> str:

@@ -35,7 +35,8 @@ class Gauges:
         self._info = info
         self._data_dir = data_dir
         self._pods = pods
-        self._meminfo, self._loadavg = proc / "meminfo", proc / "loadavg"
+        self._meminfo = proc / "meminfo"
+        self._loadavg = proc / "loadavg"
         self._pid_limits = (proc / "sys/kernel/pid_max", proc / "sys/kernel/threads-max")
         self._machine = Cgroup(mount=mount)
 
@@ -51,12 +52,15 @@ class Gauges:
         levels.update(self._disk(node, Signal.NODE_BYTES, Signal.NODE_INODES))
         levels.update(self._disk(images, Signal.IMAGE_BYTES, Signal.IMAGE_INODES))
         folder = self._info.container_folder
-        # An overlay or a subvolume has a device number of its own, and a ZFS dataset a size too.
-        is_one_disk = (node is not None and images is not None) and (
-            node.capacity_bytes == images.capacity_bytes
-            or abs(node.available_bytes - images.available_bytes) < MI
-            or os.stat(folder).st_dev == self._data_dir.stat().st_dev
-        )
+        is_one_disk = False
+        if node is not None and images is not None:
+            # No single test shows that both folders are on one disk. An overlay or a subvolume has a device
+            # number of its own, and a ZFS dataset also has a size of its own.
+            is_one_disk = (
+                node.capacity_bytes == images.capacity_bytes
+                or abs(node.available_bytes - images.available_bytes) < MI
+                or os.stat(folder).st_dev == self._data_dir.stat().st_dev
+            )
         return Reading(levels, is_one_disk=is_one_disk, has_pods=bool(folder))
 
     def _memory(self) -> Level:

@@ -44,13 +44,14 @@ _STATES = {
 }
 #: How often the disk limits of pods are checked, and a shortage that no pod can end.
 _AGAIN_SECONDS = 10.0
-#: Counting files takes at most the time divided by this factor.
+#: After the files of pods were counted, the pause is at least this many times as long as the counting took.
 _REST_FACTOR = 20
 #: How long the next eviction waits for a pod that does not go.
 _END_SECONDS = 30.0
 #: How long it then waits for what was freed to show. Some file systems free space in the background.
 _SETTLE_SECONDS = {MEMORY_PRESSURE: 1.0, DISK_PRESSURE: 15.0, PID_PRESSURE: 1.0}
-#: How long a new pod is held back before it is evicted: longer each time, since its successor may come too.
+#: How long a new pod is held back before it is evicted: the time grows with each pod that its owner loses,
+#: because the replacement may be sent to this node again.
 _BACKOFF = BackoffPolicy(initial=10.0, maximum=300.0)
 #: A goal that no disk reaches, so that everything is freed.
 _ALL_BYTES = 1 << 62
@@ -81,7 +82,8 @@ class EvictionManager:
         self._read = read
         self._meter = PodMeter(context.runtime, empty_dirs)
         self._empty_dirs = empty_dirs
-        #: Keeps which pods were started with eviction.
+        #: Stores the admitted pods: those that were started by a version of h9s that evicts pods. Other pods
+        #: are spared where possible.
         self._file = json_checkpoint(context.data_dir / "admitted-pods.json", set[str])
         self._policy = context.settings.eviction
         self._clock = context.clock
@@ -112,7 +114,8 @@ class EvictionManager:
         found = []
         for condition, (bad, good) in _STATES.items():
             if condition in self._pressure:
-                status, reason, message = "True", f"KubeletHas{bad}", self._pressure[condition][0]
+                status, reason = "True", f"KubeletHas{bad}"
+                message, _ = self._pressure[condition]
             else:
                 status, reason, message = "False", f"KubeletHas{good}", ""
             found.append(meta_pb2.Condition(type=condition, status=status, reason=reason, message=message))
@@ -151,7 +154,8 @@ class EvictionManager:
 
     async def measure(self) -> Reading:
         """Measure the machine now, and update the conditions. Raises OSError."""
-        before, self.reading = self.reading, await asyncio.to_thread(self._read)
+        before = self.reading
+        self.reading = await asyncio.to_thread(self._read)
         memory = self.reading.levels[Signal.MEMORY]
         if memory.capacity != before.levels.get(Signal.MEMORY, memory).capacity:
             self._on_change()
@@ -160,16 +164,19 @@ class EvictionManager:
         return self.reading
 
     def _update(self, condition: str) -> None:
-        now, known = self._clock.monotonic(), self._pressure.get(condition)
-        short, (bad, good) = self.reading.short(condition), _STATES[condition]
+        """Begin the condition if one of its signals is short, and end it when none has been for a while."""
+        now = self._clock.monotonic()
+        pressure = self._pressure.get(condition)
+        short = self.reading.short(condition)
+        (bad, good) = _STATES[condition]
         if short:
-            message = known[0] if known else decisions.shortage(short[0], self.reading.levels[short[0]])
+            message = pressure[0] if pressure else decisions.shortage(short[0], self.reading.levels[short[0]])
             self._pressure[condition] = (message, now)
-            if not known:
+            if not pressure:
                 logger.warning("%s: %s", condition, message)
                 self._context.recorder.record(self._context.node, "Warning", f"NodeHas{bad}", message)
                 self._on_change()
-        elif known and now - known[1] >= self._policy.transition_seconds:
+        elif pressure and now - pressure[1] >= self._policy.transition_seconds:
             del self._pressure[condition]
             self._losses[condition].clear()
             self._victims[condition].clear()
@@ -190,7 +197,9 @@ class EvictionManager:
         raise AssertionError("watching does not end")
 
     async def _watch(self) -> NoReturn:
-        before, at, problem = self.reading, self._clock.monotonic(), ""
+        before = self.reading
+        measured_at = self._clock.monotonic()
+        problem = ""
         while True:
             try:
                 memory = (await self.measure()).levels[Signal.MEMORY]
@@ -207,9 +216,9 @@ class EvictionManager:
                     logger.warning("the machine's resources cannot be watched: %s", problem)
             for event in self._has_read.values():
                 event.set()
-            seconds = decisions.pause(before, self.reading, self._clock.monotonic() - at)
-            before, at = self.reading, self._clock.monotonic()
-            await asyncio.sleep(until_beat(seconds, now=at))
+            seconds = decisions.pause(before, self.reading, self._clock.monotonic() - measured_at)
+            before, measured_at = self.reading, self._clock.monotonic()
+            await asyncio.sleep(until_beat(seconds, now=measured_at))
 
     async def _until(self, condition: str, holds: Callable[[], object], seconds: float | None) -> None:
         with suppress(TimeoutError):
@@ -221,6 +230,7 @@ class EvictionManager:
     # -- pressure
 
     async def _relieve(self, condition: str) -> NoReturn:
+        """Evict one pod at a time for as long as the condition's resources are short."""
         while True:
             if not self.reading.short(condition):
                 for signal in SIGNALS[condition]:
@@ -308,6 +318,7 @@ class EvictionManager:
         return None
 
     async def _uses(self, signal: Signal) -> list[Use]:
+        """Return what each pod that is not evicted yet uses of the signal's resource."""
         known = []
         for uid, worker in self._workers.items():
             pod = self._context.desired.get(uid)
@@ -332,6 +343,7 @@ class EvictionManager:
         worker.evict(pod, eviction)
 
     def _rest(self, started: float) -> float:
+        """Return how long to pause after a measurement that began at `started`."""
         return max(_AGAIN_SECONDS, (self._clock.monotonic() - started) * _REST_FACTOR)
 
     # -- the limits of pods
@@ -352,6 +364,7 @@ class EvictionManager:
             await asyncio.sleep(self._rest(started))
 
     async def _check(self, worker: PodWorker, pod: core_pb2.Pod) -> None:
+        """Evict the pod if it exceeds a disk limit. A pod that was never admitted only gets a warning."""
         message = decisions.exceeded_limit(pod, await self._meter.disk(pod, worker.observed))
         if message and worker.uid in self._admitted:
             self._evict(worker, pod, Eviction(message))
@@ -361,8 +374,8 @@ class EvictionManager:
             self._context.recorder.record(pod, "Warning", "EphemeralStorageExceeded", message)
 
     async def _keep_admitted(self) -> NoReturn:
-        """Keep saving which pods were admitted. The file may lag, because a pod that it lacks is only
-        spared."""
+        """Keep saving which pods were admitted. The file may be a little out of date. That does no harm:
+        after a restart, a pod that is missing from it is only less likely to be evicted."""
         is_told = False
         while True:
             await asyncio.sleep(_AGAIN_SECONDS / 2)

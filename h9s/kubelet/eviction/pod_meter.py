@@ -41,5 +41,6 @@ class PodMeter:
         """Return what the pod has on disk."""
         runs = await self._runtime.disk_use(observed)
         newest = {run.name: run.id for run in sorted(observed.containers, key=lambda run: run.attempt)}
+        # The empty key has what the runtime keeps for the pod as a whole.
         containers = {name: runs[run] for name, run in {**newest, "": ""}.items() if run in runs}
         return PodDisk(containers, await asyncio.to_thread(self._empty_dirs.disk_use, pod), (*runs.values(),))

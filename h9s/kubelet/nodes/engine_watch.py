@@ -1,7 +1,8 @@
 """Notices that the container runtime is away or late, and keeps the pods that do not need it in service.
 
 Pods run on without Docker, so its absence alone ends none of them. The node takes no new pods meanwhile.
-After `unhealthy_seconds`, each pod that has failed is given up, and so is the node if none is left at work.
+After `unhealthy_seconds`, each pod that has failed is given up, so that it is replaced on another node. If no
+pod is left that works, the node stops its heartbeats too.
 """
 
 from __future__ import annotations
@@ -39,9 +40,10 @@ class EngineWatch:
         self._limit = context.settings.unhealthy_seconds
         #: Why the last ping, and the last list of all pods, has failed; "" if it has not.
         self.ping_problem = self.list_problem = ""
-        #: Seconds without an answer. They are counted, so that a howbelet which got no processor for a while
-        #: does not blame the engine.
+        #: Seconds without an answer. They are counted in ticks, and not read from the clock, so that a
+        #: howbelet which got no processor for a while does not blame the engine.
         self._silence = 0
+        #: The problem that was last announced.
         self._told = ""
 
     @property
@@ -50,7 +52,8 @@ class EngineWatch:
         return self.ping_problem or self.list_problem or silent
 
     def is_healthy(self) -> bool:
-        """Return whether the node is of any use."""
+        """Return whether the runtime has answered within `unhealthy_seconds`, or some pod works without
+        it."""
         return self._silence < self._limit or any(
             worker.outage.survives for worker in self._workers.by_uid.values()
         )
@@ -130,5 +133,5 @@ class EngineWatch:
             await worker.outage.tend(engine, is_overdue=has_waited or self._silence >= self._limit)
         except RuntimeFailureError as error:
             logger.warning("pod %s: %s", worker.observed.identity, error.message)
-        except Exception:  # whatever a pod's spec brings about stays that pod's
+        except Exception:  # an error about one pod must not end the howbelet
             logger.exception("pod %s: unexpected error; trying again", worker.uid)

@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 #: The interval between announcements of a shutdown, and between looks at a runtime that is unavailable.
 _INTERVAL_SECONDS = 1.0
-#: After this time, the next heartbeat is more useful.
+#: The timeout of one announcement of a shutdown. It is short, because the announcement is repeated anyway.
 _TIMEOUT_SECONDS = 2.0
 #: Log only after this many failures in a row: a restarting apiserver causes one or two.
 _FAILURES_TOLD = 3

@@ -101,6 +101,8 @@ async def _join(
 
 
 def _require_not_replaced(config: ClientConfig, path: Path) -> None:
+    """Raise UsageError if the new certificate is of an older generation of the cluster than the stored
+    one."""
     before = load_checked(path) if path.exists() else config
     if generations.of_certificate(config.certificate) < generations.of_certificate(before.certificate):
         raise UsageError("that cluster was replaced by a restored one: point --join to one of its servers")
@@ -118,7 +120,7 @@ def _require_name(config: ClientConfig, node_name: str, path: Path) -> None:
 TOKEN_VARIABLE = "H9S_JOIN_TOKEN"
 
 _ENCODINGS = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
-#: More than any token has.
+#: How many bytes of a token file are read. No token is as long.
 _LONGEST = 64 * 1024
 
 
@@ -140,7 +142,7 @@ def find_token(file: str, *, variable: str, prompt: str) -> str:
     """Return the token in a file ("-" means standard input), or else in an environment variable, or else from
     a prompt on a terminal. Return "" if there is none. Without `prompt`, nobody is asked. Raises
     UsageError."""
-    # Child processes must not inherit it.
+    # The variable is removed, so that child processes do not inherit the token.
     inherited = os.environ.pop(variable, "")
     if file:
         return _read(file)

@@ -195,7 +195,8 @@ class NodeStatusManager:
         self._shutting_down.set()
 
     async def _keep_registered(self, info: RuntimeInfo, capacity: Callable[[], Allocatable]) -> NoReturn:
-        machine_id, labels = _machine_id(), node_labels(info, self._settings)
+        machine_id = _machine_id()
+        labels = node_labels(info, self._settings)
         while True:
             self._must_register.clear()
             status = node_status(info, capacity(), self._settings, machine_id=machine_id)
@@ -220,7 +221,8 @@ class NodeStatusManager:
 
     async def register(self, status: core_pb2.NodeStatus, labels: dict[str, str]) -> None:
         """Create the Node object if there is none, and correct it where it is outdated."""
-        name, annotations = self._settings.node_name, node_annotations(self._settings) | self.annotations()
+        name = self._settings.node_name
+        annotations = node_annotations(self._settings) | self.annotations()
         try:
             node = await self._client.get(core_pb2.Node, name)
         except NotFoundError:
@@ -228,12 +230,12 @@ class NodeStatusManager:
             metadata = meta_pb2.ObjectMeta(name=name, labels=wanted_labels, annotations=annotations)
             node = await self._create(metadata)
         self._pod_cidr = node.spec.pod_cidr
-        found = node.metadata
-        has_labels = labels.items() <= dict(found.labels).items()
-        has_annotations = annotations.items() <= dict(found.annotations).items()
+        stored = node.metadata
+        has_labels = labels.items() <= dict(stored.labels).items()
+        has_annotations = annotations.items() <= dict(stored.annotations).items()
         if not (has_labels and has_annotations):
-            found.labels.update(labels)
-            found.annotations.update(annotations)
+            stored.labels.update(labels)
+            stored.annotations.update(annotations)
             node = await self._client.update(node)
         wanted = core_pb2.NodeStatus()
         wanted.CopyFrom(status)
@@ -249,6 +251,7 @@ class NodeStatusManager:
             conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
         for condition in (each for report in self.reporters for each in report()):
             is_known = conditions.get(wanted.conditions, condition.type) is not None
+            # RuntimeReady is added to the Node only once the runtime has had a problem.
             if is_known or (condition.type, condition.status) != (RUNTIME_READY, "True"):
                 conditions.set_condition(wanted.conditions, condition, timestamp(self._clock.wall()))
         if node.status != wanted:

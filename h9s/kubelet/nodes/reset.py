@@ -25,7 +25,7 @@ async def remove_all_pods(runtime: Runtime, *, clock: Clock, longest_grace: floa
     """
     everything = await runtime.observe_all()
     await asyncio.gather(*(_remove(runtime, pod, clock, longest_grace) for pod in everything.values()))
-    # The runtime then drops what it has kept for them.
+    # Observe once more, which makes the runtime drop what it has kept for the removed pods.
     await runtime.observe_all()
     return len(everything)
 

@@ -1,4 +1,5 @@
-"""Moves a worker into a cluster that was restored from a backup of its own, once that has stopped.
+"""Moves a worker into a cluster that was restored from a backup, once the worker's original cluster has
+stopped.
 
 The worker gets a certificate of the new generation (`api.backups.generations`), and there is no way back. Its
 other daemons find that certificate in the file that they share.
@@ -36,6 +37,7 @@ async def follow_restores(
         suspicion.clear()
         transport = GrpcTransport(replace(client.config, generation=None), changed_options=UNHURRIED_OPTIONS)
         try:
+            # There is no way back, so look twice: the original cluster may only be electing a leader.
             found = await _successor(client, transport)
             await asyncio.sleep(_ELECTION_SECONDS if found else _ANSWER_SECONDS)
             if found and (server := await _successor(client, transport)):
@@ -53,8 +55,8 @@ async def follow_restores(
 
 
 async def _successor(client: Client, transport: GrpcTransport) -> str:
-    """Return a server of the latest generation, or "" if there is no later one, or the node's own has a
-    leader."""
+    """Return a server of the latest generation, if that has a leader. Return "" if no such generation is
+    later than the node's, or if the node's own generation still has a leader."""
     working: dict[int, str] = {}
 
     async def ask(server: str) -> None:
@@ -66,5 +68,6 @@ async def _successor(client: Client, transport: GrpcTransport) -> str:
             logger.debug("%s does not answer: %s", server, error.message)
 
     await asyncio.gather(*map(ask, {*client.servers, *client.config.servers}))
-    own, latest = generations.of_certificate(client.config.certificate), max(working, default=0)
+    own = generations.of_certificate(client.config.certificate)
+    latest = max(working, default=0)
     return working[latest] if latest > own and own not in working else ""

@@ -56,9 +56,10 @@ from h9s.kubelet.status.termination_messages import TerminationMessages
 from h9s.kubelet.volumes import stack_volume_mounts
 from h9s.syntax import quantity
 
-#: How long to wait for an image before other news of the pod is handled, and until the pod is reconciled in
-#: any case; seconds.
-_IMAGE_SECONDS, _LOOK_SECONDS = 1.0, 10.0
+#: How long a wait for an image lasts at least, before a change of the pod may interrupt it.
+_IMAGE_SECONDS = 1.0
+#: How much longer it lasts at most. Then the pod is reconciled even if it has not changed.
+_LOOK_SECONDS = 10.0
 
 #: How an action changes the pod's sync state.
 Outcome: TypeAlias = Callable[[PodSyncState], PodSyncState]
@@ -209,6 +210,7 @@ class ActionExecutor:
     ) -> Outcome:
         container = container_roles.find(pod, action.name)
         assert container is not None, "only containers of the spec are run"
+        # `policy` is always the back-off that applies if the next step fails.
         policy = self._context.settings.runtime_retry
         try:
             policy = self._context.settings.pull
@@ -228,6 +230,7 @@ class ActionExecutor:
         except (RuntimeUnavailableError, GoneError):
             raise
         except StartContainerError:
+            # The event is recorded already. The attempt counts as a run that has crashed.
             pass
         except RuntimeFailureError as error:
             failed_at, reason, message = self._context.clock.wall(), error.waiting_reason, error.message

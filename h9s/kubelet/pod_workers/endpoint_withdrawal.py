@@ -1,8 +1,8 @@
 """Delays the end of a deleted pod until proxies do not send traffic to it any more.
 
 The delay is short, and there is none if nothing could tell when it is over: if no service selects the pod,
-or if the apiservers or a proxy do not answer. Other people's proxies tell nothing: where one is watching, the
-leader names a time for them.
+or if the apiservers or a proxy do not answer. Third-party proxies do not report when they have stopped
+sending traffic. If one is watching, the leader's answer says how much longer to wait for it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ _AWAY_SECONDS = 2.0
 #: How long the pod may answer its last requests, in seconds: many programs stop at once when they get their
 #: stop signal.
 _LINGER_SECONDS = 0.25
-#: With a shorter grace period, the wait for other people's proxies would cut a preStop hook short, or leave
+#: With a shorter grace period, the wait for third-party proxies would cut a preStop hook short, or leave
 #: it no time to start.
 _LEAST_GRACE_WITH_HOOK = 10
 
@@ -108,5 +108,6 @@ class ApiEndpointWithdrawals:
 
 
 def _can_spare_time(pod: core_pb2.Pod) -> bool:
+    """Return whether the pod can wait for third-party proxies without cutting a preStop hook short."""
     has_hook = any(each.lifecycle.HasField("pre_stop") for each in pods.all_containers(pod))
     return not has_hook or grace_seconds(pod) >= _LEAST_GRACE_WITH_HOOK

@@ -46,7 +46,7 @@ class PodOutage:
         self.waiting_since: float | None = None
         #: Whether the pod was ready at that time.
         self.was_ready = False
-        #: Whether `tend` has found it at work.
+        #: Whether `tend` has found that the pod still works.
         self.survives = False
         self._observations = 0
         self._stopping_since: float | None = None
@@ -69,13 +69,15 @@ class PodOutage:
         any longer. Raises RuntimeFailureError."""
         observations = self._observations
         pod = self._pod()
-        if pod is None or self._is_ended or (not observations and self.waiting_since is None):
+        has_worker_begun = observations > 0 or self.waiting_since is not None
+        if pod is None or self._is_ended or not has_worker_begun:
             self.survives = False
             return
         seen = outage_status.last_seen(pod, self._last_known().observed)
         ids = [run.id for run in seen.running]
         ended = await engine.ended(ids)
         pod = self._pod()
+        # If the worker has observed the pod meanwhile, it has taken over again.
         if pod is None or ended is None or observations != self._observations:
             return
         is_over = pods.is_terminal(pod)
@@ -119,7 +121,8 @@ class PodOutage:
         await context.run_options.release(self._uid)
         self._is_ended = True
         if not pods.is_terminal(pod):
-            nothing, now = ObservedPod(self._last_known().observed.identity), context.clock.wall()
+            nothing = ObservedPod(self._last_known().observed.identity)
+            now = context.clock.wall()
             sync_state = remember(self._last_known().sync_state, pod, nothing, now, reported=pod.status)
             names = {"host_ip": context.settings.host_ip, "runtime_name": context.runtime.name}
             context.statuses.report(pod, pod_status(pod, nothing, sync_state, {}, now=now, **names))

@@ -40,7 +40,8 @@ from h9s.kubelet.status.termination_messages import TerminationMessages
 
 logger = logging.getLogger(__name__)
 
-#: After this many reconciliations in a row with actions, pause: the runtime does not do what it reports.
+#: After this many reconciliations in a row with actions, the worker pauses, because its actions seem to have
+#: no effect.
 _ROUNDS_WITHOUT_REST = 30
 
 
@@ -157,7 +158,7 @@ class PodWorker:
                 logger.warning("pod %s: %s; trying again", self.observed.identity, error.message)
                 failures += 1
                 result = SyncResult(wake_in=self._context.settings.runtime_retry.delay(failures))
-            except Exception as error:  # noqa: BLE001  whatever a pod's spec brings about stays that pod's
+            except Exception as error:  # noqa: BLE001  an error about one pod must not end the howbelet
                 failures += 1
                 result = SyncResult(wake_in=self._context.settings.runtime_retry.delay(failures))
                 self._report_own_error(error)
@@ -187,7 +188,8 @@ class PodWorker:
         self._context.on_observed(self.observed)
         now = self._context.clock.wall()
         self._consider_resize()
-        pod, sizes = self._context.desired.get(self.uid), self._context.desired.sizes(self.uid)
+        pod = self._context.desired.get(self.uid)
+        sizes = self._context.desired.sizes(self.uid)
         hold = hold_on(pod, self.claims, self._context.holds)
         if hold is Hold.FROZEN:
             self._probe_manager.follow(pod or core_pb2.Pod(), {})
@@ -229,8 +231,11 @@ class PodWorker:
     def _consider_resize(self) -> None:
         """Grant what the pod asks for, or note why not. This never awaits, so no two pods get the same
         room."""
-        desired, pending, before = self._context.desired, None, self._sync_state.resize_pending
-        asked, granted = desired.resize_request(self.uid), desired.get(self.uid)
+        desired = self._context.desired
+        pending = None
+        was_pending = self._sync_state.resize_pending
+        asked = desired.resize_request(self.uid)
+        granted = desired.get(self.uid)
         if asked is not None and granted is not None and pods.is_active(asked):
             node = self._context.run_options.allocatable
             others = filter(None, map(desired.get, desired.uids() - {self.uid}))
@@ -241,7 +246,7 @@ class PodWorker:
                 observed = sizes.applied_to(self.observed)
                 desired.set_sizes(self.uid, resizing.grant(sizes, asked, granted, observed))
                 self._is_resizing = True
-            elif before is None or before.reason != pending.reason:
+            elif was_pending is None or was_pending.reason != pending.reason:
                 self._context.recorder.record(asked, "Warning", f"Resize{pending.reason}", pending.message)
         self._sync_state = replace(self._sync_state, resize_pending=pending)
 
@@ -289,6 +294,8 @@ class PodWorker:
         return sync_state
 
     async def _reconcile_unwanted(self, now: float) -> SyncResult:
+        """Remove a pod that the API does not have, but only once the apiservers have listed the node's
+        pods."""
         if not self._context.desired.complete:
             return SyncResult()
         self._sync_state = self._sync_state.start_ending(now)
@@ -322,7 +329,7 @@ class PodWorker:
         if self._is_resizing and conditions.get(status.conditions, resize.IN_PROGRESS) is None:
             self._is_resizing = False
             self._context.recorder.record(pod, "Normal", "ResizeCompleted", "Pod resize completed")
-        if not self._start_measured and all(mine.ready for mine in status.container_statuses):
+        if not self._start_measured and all(each.ready for each in status.container_statuses):
             self._start_measured = True
             metrics.POD_START_SECONDS.observe(self._context.clock.monotonic() - self._first_seen)
         self._announce_waits(pod, pod_actions)
@@ -368,7 +375,8 @@ class PodWorker:
         return SyncResult(acted=True)
 
     async def _execute(self, pod: core_pb2.Pod | None, action: Action) -> Outcome:
-        save_log, known = self._context.save_log, self._context.desired.last_known(self.uid)
+        save_log = self._context.save_log
+        known = self._context.desired.last_known(self.uid)
         if isinstance(action, RemoveContainer) and save_log is not None:
             run = next(each for each in self.observed.containers if each.id == action.container_id)
             stop = self._sync_state.stops.get(run.id)

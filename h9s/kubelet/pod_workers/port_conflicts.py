@@ -14,7 +14,10 @@ from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod, State
 
 #: A program that ran longer ended for another reason.
 _SECONDS = 10.0
-_LINES, _LINE_CHARACTERS = 40, 200
+#: How many lines at the end of the log are searched.
+_LINES = 40
+#: How much of a line the event quotes.
+_LINE_CHARACTERS = 200
 #: The ways in which programs write the errno EADDRINUSE.
 _SIGNS = ("address already in use", "eaddrinuse", "address in use", "addrinuse")
 

@@ -111,6 +111,7 @@ class RunOptionsGenerator:
         when it may be there. Raises ContainerConfigError, VolumeError, DeviceError."""
         names = await self._names.settled() if self._names else etc_files.NO_NAMES
         grant = await self._devices.grant(pod, container) if self._devices else Grant()
+        # The reasons why the container gets no service account token. Each becomes a warning.
         no_token: list[str] = []
         if not self._can_mount and _mounts_token(container):
             no_token.append("the process runtime can mount it only as root")
@@ -127,7 +128,7 @@ class RunOptionsGenerator:
                 container = await asyncio.to_thread(
                     stack_volume_mounts.with_lent_volumes, pod, container, places
                 )
-            found = env.environment(
+            environment = env.environment(
                 pod,
                 container,
                 await self._referenced(pod, pods.references_in([container]), ContainerConfigError),
@@ -137,9 +138,11 @@ class RunOptionsGenerator:
                 services={**await self._service_variables(pod), **grant.variables},
             )
         # NFS is mounted without the lock, because updates of the volumes of all pods wait for that lock.
-        nfs = await self._volumes.mount_nfs(pod, container, volume_paths, found.variables)
+        nfs = await self._volumes.mount_nfs(pod, container, volume_paths, environment.variables)
         async with self._locks[pod.metadata.uid]:
-            mounts = await self._volumes.container_mounts(pod, container, volume_paths, found.variables, nfs)
+            mounts = await self._volumes.container_mounts(
+                pod, container, volume_paths, environment.variables, nfs
+            )
             if len(mounts) < len(container.volume_mounts):
                 no_token.append(f"{token_volume.PATH} would be inside a read-only volume")
             mounts += self._network_files(pod, mounts, pod_ip, names)
@@ -153,7 +156,10 @@ class RunOptionsGenerator:
         if self._connects and not names.server and etc_files.asks_cluster(pod):
             warnings += (_NO_DNS,)
         return RunOptions(
-            {**found.variables, **grant.enforced}, mounts, found.warnings + warnings, grant.devices
+            {**environment.variables, **grant.enforced},
+            mounts,
+            environment.warnings + warnings,
+            grant.devices,
         )
 
     async def pull_logins(self, pod: core_pb2.Pod) -> tuple[list[Login], list[PodWarning]]:
@@ -202,7 +208,8 @@ class RunOptionsGenerator:
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
-            changed, self._changed = sorted(self._changed), set()
+            changed = sorted(self._changed)
+            self._changed = set()
             # The pods are updated concurrently, so that one that waits for an object does not delay the
             # others.
             results = await asyncio.gather(*map(self.refresh, changed), return_exceptions=True)
@@ -313,7 +320,8 @@ class RunOptionsGenerator:
             raise VolumeError(f"cannot write the pod's /etc/hosts or /etc/resolv.conf: {error}") from error
 
     def _write(self, uid: str, path: str, text: str) -> Path:
-        file, content = self._volumes.file(uid, path.rpartition("/")[2]), text.encode()
+        file = self._volumes.file(uid, path.rpartition("/")[2])
+        content = text.encode()
         if not _holds(file, content):
             # Written in place: other containers of the pod have mounted this file.
             file.write_bytes(content)

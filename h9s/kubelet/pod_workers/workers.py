@@ -55,6 +55,7 @@ class PodWorkers:
         """Wake a pod's worker when the runtime reports a change."""
         async with aclosing(self._context.runtime.events()) as events:
             async for uid in events:
+                # An empty uid says that any pod may have changed.
                 if uid:
                     self.wake(uid)
                 else:

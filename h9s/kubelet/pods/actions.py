@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from h9s.kubelet.runtime.observed import ObservedContainer, ObservedSandbox
 
-#: Beside a failed check, this is the only reason to stop a container that is a fault.
+#: A reason to stop a container. Only this reason and a failed check are reported as faults.
 SANDBOX_DIED = "its sandbox died, and its network with it"
 
 

@@ -34,6 +34,7 @@ def claims_of(pod: core_pb2.Pod) -> frozenset[ClaimKey]:
 def hold_on(
     pod: core_pb2.Pod | None, claims: Iterable[ClaimKey], holds: Mapping[ClaimKey, Hold]
 ) -> Hold | None:
-    """Return the hold of a pod with these claims. A namespace has at most one at a time."""
+    """Return the hold on one of the pod's claims. If there is none, return STOPPED for a pod whose annotation
+    asks for that, and otherwise None. The first hold counts, since a namespace has at most one at a time."""
     asked = Hold.STOPPED if pod is not None and pod.metadata.annotations.get(TRANSFER) == STOPPED else None
     return next((holds[claim] for claim in claims if claim in holds), asked)

@@ -153,7 +153,8 @@ def _after_the_finish(
     """Stop what is left of a pod whose containers will not run again."""
     may_end = any(stack_labels.may_end(pod, each.name) for each in pod.spec.containers)
     if may_end and not observed.running and not pods.is_terminal(pod):
-        # Until the API knows the end, only the sandbox tells that nobody has stopped the pod.
+        # The sandbox shows that the containers have ended by themselves, and were not stopped. So it stays
+        # until the API has the pod's final phase.
         return PodActions(wake_at=now + _HELD_BACK_SECONDS)
     return _after_the_end(pod, observed, sync_state, now, why="the pod is over")
 
@@ -383,15 +384,16 @@ class _ActionComputer:
         self, container: core_pb2.Container, last: ObservedContainer | None
     ) -> tuple[float | None, Waiting]:
         """Return until when the container has to wait, if at all, and the reason for its status."""
-        mine, wanted = self.sync_state.of(container.name), spec_hash(container)
-        failure = mine.failure
-        if failure is not None and failure.spec_hash == wanted and failure.retry_at > self.now:
+        known = self.sync_state.of(container.name)
+        wanted_hash = spec_hash(container)
+        failure = known.failure
+        if failure is not None and failure.spec_hash == wanted_hash and failure.retry_at > self.now:
             return failure.retry_at, _failure_waiting(failure)
         if last is None or self.sync_state.is_no_crash(last) or is_outdated(container, last):
             return None, creating(self.pod)
         ended_at = last.finished_at if last.finished_at is not None else last.created_at
-        not_before = retry_at(self.policy, mine.restart, ended_at)
-        delay = mine.restart.delay if mine.restart is not None else 0.0
+        not_before = retry_at(self.policy, known.restart, ended_at)
+        delay = known.restart.delay if known.restart is not None else 0.0
         text = (
             f"back-off {delay:.0f}s restarting failed container {container.name} of {self.observed.identity}"
         )
@@ -404,6 +406,7 @@ class _ActionComputer:
     ) -> PodActions:
         """Run the container's next attempt, in the container that was created for it if that is still
         right."""
+        # Without a sandbox, the action is never carried out: `pod_actions` replaces it with CreateSandbox.
         box = sandbox or ObservedSandbox("", -1, ready=False)
         attempt = last.attempt + 1 if last is not None else 0
         waiting = {container.name: creating(self.pod)} if last is None else {}
@@ -484,9 +487,9 @@ class _ActionComputer:
         `logs --previous`."""
         actions: list[Action] = []
         for container in pods.all_containers(self.pod):
-            mine = [run for run in self.observed.containers if run.name == container.name]
-            mine.sort(key=lambda run: run.attempt, reverse=True)
-            actions += [RemoveContainer(run.id) for run in mine[2:] if run.state is not State.RUNNING]
+            runs = [run for run in self.observed.containers if run.name == container.name]
+            runs.sort(key=lambda run: run.attempt, reverse=True)
+            actions += [RemoveContainer(run.id) for run in runs[2:] if run.state is not State.RUNNING]
         used = {container.sandbox_id for container in self.observed.running}
         actions += [
             RemoveSandbox(box.id)

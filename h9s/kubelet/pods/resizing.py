@@ -26,12 +26,17 @@ def obstacle(
     for other in others:
         if not pods.is_terminal(other):
             free = free.minus(pods.cpu_and_memory_requests(other))
-    wanted, has = pods.cpu_and_memory_requests(asked), pods.cpu_and_memory_requests(granted)
-    texts = (quantity.format_millis, quantity.format_bytes)
+    wanted = pods.cpu_and_memory_requests(asked)
+    has = pods.cpu_and_memory_requests(granted)
+    formatters = (quantity.format_millis, quantity.format_bytes)
+    # A request is infeasible if it exceeds the whole node, and deferred if it only exceeds what is free now.
     for reason, room, verb in ((resize.INFEASIBLE, allocatable, "has"), (resize.DEFERRED, free, "has left")):
-        for name, text, new, old, most in zip(resize.RESOURCES, texts, wanted, has, room, strict=True):
-            if new > max(old, most):
-                message = f"the pod requests {text(new)} of {name}, and its node {verb} {text(max(most, 0))}"
+        for name, format_amount, new, old, available in zip(
+            resize.RESOURCES, formatters, wanted, has, room, strict=True
+        ):
+            if new > max(old, available):
+                offered = format_amount(max(available, 0))
+                message = f"the pod requests {format_amount(new)} of {name}, and its node {verb} {offered}"
                 return Waiting(reason, message)
     return None
 

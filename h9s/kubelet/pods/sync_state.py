@@ -133,17 +133,18 @@ class PodSyncState:
     #: The ids of sandboxes that have ended. Whatever ended one, for example an engine that stopped, also
     #: ended its containers.
     ended_sandboxes: frozenset[str] = frozenset()
-    #: The highest attempt of a sandbox that was seen; -1: none.
+    #: The highest attempt of a sandbox that was seen, or -1 if none was.
     sandbox_attempt: int = -1
-    #: Since when the whole pod has to end; None: it does not have to.
+    #: Since when the whole pod has to end, or None if it does not have to.
     ending_since: float | None = None
-    #: Until when a pod that has to end may still get traffic, at the latest; None: not determined yet.
+    #: Until when a pod that has to end may still get traffic, at the latest, or None if that is not known
+    #: yet.
     traffic_until: float | None = None
-    #: By when the pod has to have ended, because the machine shuts down; None: it does not.
+    #: By when the pod has to have ended, because the machine shuts down. It is None if the machine does not.
     shutdown_at: float | None = None
     #: Whether the pod has to stay stopped, because the content of one of its volumes is replaced.
     is_restoring: bool = False
-    #: The pod has to end at once, and leave nothing behind.
+    #: Why the pod is evicted, if it is. It then has to end at once, and leave nothing behind.
     eviction: Eviction | None = None
     #: Why the node does not start the new pod yet.
     held_back: Waiting | None = None

@@ -3,10 +3,11 @@
 The device mapper only passes the data through. Its table can be replaced while the volume is in use, which is
 how a snapshot of the block device is taken.
 
-DRBD 8.4 never ends a flush without data if the disk answers it while the device is frozen: such a request is
-not in the list from which a thaw ends the others. Only a reboot helps then. So copies write through, and ext4
-is told to send no flushes. That also closes a gap: DRBD ends such a flush without waiting for the peer's.
-`initialization` removes most of what writing through costs.
+Each write to a copy is made durable before it completes (write-through), and ext4 is told to send no flushes.
+This avoids two problems that DRBD 8.4 has with a flush request that carries no data. First, if the disk
+answers such a request while the device is frozen, the request hangs until a reboot, because it is not in the
+list of requests that a thaw completes. Second, DRBD completes it without waiting for the peer's flush.
+`initialization` removes most of the cost of write-through.
 
 Methods raise StepError and OSError, and may be repeated.
 """
@@ -33,9 +34,10 @@ from h9s.kubelet.replication.observed import STAND_ALONE, Attachment, Device
 
 logger = logging.getLogger(__name__)
 
-#: Has a file for each attachment, named as DRBD names the device to its handlers. Each boot empties it.
+#: This folder has a file for each attachment, named as DRBD names the device to its handlers. It is empty
+#: after a reboot.
 RUN = Path("/run/h9s-replication")
-#: Has an entry for each copy that may be initialized.
+#: This folder has a file for each copy that `initialization` may work on.
 LOOPS = RUN / "loops"
 _BLOCK = Path("/sys/block")
 _SECTOR = 512
@@ -44,7 +46,8 @@ _LONG_SECONDS = 3600.0
 #: With sectors of 4 KiB, direct I/O works on every disk.
 _NEW_LOOP = ("losetup", "--find", "--show", "--sector-size=4096")
 _DIRECT = "--direct-io=on"
-#: The file is all zeros. The type gives a small volume the layout that it needs when it has grown.
+#: A new copy is all zeros, so mkfs need not discard or clear anything. `-T default` gives even a small volume
+#: the layout that it needs when it has grown.
 MKFS = (
     *("mkfs.ext4", "-qF", "-T", "default", "-b", str(files.BLOCK_BYTES), "-m", "0"),
     *("-E", "nodiscard,lazy_itable_init,lazy_journal_init"),
@@ -79,8 +82,8 @@ def remove_attachment(attachment: Attachment) -> None:
 
 
 class DeviceStack:
-    """The block devices of one copy. Only `attach` and `remove_devices` may be called while the minor number
-    is not ours."""
+    """The block devices of one copy. Until `attach` has succeeded, another program may own the DRBD device
+    with this minor number, so only `attach` and `remove_devices` may be called."""
 
     def __init__(self, store: CopyFiles, volume: str, copy_id: str, minor: int) -> None:
         self.folder = store.folder(volume, copy_id)
@@ -91,9 +94,13 @@ class DeviceStack:
         self.snapshot_point = store.root / "snapshots" / volume
         #: Held while a table changes. The caller holds it to add, start, mount or check a snapshot.
         self.changing = asyncio.Lock()
-        #: What `remove_snapshot` was last told.
+        #: Why the last snapshot was removed. It is "" from `add_snapshot` until the next removal.
         self.why_no_snapshot = ""
-        self._store, self._snapshot, self._is_origin = store, "", False
+        self._store = store
+        #: The name of the latest snapshot's device in the device mapper.
+        self._snapshot = ""
+        #: Whether a snapshot has started, which makes the copy's mapped device its origin.
+        self._is_origin = False
 
     async def attach(self, resync_rate: int) -> None:
         """Build all devices, in place of what an earlier attempt has left."""
@@ -121,6 +128,7 @@ class DeviceStack:
         return loop
 
     async def _write_through(self) -> bool:
+        """Turn write-through on for the copy's file. Return whether that has worked, and warn if not."""
         try:
             why = await asyncio.to_thread(files.write_through, self.folder, kernel=os.uname().release)
         except OSError as error:
@@ -150,8 +158,8 @@ class DeviceStack:
 
     async def mount(self, options: Sequence[str]) -> None:
         """Mount the file system, unless it needs repair."""
-        found = await asyncio.to_thread(files.superblock, self.folder)
-        if found.has_errors or not found.size_bytes:
+        superblock = await asyncio.to_thread(files.superblock, self.folder)
+        if superblock.has_errors or not superblock.size_bytes:
             raise StepError(f"its file system needs repair: run `e2fsck -f {self.device}` on that machine")
         await asyncio.to_thread(self.mount_point.mkdir, parents=True, exist_ok=True)
         flushes = "nobarrier" if await self._write_through() else "barrier"
@@ -225,7 +233,8 @@ class DeviceStack:
         try:
             await self.remove_snapshot("the volume's copy on this node was detached")
         except OSError as error:
-            # Its devices have gone first. A disk that has failed must not keep the others.
+            # The snapshot's devices are removed before its files. If the files cannot be deleted because the
+            # disk has failed, the copy's own devices still have to be removed.
             logger.warning("the files of a snapshot of %s stay for now: %s", self.resource, error)
         entry = LOOPS / self.folder.name
         if entry.exists():
@@ -243,8 +252,11 @@ class DeviceStack:
         await run("sync", "--file-system", self.mount_point, seconds=_LONG_SECONDS)
 
     async def add_snapshot(self, unique: str) -> int:
-        """Build its devices, which see no write yet. Return the size of its store."""
-        path, size_bytes = self.folder / f"{SNAPSHOT}{unique}", _size(self._mapped())
+        """Build the devices of a snapshot, without starting it. Return the size of its store, the file that
+        gets the old content of changed blocks. `unique` is a word that no earlier snapshot had in its
+        name."""
+        path = self.folder / f"{SNAPSHOT}{unique}"
+        size_bytes = _size(self._mapped())
         self._snapshot, self.why_no_snapshot = drbd.PREFIX + path.name, ""
         store_bytes = await in_thread(self._store.allocate_snapshot, path, size_bytes)
         await run(*_NEW_LOOP, _DIRECT, path)
@@ -309,9 +321,12 @@ class DeviceStack:
             await run("umount", "--lazy", "--no-canonicalize", self.snapshot_point)
 
     def _loop(self, file: str) -> str:
+        """Return the loop device of this file of the copy, or "" if it has none."""
         return next((device for device, name in loops_in(self.folder).items() if name == file), "")
 
     def _mapped(self, name: str = "") -> str:
+        """Return the kernel's name, such as "dm-3", of the mapped device `name`, or "" if there is none. The
+        default is the copy's own device."""
         return next((each for each, text in _read("dm-", "dm/name") if text == (name or self.resource)), "")
 
 

@@ -19,6 +19,8 @@ that has work to do ends it. Stages 1 and 2 also end it when they wait, so the l
 3. Act in the copy's role: `_lead` on the primary, and `_follow` on its peer.
 4. Do what only concerns speed and size (`upkeep.keep_up`). This also happens while the role has to wait,
    since a peer may be waiting for its own file to grow.
+
+   `observed` defines the terms, such as note, attachment and depose.
 """
 
 from __future__ import annotations
@@ -95,8 +97,8 @@ def _needs_stored_record(seen: Observed, record: ReplicatedVolume, action: Actio
     """Return whether the action has to wait, because the node knows the record only from its own note."""
     if not seen.is_heard and action not in _STEPS_FROM_NOTE:
         return True
-    # The connection of a former primary would thaw nobody, and it may overwrite its peer before it knows
-    # whether its disk was rolled back.
+    # A node connects from its note only to thaw a frozen primary. A former primary has none to thaw. If its
+    # disk was rolled back, which it cannot know yet, it could also overwrite its peer's newer data.
     is_former_primary = record.status.primary == seen.node and not seen.device.is_primary
     return action is Step.CONNECT and is_former_primary and not seen.is_listed
 
@@ -437,7 +439,7 @@ def _tend_broken_link(seen: Observed, record: ReplicatedVolume) -> Action:
 
 
 def after(step: Step, record: ReplicatedVolume, size_bytes: int) -> Commit:
-    """Return what is stored when FORMAT or GROW_VOLUME has made a file system of this size."""
+    """Return the commit that follows when FORMAT or GROW_VOLUME has made a file system of this size."""
     changed = records.next_epoch(record) if step is Step.FORMAT else copy.deepcopy(record)
     changed.status.formatted, changed.status.size_bytes = True, size_bytes
     return _commit(changed)
@@ -527,12 +529,12 @@ def fence(
 
     `stored` must have been read after the handler was called, and `devices`, by port, after that.
     """
-    led = {each.metadata.name: each for each in stored if _may_go_on_alone(each, node, devices)}
-    record = led.pop(name, None)
+    eligible = {each.metadata.name: each for each in stored if _may_go_on_alone(each, node, devices)}
+    record = eligible.pop(name, None)
     if record is None:
         return None
     # The peer takes over all volumes of a group or none, so it is also fenced for all of them at once.
-    others = [each for each in led.values() if _shares_group_and_peer(record, each)]
+    others = [each for each in eligible.values() if _shares_group_and_peer(record, each)]
     return Commit(tuple(records.fenced(each, now) for each in (record, *others)))
 
 

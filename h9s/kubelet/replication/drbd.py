@@ -20,12 +20,12 @@ from h9s.programs.runner import run_program, running
 
 logger = logging.getLogger(__name__)
 
-#: The name of a volume's resource, and of its device in the device mapper, begins so.
+#: The name of a volume's resource, and of its device in the device mapper, begins with this prefix.
 PREFIX = "h9s-"
 MAJOR = 147
 
-#: A primary that loses its disk and then its peer freezes. Otherwise it would confirm what only that disk
-#: has.
+#: With this option, a primary freezes if it loses its disk and then its peer. Otherwise it would confirm
+#: writes that only the lost disk has.
 RESOURCE_OPTIONS = ("--on-no-data-accessible=suspend-io",)
 DISK_OPTIONS = (
     # A primary that loses its peer freezes, and calls the handler.
@@ -45,9 +45,12 @@ NET_OPTIONS = (
     *("--cram-hmac-alg=sha256", "--verify-alg=sha256"),
 )
 #: The limits of c-max-rate, in KiB a second.
-_SLOWEST, _FASTEST = 250, 4 << 20
+_SLOWEST = 250
+_FASTEST = 4 << 20
 
 _MINOR = re.compile(r"^ *(\d+): cs:", re.MULTILINE)
+#: The groups are the connection, the role, the states of both disks, "s" if I/O is suspended, "u" if this
+#: node has paused resyncs, and the KiB that are out of sync.
 _STATE = re.compile(r"(\w+) ro:(\w+)/\w+ ds:(\w+)/(\w+) . ([rs])..(.).*\n.* oos:(\d+)")
 _PROGRESS = re.compile(r"ed: *(\d+)\.\d%.*\n\s*finish: (\d+):(\d+):(\d+)")
 _RETRY_SECONDS = 1.0
@@ -78,9 +81,13 @@ def _device(text: str) -> Device:
     connection, role, disk, peer_disk, flow, pause, kibibytes = state.groups()
     progress = _PROGRESS.search(text) if connection in RESYNCING else None
     percent, hours, minutes, seconds = map(int, progress.groups()) if progress else (0, 0, 0, 0)
-    left = hours * 3600 + minutes * 60 + seconds
-    is_primary, is_frozen, unsent = role == "Primary", flow == "s", int(kibibytes) << 10
-    return Device(connection, is_primary, disk, peer_disk, is_frozen, unsent, percent, left, pause == "u")
+    seconds_left = hours * 3600 + minutes * 60 + seconds
+    is_primary = role == "Primary"
+    is_frozen = flow == "s"
+    unsent = int(kibibytes) << 10
+    return Device(
+        connection, is_primary, disk, peer_disk, is_frozen, unsent, percent, seconds_left, pause == "u"
+    )
 
 
 def devices() -> dict[int, Device]:

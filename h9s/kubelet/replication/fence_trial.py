@@ -25,7 +25,8 @@ from h9s.kubelet.replication.kernel_modules import read_if_present
 logger = logging.getLogger(__name__)
 
 _FOLDER = block_devices.RUN / "trial"
-_DATA, _META = _FOLDER / "data", _FOLDER / "meta"
+_DATA = _FOLDER / "data"
+_META = _FOLDER / "meta"
 _FILE_BYTES = 2 * MIB
 _RESOURCE = drbd.PREFIX + fencing.TRIAL
 _LOG = block_devices.RUN / "handler.log"
@@ -77,6 +78,8 @@ def _write_files() -> None:
 
 
 def _cause(helper: Path) -> str:
+    """Return the likely reason why the kernel cannot run the helper, and the remedy, as the end of a
+    sentence."""
     if os.statvfs(helper).f_flag & os.ST_NOEXEC:
         point = shlex.quote(max(filter(helper.is_relative_to, linux_mounts.file_system_types()), key=len))
         return (

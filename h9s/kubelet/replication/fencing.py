@@ -1,8 +1,11 @@
 """Lets a primary go on without its peer, once the store has recorded that.
 
 The kernel has one helper program for all of DRBD. h9s puts a script there, which passes the resources of
-others on to the earlier helper, and runs `handler` for its own. That asks the howbelet's `FenceServer`, or
-else runs this module: python -m h9s.kubelet.replication.fencing CLIENT_CONFIG NODE VOLUME
+others on to the earlier helper, and runs `handler` for its own. The handler asks the howbelet's `FenceServer`
+for a verdict, which is GRANTED or DENIED. If the howbelet does not answer, the handler runs this module,
+which asks the apiservers itself:
+
+    python -m h9s.kubelet.replication.fencing CLIENT_CONFIG NODE VOLUME
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ HELPER = "drbd-helper"
 TRIAL = "TRIAL"
 
 _PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
+#: The kernel keeps the helper's path in 80 bytes, including the final zero.
 _LONGEST_PATH = 79
 _EARLIER = block_devices.RUN / "earlier-helper"
 _RETRY_SECONDS = 0.3
@@ -78,7 +82,7 @@ def helper_script(*, run: Path, earlier: str, client_config: Path, node: str) ->
 
 
 def leave_file(resource: str, run: Path = block_devices.RUN) -> Path:
-    """Return the path of a resource's leave file.
+    """Return the path of a resource's leave file, which stands for permission to go on without the peer.
 
     While the file exists, the helper lets the resource go on without asking, which saves a takeover the start
     of a handler and a commit. It must be gone before the resource connects.
@@ -88,13 +92,14 @@ def leave_file(resource: str, run: Path = block_devices.RUN) -> Path:
 
 def install_helper(folder: Path, *, client_config: Path, node: str) -> None:
     """Make the kernel call this version of h9s. The call blocks. Raises OSError, StepError."""
-    path, present = folder / HELPER, _PARAMETER.read_text().strip()
+    path = folder / HELPER
+    current_helper = _PARAMETER.read_text().strip()
     if len(bytes(path)) > _LONGEST_PATH:
         raise drbd.StepError(f"the kernel cannot call {path}: use a data directory with a shorter path")
     for each in (folder, block_devices.RUN):
         each.mkdir(exist_ok=True, mode=0o700)
-    if Path(present).name != path.name:
-        replace_file(_EARLIER, present.encode(), sync="nothing")
+    if Path(current_helper).name != path.name:
+        replace_file(_EARLIER, current_helper.encode(), sync="nothing")
     text = helper_script(
         run=block_devices.RUN, earlier=_earlier_helper(), client_config=client_config, node=node
     )
@@ -129,7 +134,8 @@ def _earlier_helper() -> str:
 
 def attached_devices() -> dict[str, tuple[int, Device]]:
     """Return the port and the present state of each attached copy, by volume."""
-    attached, devices = block_devices.attachments(), drbd.devices()
+    attached = block_devices.attachments()
+    devices = drbd.devices()
     return {each.volume: (each.port, devices.get(each.port, Device())) for each in attached}
 
 
@@ -151,8 +157,8 @@ class Arbiter:
 
     async def attempt(self, volumes: Collection[str]) -> dict[str, int]:
         """Make one read and one commit for the handlers of these volumes. Return the verdicts of those that
-        need not ask again. Only a frozen volume waits for a majority: a promotion is denied, and tried
-        later."""
+        need not ask again. If the store gives no verdict, only the handler of a frozen volume has to ask
+        again. Any other handler was called for a promotion, which is denied now and tried again later."""
         try:
             verdicts = await self._commit(volumes)
         except ConflictError:
@@ -160,10 +166,10 @@ class Arbiter:
         except H9sError as error:
             logger.warning("the loss of a peer cannot be recorded yet: %s", error.message)
             verdicts = {}
-        if open_ones := set(volumes).difference(verdicts):
+        if undecided := set(volumes).difference(verdicts):
             await asyncio.sleep(_RETRY_SECONDS)
             frozen = {name for name, (_, device) in self._read_devices().items() if device.is_frozen}
-            verdicts.update(dict.fromkeys(open_ones - frozen, handler.DENIED))
+            verdicts.update(dict.fromkeys(undecided - frozen, handler.DENIED))
         return verdicts
 
     async def _commit(self, volumes: Collection[str]) -> dict[str, int]:
@@ -171,10 +177,14 @@ class Arbiter:
             # A primary that is rolled back with its memory loses its peer, which has the newer data.
             await self._check_disk()
         stored = (await self._client.list(ReplicatedVolume)).items
-        attached, now = self._read_devices(), now_timestamp(self._client.clock)
+        attached = self._read_devices()
+        now = now_timestamp(self._client.clock)
         restored = {each.metadata.name for each in stored if each.status.restored}
-        verdicts, changes, devices = {}, {}, dict(attached.values())
+        verdicts: dict[str, int] = {}
+        changes: dict[str, ReplicatedVolume] = {}
+        devices = dict(attached.values())
         led = [each for each in stored if each.status.primary == self._node]
+        # A record from a backup may be wrong, so its volume gets no verdict here.
         for name in set(volumes) - restored:
             is_needed = name in attached and not attached[name][1].is_connected
             commit = decide.fence(name, self._node, led, devices, now) if is_needed else None
@@ -241,7 +251,8 @@ class FenceServer:
 async def _ask_apiservers(client_config: str, node: str, volume: str) -> int:
     config = with_generation(ClientConfig.load(client_config))
     async with Client(config, clock=SystemClock(), rng=system_random()) as client:
-        # Without a verdict the script begins again, so that other handlers get their turn.
+        # Only one such process runs at a time, so it gives up after a few attempts to let other handlers have
+        # their turn. The exit code 1 is no verdict, and makes the helper script start the handler again.
         for _ in range(5):
             if verdicts := await Arbiter(client, node).attempt([volume]):
                 return verdicts[volume]

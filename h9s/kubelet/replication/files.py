@@ -36,7 +36,8 @@ from h9s.api.volumes.replication import Offer
 from h9s.errors import DiskFullError
 from h9s.files.durable import PRIVATE, sync_paths
 
-#: The subfolder that pods get, since `lost+found` keeps databases from starting.
+#: The name of a copy's ext4 image, and of the subfolder in it that pods get. They do not get the top folder,
+#: because some databases refuse to start in a folder that contains `lost+found`.
 DATA = "data"
 SET_ASIDE = "set-aside"
 MIB = 1 << 20
@@ -46,16 +47,22 @@ SNAPSHOT = "snapshot-"
 
 _SMALLEST_STORE_BYTES = 64 * MIB
 _SLOT_BYTES = 64 << 10
-#: The format, and the length and checksum of the message.
-_HEADER, _FORMAT = struct.Struct(">8sII"), b"h9scopy1"
+#: Each of the two slots of a note begins with `_FORMAT`, the length of the CopyNote, and its checksum.
+_HEADER = struct.Struct(">8sII")
+_FORMAT = b"h9scopy1"
 #: From linux/fs.h.
 _FS_IOC_SETFLAGS = 0x40006602 | struct.calcsize("l") << 16
 _FS_IOC_GETFLAGS = 0x80006601 | struct.calcsize("l") << 16
-_FS_SYNC_FL, _FS_NOCOW_FL = 0x8, 0x800000
+_FS_SYNC_FL = 0x8
+_FS_NOCOW_FL = 0x800000
 #: One bit of DRBD's bitmap stands for 4 KiB.
 _BITMAP_RATIO = 8 * 4096
 #: In ext4's superblock: the number of blocks, the magic number and the state.
-_SUPERBLOCK, _SUPERBLOCK_AT, _EXT4_MAGIC, _HAS_ERRORS = struct.Struct("<4xI48xHH"), 1024, 0xEF53, 2
+_SUPERBLOCK = struct.Struct("<4xI48xHH")
+_SUPERBLOCK_AT = 1024
+_EXT4_MAGIC = 0xEF53
+#: The bit of the state that says that the kernel has found errors.
+_HAS_ERRORS = 2
 
 
 class Superblock(NamedTuple):
@@ -126,7 +133,7 @@ class CopyFiles:
         sync_paths(folder.parent, self.root, self.root.parent)
 
     def allocate(self, folder: Path, size_bytes: int, *, flags: int = 0) -> None:
-        """Give a copy this size. The new part reads as zeros."""
+        """Give a copy this size. The new part reads as zeros. `flags` is `os.O_CREAT` for a new copy."""
         with self._allocating:
             missing = size_bytes - (0 if flags else (folder / DATA).stat().st_size)
             if why := Offer(free_bytes=self.free_bytes() // MIB * MIB).obstacle(missing):
@@ -135,8 +142,9 @@ class CopyFiles:
             _extend(folder / DATA, size_bytes, flags)
 
     def allocate_snapshot(self, path: Path, volume_bytes: int) -> int:
-        """Make a snapshot's store, and return its size: the volume's, with which it cannot overflow, or else
-        half of the free room. Raises DiskFullError."""
+        """Make a snapshot's store, and return its size. It gets the size of the volume if possible, because
+        it cannot overflow then. Otherwise it gets half of the free room, but at least
+        `_SMALLEST_STORE_BYTES`. Raises DiskFullError."""
         with self._allocating:
             free = self.free_bytes() // MIB
             size_bytes = min(volume_bytes, max(free // 2 * MIB, _SMALLEST_STORE_BYTES))
@@ -153,7 +161,7 @@ class CopyFiles:
         return size_bytes
 
     def remove_snapshot(self, folder: Path) -> None:
-        """Remove a copy's store."""
+        """Remove the store of a copy's snapshot."""
         for path in folder.glob(f"{SNAPSHOT}*"):
             path.unlink()
 
@@ -249,6 +257,7 @@ def write_note(folder: Path, old: CopyNote, record: ReplicatedVolume) -> CopyNot
     if len(slot) > _SLOT_BYTES:
         raise OSError(errno.EFBIG, "the volume's record is too large")
     with (folder / "note").open("r+b", buffering=0) as file:
+        # The slots are written one after the other, so that a crash leaves at least one of them whole.
         for offset in (0, _SLOT_BYTES):
             os.pwrite(file.fileno(), slot, offset)
             os.fdatasync(file.fileno())
@@ -297,7 +306,6 @@ def shared_secret(note: CopyNote, peer_key: str) -> str:
     """Return a secret that only this copy and that peer can compute, so it is in neither the store nor a
     backup. Raises ValueError for a damaged key."""
     peer = X25519PublicKey.from_public_bytes(base64.b64decode(peer_key))
+    secret = X25519PrivateKey.from_private_bytes(note.private_key).exchange(peer)
     # DRBD takes up to 63 characters.
-    return hashlib.sha256(X25519PrivateKey.from_private_bytes(note.private_key).exchange(peer)).hexdigest()[
-        :60
-    ]
+    return hashlib.sha256(secret).hexdigest()[:60]

@@ -1,8 +1,9 @@
 """Notices that a mounted volume fills up or has run full, and slows writers that would outrun its growth.
 
 Growing takes some commits and programs on two machines, while the page cache takes gigabytes a second. So
-the kernel is told to cache no writes for the volume until it has grown, which leaves them a few megabytes a
-second. That blocks nothing for good, whatever happens to the howbelet.
+the kernel is told to cache no writes for the volume until it has grown, which slows writers to a few
+megabytes a second. This is called the *brake*. It never stops a writer completely, whatever happens to the
+howbelet.
 """
 
 from __future__ import annotations
@@ -18,10 +19,12 @@ from h9s.kubelet.replication.drbd import MAJOR
 
 #: A volume grows when half of it is used, unless this much is free.
 _ENOUGH_BYTES = 10 << 30
-#: Once a quarter is used, a volume also grows if the rest would last less than the first of these times at
-#: the present rate. Its writers are slowed if it would last less than the second.
-_HURRY_SECONDS, _BRAKE_SECONDS = 10.0, 4.0
-#: The hurry and the brake hold until the volume has grown, or for this long.
+#: Once a quarter is used, a volume also grows early if the rest would last less than this at the present
+#: rate.
+_HURRY_SECONDS = 10.0
+#: The brake is turned on if the rest would last less than this.
+_BRAKE_SECONDS = 4.0
+#: The request to grow early and the brake both last until the volume has grown, or for this long.
 _HOLD_SECONDS = 30.0
 #: With less room than this, a write fails or is about to.
 _FULL_BYTES = 256 << 10
@@ -42,7 +45,7 @@ class Usage(NamedTuple):
 
     @property
     def is_full(self) -> bool:
-        """Whether it takes no more data, or no more files."""
+        """Whether the file system takes no more data, or no more files."""
         return self.free_bytes < _FULL_BYTES or not self.free_inodes
 
 
@@ -59,13 +62,13 @@ class Gauge:
         if usage.size_bytes != before.size_bytes:
             self._hurry_until = self._brake_until = -math.inf
         seconds = usage.time - before.time
-        left = seconds * min(
+        seconds_left = seconds * min(
             _intervals_left(before.size_bytes - before.free_bytes, usage.size_bytes, usage.free_bytes),
             _intervals_left(before.inodes - before.free_inodes, usage.inodes, usage.free_inodes),
         )
-        if left < _HURRY_SECONDS:
+        if seconds_left < _HURRY_SECONDS:
             self.hurry()
-        if left < _BRAKE_SECONDS:
+        if seconds_left < _BRAKE_SECONDS:
             self._brake_until = usage.time + _HOLD_SECONDS
 
     def hurry(self) -> None:
@@ -74,14 +77,14 @@ class Gauge:
 
     @property
     def should_grow(self) -> bool:
-        """Whether it is short of room or of inodes, or soon will be."""
+        """Whether the volume is short of room or of inodes, or soon will be."""
         usage = self.usage
         is_short = usage.free_bytes < min(usage.size_bytes // 2, _ENOUGH_BYTES)
         return is_short or usage.free_inodes < usage.inodes // 2 or usage.time < self._hurry_until
 
     @property
     def should_brake(self) -> bool:
-        """Whether it might be full before it has grown."""
+        """Whether the volume might be full before it has grown."""
         return self.usage.time < self._brake_until
 
 
@@ -92,15 +95,18 @@ def _intervals_left(used_before: int, total: int, free: int) -> float:
     reason to enlarge that.
     """
     taken = total - free - used_before
-    return free / taken if taken > 0 and free < min(total * 3 // 4, 2 * _ENOUGH_BYTES) else math.inf
+    if taken > 0 and free < min(total * 3 // 4, 2 * _ENOUGH_BYTES):
+        return free / taken
+    return math.inf
 
 
 def measure(mount_point: Path, time: float) -> Usage:
     """Return the usage of a mounted volume. ext4 answers from memory, even while it is frozen. Raises
     OSError."""
-    found = os.statvfs(mount_point)
-    size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
-    return Usage(time, size, free, found.f_files, found.f_ffree, found.f_bfree - found.f_bavail)
+    stats = os.statvfs(mount_point)
+    size = stats.f_blocks * stats.f_frsize
+    free = stats.f_bavail * stats.f_frsize
+    return Usage(time, size, free, stats.f_files, stats.f_ffree, stats.f_bfree - stats.f_bavail)
 
 
 def was_just_full(device: str, usage: Usage) -> bool:
@@ -109,10 +115,12 @@ def was_just_full(device: str, usage: Usage) -> bool:
     blocks."""
     room = usage.reserved_blocks + _FULL_BYTES // 4096
     with suppress(OSError, ValueError), open(f"/proc/fs/ext4/{device}/mb_groups", "rb", 1024) as groups:
+        # After the heading, each line begins with the number of a block group and its count of free blocks.
         for line in itertools.islice(groups, 1, _MOST_GROUPS + 1):
             room -= int(line.partition(b":")[2].split()[0])
             if room < 0:
                 return False
+        # If groups are left unread, they may have free blocks.
         return not groups.read(1)
     return False
 

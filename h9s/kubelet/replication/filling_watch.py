@@ -22,9 +22,12 @@ from h9s.syntax.quantity import format_bytes
 
 logger = logging.getLogger(__name__)
 
-#: How often volumes are measured, how often they are asked whether they were full in between, and how often
-#: the event about one that stays full is repeated.
-_MEASURE_SECONDS, _LOOK_BACK_SECONDS, _EVENT_SECONDS = 0.25, 2.0, 300.0
+#: How often volumes are measured.
+_MEASURE_SECONDS = 0.25
+#: How often the watch checks whether a volume was full between two measurements.
+_LOOK_BACK_SECONDS = 2.0
+#: How often the event about a volume that stays full is repeated.
+_EVENT_SECONDS = 300.0
 
 
 @dataclass
@@ -78,7 +81,10 @@ class FillingWatch:
 
     def measure(self) -> bool:
         """Measure all volumes that are in use. Return whether that changes a report."""
-        before, self._watched, has_changed = self._watched, {}, False
+        # The volumes that remain in `before` after the loop are no longer in use.
+        before = self._watched
+        self._watched = {}
+        has_changed = False
         for name, worker in self._workers.items():
             record = worker.seen.record
             if record is None or not (worker.copy.users and worker.copy.is_mounted):
@@ -125,6 +131,7 @@ class FillingWatch:
                     each.gauge.hurry()
 
     def _tell(self, watched: _Watched) -> None:
+        """Record an event about the claim of a full volume, unless the same event was recorded recently."""
         record, now = watched.worker.seen.record, self._clock.monotonic()
         if record is None or not record.spec.claim_name:
             return

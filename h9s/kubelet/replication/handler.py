@@ -8,12 +8,15 @@ import _socket
 import os
 import sys
 
-#: Exit codes. With the first, DRBD goes on without the peer. The second means nothing to it: it stays frozen.
-GRANTED, DENIED = 7, 20
+#: The exit code with which DRBD goes on without the peer.
+GRANTED = 7
+#: An exit code that DRBD does not know, so that the device stays frozen.
+DENIED = 20
 #: What the howbelet sends each second until it has the verdict.
 WAIT = b"\0"
 SOCKET = "fence.sock"
-#: A howbelet that is gone refuses at once. One that is only slow would be slower still beside COMMAND.
+#: How long the howbelet may be silent. This can be long, because connecting fails at once if the howbelet is
+#: gone, and starting COMMAND would make an overloaded howbelet even slower.
 _SILENCE_SECONDS = 15.0
 
 

@@ -32,10 +32,12 @@ logger = logging.getLogger(__name__)
 #: The free room is announced with this many binary digits, so that the Node seldom changes.
 _ROOM_DIGITS = 6
 _RETRY_SECONDS = 2.0
-#: After a start, the copies that a machine has come first. Only a new copy ends this wait for the trial.
+#: After a start, the trial of the fence handler is put off for this long, so that the machine's existing
+#: copies recover first. It runs earlier if a new copy needs its result.
 _RECOVERY_SECONDS = 60.0
 #: The first and the longest pause before a trial that has failed is repeated.
-_FIRST_PAUSE_SECONDS, _LONGEST_PAUSE_SECONDS = 10.0, 600.0
+_FIRST_PAUSE_SECONDS = 10.0
+_LONGEST_PAUSE_SECONDS = 600.0
 
 
 class ReplicationHost:
@@ -60,12 +62,14 @@ class ReplicationHost:
         self._has_copies = asyncio.Event()
         self._unreadable: list[Path] = []
         self._firewall_inputs: tuple[Mapping[int, str], Collection[str]] = {}, []
-        self._firewall_changed, self._firewall_applied = asyncio.Event(), asyncio.Event()
+        self._firewall_changed = asyncio.Event()
+        self._firewall_applied = asyncio.Event()
         self.rollbacks = RollbackCounter(context)
         arbiter = fencing.Arbiter(context.client, context.settings.node_name, check_disk=self.rollbacks.check)
         self.fences = fencing.FenceServer(arbiter)
         self._installing = asyncio.Lock()
-        self._must_try, self._has_tried = asyncio.Event(), asyncio.Event()
+        self._must_try = asyncio.Event()
+        self._has_tried = asyncio.Event()
         #: What the last trial of the fence handler has found, and what `fencing.can_start` said then.
         self._fence_problem, self._could_start = "", False
 
@@ -105,6 +109,7 @@ class ReplicationHost:
                 await copy.stack.remove_snapshot()
             except (OSError, drbd.StepError) as error:
                 logger.warning("%s: an old snapshot cannot be removed: %s", copy.stack.resource, error)
+            # Pods outlive a howbelet, but its jobs have ended with it.
             if copy.users:
                 copy.update(users=tuple(each for each in copy.users if not each.startswith(JOB)))
         await self.renew_offer({each.stack.minor for each in copies.values()}, ())
@@ -158,6 +163,7 @@ class ReplicationHost:
 
     def set_firewall(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
         """Have the nftables table made as `firewall.ruleset` says."""
+        # Cutting off the node's own address would cut off everything that runs on the node.
         wanted = peers, sorted(set(frozen_pods) - {self._settings.worker.host_ip})
         if wanted != self._firewall_inputs:
             self._firewall_inputs = wanted
@@ -191,6 +197,7 @@ class ReplicationHost:
             free = self._store.free_bytes(without_snapshots=True) // MIB
         except OSError as error:
             return Offer(f"its disk cannot be measured: {error.strerror}")
+        # Round the free room down to its leading binary digits.
         dropped = max(free.bit_length() - _ROOM_DIGITS, 0)
         foreign = sorted(
             each for each in drbd.minors() if each in replication.PORTS and each not in own_ports
@@ -199,11 +206,14 @@ class ReplicationHost:
         return Offer("", (free >> dropped << dropped) * MIB, tuple(foreign), tuple(folders))
 
     def _has_helper_changed(self) -> bool:
+        """Return whether the kernel's helper was replaced, or its right to run has changed, since the last
+        trial."""
         is_needed = self._has_copies.is_set() and not self._fence_problem
         is_replaced = is_needed and not fencing.is_installed(self._store.root)
         return is_replaced or fencing.can_start(self._store.root) != self._could_start
 
     async def _keep_handler_proven(self) -> NoReturn:
+        """Try the fence handler, and try it again after a failure or whenever `_must_try` is set."""
         if self._has_copies.is_set():
             await is_set_within(self._must_try, _RECOVERY_SECONDS)
         pause = _FIRST_PAUSE_SECONDS
@@ -222,6 +232,7 @@ class ReplicationHost:
                 await self._must_try.wait()
 
     async def _try_handler(self) -> str:
+        """Run one trial of the fence handler. Return what is wrong, or "" if the kernel has run it."""
         folder = self._store.root
         try:
             await self._install_helper()

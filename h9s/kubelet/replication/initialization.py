@@ -4,10 +4,11 @@ The first write to a preallocated block also changes the records of the file sys
 a copy that writes through waits for that each time. Writing all blocks when a copy is made would flood the
 disk. So only copies that are really written to get it, one at a time, for a tenth of the time.
 
-Nothing here supplies data, so nothing can overwrite a pod's. For the moment, the loop device goes through the
-page cache, which then has the only valid content of each block; the pages are marked as dirty, and the kernel
-writes them as they are. No write waits for the howbelet, and each is durable all the same. A howbelet that is
-killed meanwhile leaves a device that is slower, until the next one looks at it.
+This module supplies no data of its own, so it cannot overwrite a pod's data. During a copy's turn, its loop
+device is switched from direct I/O to the page cache, which then has the only valid content of each block. The
+pages of unwritten blocks are marked as dirty, and the kernel writes them as they are. A pod's writes never
+wait for the howbelet, and stay durable. If the howbelet is killed during a turn, the device stays on the page
+cache, which is only slower, until the next howbelet gives it a turn.
 """
 
 from __future__ import annotations
@@ -33,12 +34,20 @@ logger = logging.getLogger(__name__)
 
 #: A copy is busy after so many writes. Making its file system takes a few hundred.
 BUSY_WRITES = 2000
-#: A turn of one copy ends after so many bytes or seconds. Other syncs on the disk wait for at most one step.
-_TURN_BYTES, _TURN_SECONDS, _STEP_BYTES = 64 * MIB, 0.25, 4 * MIB
-#: The pause after a turn, as a multiple of its time, and at least; and the pause while no copy needs one.
-_PAUSE_FACTOR, _PAUSE_SECONDS, _IDLE_SECONDS = 9, 1.5, 15.0
+#: A turn of one copy ends after so many bytes or seconds.
+_TURN_BYTES = 64 * MIB
+_TURN_SECONDS = 0.25
+#: A turn writes and syncs this much at a time. Other syncs on the disk wait for at most one such step.
+_STEP_BYTES = 4 * MIB
+#: The pause after a turn lasts this many times as long as the turn.
+_PAUSE_FACTOR = 9
+#: The shortest pause after a turn.
+_PAUSE_SECONDS = 1.5
+#: The pause while no copy needs a turn.
+_IDLE_SECONDS = 15.0
 #: From linux/loop.h and linux/mman.h.
-_LOOP_SET_DIRECT_IO, _MADV_POPULATE_WRITE = 0x4C08, 23
+_LOOP_SET_DIRECT_IO = 0x4C08
+_MADV_POPULATE_WRITE = 23
 _BLOCK = Path("/sys/block")
 
 
@@ -63,7 +72,8 @@ def withdraw(entry: Path) -> None:
 
 
 class Initializer:
-    """Gives turns to the copies that have an entry in the folder."""
+    """Gives turns to the copies that have an entry in the folder. An entry is a file with the name of the
+    copy's loop device, its sequence number, and its count of writes at the time of `enroll`."""
 
     def __init__(self, folder: Path, clock: Clock) -> None:
         self._folder, self._clock = folder, clock
@@ -111,13 +121,15 @@ class Initializer:
                 self._offsets[text] = None
 
     def _write(self, name: str, sequence: str, offset: int) -> int:
+        """Take one turn on the loop device `name`, from `offset` on. Return where the next turn begins."""
         with open(f"/dev/{name}", "rb", buffering=0) as device:
             if _sequence(name) != sequence:
                 raise OSError(errno.ESTALE, "another program has attached it anew")
             path = Path(os.fsdecode((_BLOCK / name / "loop/backing_file").read_bytes().removesuffix(b"\n")))
             try:
                 with path.open("r+b", buffering=0) as file:
-                    # What the file has beyond the device is taken back if the disk has no room for all of it.
+                    # Stay within the device: a file that is being enlarged is cut back if the disk has no
+                    # room.
                     size = min(_size(name), os.fstat(file.fileno()).st_size)
                     return self._write_holes(device.fileno(), path, file.fileno(), offset, size)
             finally:
@@ -145,6 +157,7 @@ class Initializer:
 
 
 def _holes(file: int, offset: int, end: int) -> Iterator[tuple[int, int]]:
+    """Yield the start and the end of each range of unwritten blocks between `offset` and `end`."""
     while offset < end and (start := os.lseek(file, offset, os.SEEK_HOLE)) < end:
         try:
             offset = min(os.lseek(file, start, os.SEEK_DATA), end)
@@ -189,4 +202,5 @@ def _size(name: str) -> int:
 
 
 def _writes(name: str) -> int:
+    """Return how many writes the block device has completed."""
     return int((_BLOCK / name / "stat").read_bytes().split()[4])

@@ -44,8 +44,9 @@ def install_command(release: str, root: Path = Path("/")) -> str:
     if not _has_apt(root):
         return f"dnf install kernel-modules-{release} kernel-modules-extra-{release}"
     kind = flavour(release)
-    is_split = re.search(r'^PRETTY_NAME="Ubuntu (2[0-4])', read_if_present(root / "etc/os-release"), re.M)
-    if is_split and (kind != "raspi" or is_split[1] != "24"):
+    # Ubuntu 20 to 24 has some modules in a separate package, except for the Raspberry Pi's kernel of 24.
+    ubuntu = re.search(r'^PRETTY_NAME="Ubuntu (2[0-4])', read_if_present(root / "etc/os-release"), re.M)
+    if ubuntu and (kind != "raspi" or ubuntu[1] != "24"):
         # Without the metapackage, the next update would bring a kernel that lacks the modules again.
         following = "linux-image-extra-virtual" if kind == "generic" else f"linux-modules-extra-{kind}"
         return f"apt-get install linux-modules-extra-{release} {following}"

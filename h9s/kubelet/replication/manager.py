@@ -1,5 +1,8 @@
 """Keeps a node's copies as their records say, and gives the mounted ones to pods.
 
+The manager works in rounds. A round observes all volumes, updates the firewall, and starts the next action of
+each volume that has one. The next round begins when a record or a device changes, or an action ends.
+
 All devices and mounts stay when the howbelet stops, and the next one takes them over.
 """
 
@@ -38,9 +41,11 @@ from h9s.kubelet.replication.worker import VolumeWorker
 
 logger = logging.getLogger(__name__)
 
-#: How often all volumes are decided on without any event: while one is restless, and otherwise.
-_RESTLESS_SECONDS, _IDLE_SECONDS = 0.5, 60.0
-#: How often the files of all copies are examined, and the machine.
+#: The longest time between two rounds while a volume is restless, which means that it waits for time to pass.
+_RESTLESS_SECONDS = 0.5
+#: The longest time between two rounds otherwise.
+_IDLE_SECONDS = 60.0
+#: How often the files of all copies and the machine's offer are checked.
 _SURVEY_SECONDS = 10.0
 #: The pods of a volume that is frozen for longer get no traffic: its peer may have taken over.
 _CUT_OFF_SECONDS = 4.0
@@ -65,7 +70,7 @@ class ReplicationManager:
         self._node = context.settings.node_name
         self._records = Informer(context.client, ReplicatedVolume)
         self._workers: dict[str, VolumeWorker] = {}
-        #: By pod: the volume that it waits for, and what it was told.
+        #: By pod: the volume that it waits for, and the reason that it was last given.
         self._waiting: dict[str, tuple[str, str]] = {}
         self._changed = asyncio.Event()
         #: Set and replaced after each round.
@@ -86,7 +91,8 @@ class ReplicationManager:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._survey(), name="survey of copies")
-            # A copy has to report that it cannot be attached, or its report of an earlier boot would stand.
+            # A node that has copies goes on even if the machine is not usable. It has to report that they
+            # cannot be attached, or their reports from an earlier boot would stand.
             if not self._workers:
                 await self._host.is_usable.wait()
             self._records.add_handler(self._on_record)
@@ -109,7 +115,8 @@ class ReplicationManager:
                 await self._end_pauses()
 
     async def _end_pauses(self) -> None:
-        """Resume all paused resyncs, which an older howbelet would never do. Their rate stays the lowest."""
+        """Resume all paused resyncs when the howbelet stops, because the next howbelet may be an older
+        version that never resumes them. They keep their lowest rate."""
         for worker in [each for each in self._workers.values() if each.seen.device.is_paused]:
             try:
                 await worker.copy.carry_out(Step.RESUME_RESYNC, worker.seen)
@@ -139,7 +146,8 @@ class ReplicationManager:
             _SHUTDOWN_SECONDS,
         ):
             logger.warning("not all copies of replicated volumes could be detached")
-        # Their primaries are frozen until they have recorded the loss, for which they may need this server.
+        # The primaries of the detached followers are frozen until they have recorded the loss of their peer.
+        # That commit may need this machine's apiserver, so wait for it.
         await self._until(lambda: not any(map(self._is_current, followers)), _COMMIT_SECONDS)
         if any(each.copy.files for each in workers):
             await _succeeds(self._rollbacks.advance)
@@ -225,7 +233,8 @@ class ReplicationManager:
 
     def _obstacle(self, volume: str) -> str:
         """Return why the volume cannot be used here now, or "" if it can."""
-        worker, stored = self._workers.get(volume), self._records.get("", volume)
+        worker = self._workers.get(volume)
+        stored = self._records.get("", volume)
         if worker is not None and worker.is_serving:
             return ""
         if not self._records.has_synced:
@@ -250,6 +259,7 @@ class ReplicationManager:
         await self._round.wait()
 
     async def _until(self, holds: Callable[[], bool], seconds: float) -> bool:
+        """Wait until `holds` returns True after a round, for at most `seconds`. Return its last result."""
         with suppress(TimeoutError):
             async with time_limit(seconds):
                 while not holds():
@@ -269,6 +279,7 @@ class ReplicationManager:
             self._changed.set()
 
     def _is_named(self, record: ReplicatedVolume | None) -> bool:
+        """Return whether the record has a copy on this node, even a retired one, or waits for its note."""
         if record is None:
             return False
         status = record.status
@@ -296,6 +307,7 @@ class ReplicationManager:
                 del self._workers[name]
 
     def _waiting_for_turn(self, devices: Mapping[int, Device]) -> set[str]:
+        """Return the volumes whose resync or comparison has to wait for that of another volume."""
         now = int(self._context.clock.wall())
         own = filter(None, (self._records.get("", name) for name in self._workers))
         # Most rounds need not read all records of the cluster.
@@ -331,16 +343,18 @@ class ReplicationManager:
 
     def _update_firewall(self) -> None:
         """Admit the peers, and cut off the pods of volumes that stay frozen."""
-        peers, claims, pods = {}, set(), set[str]()
+        peers: dict[int, str] = {}
+        frozen_claims: set[tuple[str, str]] = set()
+        frozen_pods: set[str] = set()
         for worker in self._workers.values():
             if (record := worker.seen.record) is not None and worker.copy.attachment is not None:
                 peer = replication.peer_of(record, self._node)
                 peers[record.spec.port] = peer.address if peer is not None else ""
                 if worker.frozen_seconds > _CUT_OFF_SECONDS:
-                    claims.add((record.spec.claim_namespace, record.spec.claim_name))
-                    pods.update(worker.copy.users)
-        self._users.hold(claims)
-        self._host.set_firewall(peers, self._users.endpoints(pods))
+                    frozen_claims.add((record.spec.claim_namespace, record.spec.claim_name))
+                    frozen_pods.update(worker.copy.users)
+        self._users.hold(frozen_claims)
+        self._host.set_firewall(peers, self._users.endpoints(frozen_pods))
 
     async def _take_step(self, worker: VolumeWorker, step: Step, seen: Observed) -> None:
         copy = worker.copy
@@ -365,7 +379,10 @@ class ReplicationManager:
             cause = self._host.offer.fence_problem if step is Step.PROMOTE else ""
             worker.step_failed(step, cause or error.message)
         except OSError as error:
-            worker.step_failed(step, str(error) if error.filename else error.strerror or str(error))
+            if error.strerror and not error.filename:
+                worker.step_failed(step, error.strerror)
+            else:
+                worker.step_failed(step, str(error))
         except Exception as error:
             # Whatever happens to one volume must not end the howbelet.
             logger.exception("%s: unexpected error", copy.stack.resource)
@@ -382,7 +399,8 @@ class ReplicationManager:
             async with time_limit(_COMMIT_SECONDS):
                 await self._rollbacks.check()
         except (TimeoutError, TimeoutExpiredError):
-            # Without a majority, only its peer can thaw a primary.
+            # Without a majority, a frozen primary cannot record the loss of this node. Only this connection
+            # can thaw it then.
             logger.warning("no apiserver says whether this disk was rolled back: connecting anyway")
         if self._rollbacks.has_given_up(seen.record):
             raise StepError("the copy is given up")
@@ -393,6 +411,7 @@ class ReplicationManager:
         await self._remove_snapshots("a volume", lambda: self._host.needs_room_of_snapshots(missing))
 
     async def _remove_snapshots(self, for_whom: str, is_needed: Callable[[], bool]) -> bool:
+        """Remove snapshots for as long as `is_needed` asks for room. Return whether any was removed."""
         has_removed = False
         for stack in [each.copy.stack for name, each in self._workers.items() if name in self._snapshots]:
             if not stack.why_no_snapshot and await asyncio.to_thread(is_needed):
@@ -401,6 +420,8 @@ class ReplicationManager:
         return has_removed
 
     async def _commit(self, commit: Commit, members: Sequence[VolumeWorker] = ()) -> None:
+        """Store the records, and let the workers in `members` act again. A failed commit is only logged,
+        because the next round decides anew."""
         first, began = commit.records[0].metadata, self._context.clock.monotonic()
 
         def has_changed() -> bool:
@@ -418,6 +439,7 @@ class ReplicationManager:
             if commit.news:
                 logger.warning("%s: %s", first.name, commit.news)
         self._strain.note_delay(self._context.clock.monotonic() - began)
+        # Wait for the informer, or the next round would make the same decision from the old record.
         await self._until(has_changed, 1.0)
         for each in members:
             each.running = None
@@ -426,27 +448,32 @@ class ReplicationManager:
     # -- what no event tells
 
     async def _count_changes(self) -> NoReturn:
+        """Raise the `RollbackCounter` regularly while copies are written to."""
         counted = ""
         while True:
             has_files = any(each.copy.files for each in self._workers.values())
             activity = self._host.activity() if has_files else counted
             if activity != counted and await _succeeds(self._rollbacks.advance):
                 counted = activity
-            # At whole seconds, Leases share an entry of the log.
+            # Leases that are written at the same whole second can share one entry of Raft's log.
             await asyncio.sleep(until_beat(_SURVEY_SECONDS, now=self._context.clock.wall()))
 
     async def _follow_records(self) -> NoReturn:
+        """Watch the records, but only after the check for a rollback, which may give this node's copies
+        up."""
         while not await _succeeds(self._rollbacks.check):  # noqa: ASYNC110  only another attempt can tell
             await asyncio.sleep(_RESTLESS_SECONDS)
         await self._records.run()
 
     async def _survey(self) -> NoReturn:
+        """Regularly look for unmounted volumes and damaged copies, and renew the node's offer."""
         while True:
             await asyncio.sleep(_SURVEY_SECONDS)
             self._notice_unmounts()
             before = [(each.copy, each.copy.files) for each in self._workers.values() if not each.running]
             results = await asyncio.to_thread(list, (copy.examine() for copy, _ in before)) if before else []
             for (copy, files), result in zip(before, results, strict=True):
+                # If a step has changed the copy's files meanwhile, the result is out of date.
                 if copy.files is files and result != (copy.damage, copy.needs_repair):
                     copy.damage, copy.needs_repair = result
                     self._changed.set()

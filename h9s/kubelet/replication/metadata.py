@@ -1,10 +1,12 @@
 """The start of DRBD's metadata for a new copy, with which a new volume needs no full resync. The functions
 are pure.
 
-A copy's file begins as zeros. So a new copy is a generation of its own, whose bitmap counts from the
-generation `ZEROS`: it has each block that was written since. If both sides of a handshake count from the same
-generation, DRBD sends only the blocks in their bitmaps, to the side that is Inconsistent. A part by which the
-volume has grown meanwhile is sent whole, since DRBD takes `--assume-clean` only from a connected device.
+DRBD names each state of a copy's data with a number, its *generation*. A bitmap marks the blocks that were
+written since an earlier generation. A copy's file begins as zeros. So a new copy gets a generation of its
+own, and a bitmap that counts from the generation `ZEROS`, which stands for a file of zeros. If both sides of
+a handshake count from the same generation, DRBD sends only the blocks in their bitmaps, to the side that is
+Inconsistent. A part by which the volume has grown meanwhile is sent whole, since DRBD takes `--assume-clean`
+only from a connected device.
 
 No record has to be right for that to be safe. DRBD clears bits only in a resync, and gives the source's
 bitmap another generation before one begins. From then on, a new copy gets all blocks, or is refused.
@@ -22,18 +24,22 @@ import struct
 
 ZEROS = int.from_bytes(b"h9szero\0")
 _JUST_CREATED = 4
-_SECTOR, _BLOCK = 512, 4096
+_SECTOR = 512
+_BLOCK = 4096
 #: The size in sectors, the current generation, the bitmap's, the flags, and the magic number. Then the
 #: sectors of the metadata, where the activity log is, its extents, where the bitmap is, the bytes for each of
 #: its bits, and the stripes of the log with their blocks.
 _SUPERBLOCK = struct.Struct(">QQQ32xII5I4xII")
-_MAGIC, _LAYOUT = 0x8374026B, (8, 257, 72, _BLOCK, 1, 8)
+_MAGIC = 0x8374026B
+#: The last six fields of the superblock, which are the same for all copies.
+_LAYOUT = (8, 257, 72, _BLOCK, 1, 8)
 #: Eight empty transactions: a magic number, their own number, a checksum, and their type.
 _ACTIVITY_LOG = bytes.fromhex("69cb65a2 00000000 709cc651 ffff").ljust(_BLOCK, b"\0") * 8
-#: The first flag says that the activity log is clean, and the second that the disk is consistent, and was up
-#: to date.
-_FLAGS, _CONSISTENT = 0x80, 0x01 | 0x10
-#: The peer is outdated too.
+#: The flag that all copies have: the activity log is clean.
+_FLAGS = 0x80
+#: The disk is consistent, and was up to date.
+_CONSISTENT = 0x01 | 0x10
+#: The flags of a volume's first copy, which also say that the peer is outdated.
 _FIRST_FLAGS = _CONSISTENT | 0x20
 
 
@@ -61,6 +67,7 @@ def from_zeros(meta_bytes: int, *, size_bytes: int, generation: int, is_first: b
 
 
 def _start(meta_bytes: int, size_bytes: int, current: int, bitmap: int, flags: int) -> bytes:
-    sectors, meta_sectors = size_bytes // _SECTOR, meta_bytes // _SECTOR
+    sectors = size_bytes // _SECTOR
+    meta_sectors = meta_bytes // _SECTOR
     superblock = _SUPERBLOCK.pack(sectors, current, bitmap, flags, _MAGIC, meta_sectors, *_LAYOUT)
     return superblock.ljust(_BLOCK, b"\0") + _ACTIVITY_LOG

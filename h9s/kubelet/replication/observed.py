@@ -1,4 +1,17 @@
-"""What a node knows about one replicated volume at one moment, and what it can do about it."""
+"""What a node knows about one replicated volume at one moment, and what it can do about it.
+
+These terms are used in the whole package:
+
+- The *record* is the volume's ReplicatedVolume object. Its *epoch* rises when its copies, roles or link
+change.
+- The *note* is the last record that the node has acted on. It is stored beside the copy.
+- An *attachment* lasts from when DRBD gets the copy's files until it gives them back, or the machine reboots.
+- A copy is *promoted* while DRBD lets it be written.
+- A device is *frozen* while DRBD holds all its I/O back, because the peer is lost. A *thaw* ends that.
+- The *fence handler* is the program that DRBD asks whether a primary may go on without its peer.
+- To *depose* a copy is to kill its pods and make all its I/O fail.
+- The *users* of a volume are the pods and jobs that were given its mount.
+"""
 
 from __future__ import annotations
 
@@ -12,9 +25,9 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
 
 STAND_ALONE = "StandAlone"
-#: The connection of the side that sets the pace of a resync or a comparison.
+#: The states of the connection on the side that sets the pace of a resync or a comparison.
 RESYNCING = ("SyncTarget", "PausedSyncT", "VerifyS")
-#: The connection of the other side.
+#: The states of the connection on the other side of a resync or a comparison.
 FEEDING = ("SyncSource", "PausedSyncS", "VerifyT")
 #: The states of the connection on the side that receives a resync.
 RECEIVING = ("SyncTarget", "PausedSyncT")
@@ -33,7 +46,7 @@ class Device(NamedTuple):
     out_of_sync_bytes: int = 0
     percent_done: int = 0
     seconds_left: int = 0
-    #: This side holds resyncs back. That outlasts a connection.
+    #: Whether this node has paused resyncs. DRBD keeps the pause when the connection ends.
     is_paused: bool = False
 
     @property
@@ -49,7 +62,8 @@ class Device(NamedTuple):
 
 @dataclass(frozen=True)
 class Attachment:
-    """What h9s has done with a device since it gave DRBD the disk. It outlives a howbelet, but no boot."""
+    """What h9s has done with a device since it gave DRBD the disk. It survives a restart of the howbelet, but
+    not a reboot."""
 
     id: str
     volume: str
@@ -59,13 +73,13 @@ class Attachment:
     endpoints: str = ""
     #: The two ends of that connection, as drbdsetup names them.
     addresses: tuple[str, ...] = ()
-    #: DEPOSE has begun: that the disk is gone is no failure.
+    #: Whether DEPOSE has begun. That step drops the disk on purpose, so a missing disk is then no failure.
     is_deposed: bool = False
     #: The pods and jobs that were given the mount.
     users: tuple[str, ...] = ()
     #: The epoch in which COMPARE was done, and the seconds of `status.comparison.time` then.
     compared: tuple[int, ...] = ()
-    #: What LIMIT_RATE has set for the present resync or comparison; 0: nothing.
+    #: The bytes a second that LIMIT_RATE has set for the present resync or comparison, or 0 if it has not.
     resync_rate: int = 0
 
 
@@ -85,7 +99,8 @@ class Observed:
     node: str
     #: The newest record that the apiservers have sent. It may be out of date.
     stored: ReplicatedVolume | None
-    #: Whether they have answered since the howbelet started, so that None means that there is none.
+    #: Whether the apiservers have listed the records since the howbelet started. Only then does a `stored` of
+    #: None mean that the volume has no record.
     is_listed: bool = True
     files: Files | None = None
     #: What is wrong with the files.
@@ -98,9 +113,9 @@ class Observed:
     waited: float = 0.0
     #: How often in a row DRBD has given up a connection by itself.
     refusals: int = 0
-    #: It is not the turn of the resync or comparison whose pace this node sets.
+    #: Whether the volume's resync or comparison has to wait for that of another volume; see `turns`.
     must_wait: bool = False
-    #: How often the node wants their rate halved.
+    #: How many times this node wants the rate of resyncs and comparisons halved; see `strain`.
     slowdown: int = 0
     #: The machine shuts down, and waits for no successor any more.
     is_leaving: bool = False
@@ -115,7 +130,7 @@ class Observed:
 
     @property
     def record(self) -> ReplicatedVolume | None:
-        """The record to act on."""
+        """The record to act on: the stored one if it counts, and otherwise the note."""
         if self.is_heard:
             return self.stored
         return self.files.note if self.files is not None else None
@@ -154,15 +169,15 @@ class Step(enum.Enum):
     COMPARE = "compare the copies"
     #: The next COMPARE begins anew.
     STOP_COMPARISON = "stop the comparison"
-    #: Ends by storing `formatted`.
+    #: Afterwards, the manager sets `formatted` in the record.
     FORMAT = "make the file system"
     MOUNT = "mount the volume"
     UNMOUNT = "unmount the volume"
-    #: Ends by storing the size.
+    #: Afterwards, the manager stores the new size in the record.
     GROW_VOLUME = "enlarge the volume"
 
 
-#: These hang while the device is frozen. One of them runs at a time, beside the other steps.
+#: These steps hang while the device is frozen. One of them runs at a time, beside the other steps.
 MAY_HANG = frozenset({Step.FORMAT, Step.MOUNT, Step.UNMOUNT, Step.GROW_VOLUME, Step.DEMOTE})
 
 

@@ -34,35 +34,35 @@ def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Comm
         return None
     # Files that were never created are not missing.
     damage = damage_of(seen) if own.public_key else ""
-    found = CopyReport(problem=damage or problem)
+    new_report = CopyReport(problem=damage or problem)
     if seen.copy_id == own.id:
-        _describe_copy(found, seen, full_at_bytes)
-        if own.report.disk == INCONSISTENT and found.disk in ("", *NO_DISK):
+        _describe_copy(new_report, seen, full_at_bytes)
+        if own.report.disk == INCONSISTENT and new_report.disk in ("", *NO_DISK):
             # A person who promotes the copy must learn that it is half resynced.
-            found.disk = INCONSISTENT
+            new_report.disk = INCONSISTENT
     elif seen.copy_id and not may_remove(seen, record):
-        found.problem = "a copy that the cluster does not know is in its place"
-    if own.report == found:
+        new_report.problem = "a copy that the cluster does not know is in its place"
+    if own.report == new_report:
         return None
     changed = copy.deepcopy(record)
-    changed.status.copies[list(record.status.copies).index(own)].report.CopyFrom(found)
+    changed.status.copies[list(record.status.copies).index(own)].report.CopyFrom(new_report)
     return Commit((changed,))
 
 
-def _describe_copy(found: CopyReport, seen: Observed, full_at_bytes: int) -> None:
+def _describe_copy(new_report: CopyReport, seen: Observed, full_at_bytes: int) -> None:
     """Fill a report with the size of the node's copy and, if it is attached, the state of its device."""
     if seen.files is not None:
-        found.size_bytes = seen.files.size_bytes
+        new_report.size_bytes = seen.files.size_bytes
     if seen.attachment is None:
         return
     device = seen.device
-    found.attachment, found.mounted = seen.attachment.id, seen.is_mounted
-    found.connection = device.connection if device.is_connected else "Unconnected"
-    found.disk, found.peer_disk = device.disk, device.peer_disk
-    found.percent_done, found.seconds_left = device.percent_done, device.seconds_left
-    found.full_at_bytes, found.waiting = full_at_bytes, seen.must_wait
+    new_report.attachment, new_report.mounted = seen.attachment.id, seen.is_mounted
+    new_report.connection = device.connection if device.is_connected else "Unconnected"
+    new_report.disk, new_report.peer_disk = device.disk, device.peer_disk
+    new_report.percent_done, new_report.seconds_left = device.percent_done, device.seconds_left
+    new_report.full_at_bytes, new_report.waiting = full_at_bytes, seen.must_wait
     if device.connection in RECEIVING:
         # It is rounded down to mebibytes, so that it seldom changes during a pause.
-        found.bytes_left = device.out_of_sync_bytes // _MEBIBYTE * _MEBIBYTE
+        new_report.bytes_left = device.out_of_sync_bytes // _MEBIBYTE * _MEBIBYTE
     elif device.connection in FEEDING and device.connection != "PausedSyncS":
-        found.slowdown = seen.slowdown
+        new_report.slowdown = seen.slowdown

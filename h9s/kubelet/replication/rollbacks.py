@@ -1,8 +1,10 @@
 """Finds out that this machine's disk was rolled back, and gives up its copies.
 
-DRBD cannot tell. To a copy that was connected when the snapshot was taken, it sends only what was written
-since the connection ended, and then calls it up to date. So while copies are written to, the node raises a
-counter: first on its disk, then in a Lease. A disk whose counter is below the Lease's has gone back in time.
+A disk is rolled back when, for example, a virtual machine is restored from a snapshot. DRBD does not notice
+that. It sends the restored copy only what was written since the connection ended, and then calls the copy up
+to date, although it lacks the writes between the snapshot and the end of the connection. So while copies are
+written to, the node raises a counter: first on its disk, then in a Lease. A disk whose counter is below the
+Lease's has gone back in time.
 """
 
 from __future__ import annotations
@@ -69,6 +71,7 @@ class RollbackCounter:
             if not await self._save(_Counter(disk, self._counter.value + 1)):
                 return
             lease.metadata.name, lease.metadata.namespace = self._name, NAMESPACE
+            # The Lease is not used as a lock. These two fields only store the disk's id and the count.
             lease.spec.holder_identity, lease.spec.lease_transitions = self._counter
             try:
                 if lease.metadata.resource_version:

@@ -19,7 +19,7 @@ from h9s.kubelet.replication.drbd import StepError, run
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.kubelet.replication.observed import Attachment, Files, Observed, Step, endpoints_of
 
-#: How the name of a user begins that is not a pod.
+#: The prefix of a volume's users that are jobs of the howbelet. All other users are the uids of pods.
 JOB = "job-"
 #: The steps that are one command of drbdsetup.
 _COMMANDS = {
@@ -74,7 +74,9 @@ class LocalCopy:
 
     def examine(self) -> tuple[str, bool]:
         """Return what `damage` and `needs_repair` should be. The call blocks."""
-        damage = (files.damage(self.stack.folder) or self._write_error) if self.files is not None else ""
+        damage = ""
+        if self.files is not None:
+            damage = files.damage(self.stack.folder) or self._write_error
         return damage, self.is_mounted and self.stack.has_errors()
 
     def update(self, **changes: Any) -> None:
@@ -86,7 +88,8 @@ class LocalCopy:
 
     async def carry_out(self, step: Step, seen: Observed) -> None:
         """Carry out one step on the copy. Raises H9sError and OSError."""
-        record, stack = seen.record or ReplicatedVolume(), self.stack
+        record = seen.record or ReplicatedVolume()
+        stack = self.stack
         match step:
             case Step.CREATE:
                 try:
@@ -208,7 +211,8 @@ class LocalCopy:
             await asyncio.to_thread(files.write_note, self.stack.folder, self._note, record)
             self._write_error = ""
         except FileNotFoundError:
-            # No later howbelet can act on an older note, and the last copy can still be given to a peer.
+            # Going on without the note is safe: its file is gone, so no later howbelet can act on an older
+            # one. It also lets a volume's last copy still be resynced to a peer.
             self.damage = await asyncio.to_thread(files.damage, self.stack.folder)
         except OSError as error:
             self.damage = self._write_error = f"its note cannot be written: {error.strerror}"
@@ -228,7 +232,9 @@ class LocalCopy:
         self.attachment = attachment
 
     async def _connect(self, record: ReplicatedVolume, node: str) -> None:
-        own, peer, port = copy_on(record, node), peer_of(record, node), record.spec.port
+        own = copy_on(record, node)
+        peer = peer_of(record, node)
+        port = record.spec.port
         assert own is not None
         assert peer is not None
         try:

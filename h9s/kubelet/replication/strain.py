@@ -11,12 +11,17 @@ from pathlib import Path
 
 from h9s.clock import Clock
 
-#: How often the rate is halved while programs wait for the machine, and while the cluster itself does.
-_FOR_PODS, _FOR_RAFT = 2, 4
+#: How many times the rate is halved while programs wait for a processor or a disk.
+_FOR_PODS = 2
+#: How many times the rate is halved after a commit or the howbelet itself has been late.
+_FOR_RAFT = 4
 #: The share of the last 10 s in which some program has waited for a processor, or for a disk.
-_PRESSURE, _HIGH_PERCENT = re.compile(r"some avg10=(\d+)"), 50
-#: A leader that is silent for twice as long may be replaced.
+_PRESSURE = re.compile(r"some avg10=(\d+)")
+#: From this share on, the machine counts as short of the resource.
+_HIGH_PERCENT = 50
+#: A longer delay counts as late, because a Raft leader that is silent for twice as long may be replaced.
 _LATE_SECONDS = 0.5
+#: How long resyncs stay slow after such a delay.
 _MEMORY_SECONDS = 15.0
 
 

@@ -60,6 +60,7 @@ def _is_beside_the_kernel() -> bool:
     """Return whether this process is in the machine's first namespaces, where DRBD opens its sockets and runs
     its handlers."""
     try:
+        # Only in the first PID namespace is process 2 the kernel's thread kthreadd.
         return Path("/proc/2/comm").read_bytes() == b"kthreadd\n" and all(
             os.readlink(f"/proc/1/ns/{name}") == os.readlink(f"/proc/self/ns/{name}")
             for name in ("mnt", "net")

@@ -23,7 +23,9 @@ from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Device
 
 #: A resync with so little left is not worth a pause, and the next one begins while it ends.
 _TRIFLE_BYTES = 4 << 20
-_ROUND_SECONDS, _LOTTERY_SECONDS = 60, 15
+#: The order is a lottery during the first `_LOTTERY_SECONDS` of each round.
+_ROUND_SECONDS = 60
+_LOTTERY_SECONDS = 15
 _COMPARE_SECONDS = 7 * 24 * 3600
 #: The kinds of work, the most urgent first.
 _RESYNC, _COMPARISON, _ROUTINE = range(3)
@@ -54,19 +56,20 @@ def waiting(
 
     `devices` has the node's own devices by port, and `now` is the wall clock's time in seconds.
     """
-    found = sorted(filter(None, (_work_of(each, node, devices, now) for each in records)))
-    number, second = divmod(now, _ROUND_SECONDS)
+    queue = sorted(filter(None, (_work_of(each, node, devices, now) for each in records)))
+    round_number, second = divmod(now, _ROUND_SECONDS)
     if second < _LOTTERY_SECONDS:
-        found.sort(
+        queue.sort(
             key=lambda each: (
                 each.kind == _ROUTINE,
-                hashlib.sha256(f"{number} {each.volume}".encode()).digest(),
+                hashlib.sha256(f"{round_number} {each.volume}".encode()).digest(),
             )
         )
-    occupied, held_back = set[str](), set()
-    for each in found:
-        if occupied.isdisjoint(each.nodes):
-            occupied |= each.nodes
+    busy_nodes: set[str] = set()
+    held_back: set[str] = set()
+    for each in queue:
+        if busy_nodes.isdisjoint(each.nodes):
+            busy_nodes |= each.nodes
         elif each.is_own:
             held_back.add(each.volume)
     return held_back

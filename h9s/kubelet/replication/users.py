@@ -53,8 +53,9 @@ class VolumeUsers:
             self._workers[uid].references_changed()
 
     async def kill(self, uids: Collection[str]) -> None:
-        """Kill the pods. On return, no process of these pods runs another instruction. A thaw completes
-        writes that only the deposed copy has, and nobody may confirm them. Raises RuntimeFailureError."""
+        """Kill the pods. On return, no process of these pods runs another instruction. That matters because
+        the following thaw completes writes that only the deposed copy has, and no pod may report those as
+        stored. Raises RuntimeFailureError."""
         for uid in uids:
             if (engine := self._runtime.engine) is not None:
                 # Docker signals only the first process, and waits for its end, which waits for the thaw.

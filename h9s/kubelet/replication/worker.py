@@ -25,7 +25,8 @@ from h9s.kubelet.replication.steps import LocalCopy
 logger = logging.getLogger(__name__)
 
 #: The pause after a step has failed; it doubles up to the longest.
-_FIRST_PAUSE, _LONGEST_PAUSE = 0.25, 8.0
+_FIRST_PAUSE = 0.25
+_LONGEST_PAUSE = 8.0
 #: How often the progress of a resync is reported, and a step without a visible effect is repeated.
 _PACE_SECONDS = 2.0
 
@@ -44,8 +45,10 @@ class VolumeWorker:
         #: The step that has failed and is still needed, why, and how often.
         self._failed: Step | None = None
         self._problem, self._failures = "", 0
+        #: The earliest time at which each of these steps may be repeated.
         self._not_before: dict[Step, float] = {}
         self._waiting_since = self._progress_at = self._frozen_since = clock.monotonic()
+        #: How many times CONNECT has run without leading to a connection.
         self._connects = 0
         #: The size at which the volume needs to grow, or 0. It goes into the report.
         self.full_at_bytes = 0
@@ -80,7 +83,10 @@ class VolumeWorker:
     def is_unknown(self) -> bool:
         """Whether the node has a copy that the cluster does not know."""
         seen = self.seen
-        if seen.files is None or not seen.is_listed or (seen.stored is not None and not seen.is_heard):
+        if seen.files is None or not seen.is_listed:
+            return False
+        if seen.stored is not None and not seen.is_heard:
+            # A record that is out of date, or from a backup, proves nothing about the copy.
             return False
         named = () if seen.stored is None else (*seen.stored.status.copies, *seen.stored.status.retired)
         return all(each.id != seen.copy_id for each in named)
@@ -119,6 +125,7 @@ class VolumeWorker:
             self._waiting_since = self._frozen_since = now
         if device.is_connected:
             self._connects = 0
+        # Each change of the progress costs a commit, so the old figures are kept for `_PACE_SECONDS`.
         if device.connection == before.connection and now - self._progress_at < _PACE_SECONDS:
             device = device._replace(percent_done=before.percent_done, seconds_left=before.seconds_left)
             if device.connection in RESYNCING:

@@ -52,7 +52,8 @@ def outage_status(
     """Return the status of a pod of which only the `living` containers still have processes."""
     status = copy.deepcopy(pod.status)
     for each in (*status.init_container_statuses, *status.container_statuses):
-        container, run = container_roles.find(pod, each.name), living.newest(each.name)
+        container = container_roles.find(pod, each.name)
+        run = living.newest(each.name)
         if container is not None and run is not None:
             each.started = readiness.has_started(container, run, sync_state)
             has_to_stop = readiness.failed_check(pod, container, run, sync_state)
@@ -77,11 +78,11 @@ def has_failed(
     if conditions.is_true(status.conditions, "Ready"):
         return False
     for each in (*status.init_container_statuses, *status.container_statuses):
-        container, run = container_roles.find(pod, each.name), living.newest(each.name)
+        container = container_roles.find(pod, each.name)
+        run = living.newest(each.name)
         if container is None or run is None:
-            if each.state.waiting.reason == RUNTIME_UNAVAILABLE or (
-                has_run(each) and not has_succeeded(each)
-            ):
+            has_crashed = has_run(each) and not has_succeeded(each)
+            if each.state.waiting.reason == RUNTIME_UNAVAILABLE or has_crashed:
                 return True
         elif readiness.failed_check(pod, container, run, sync_state) or (
             readiness.health_of(run, sync_state).readiness is ProbeResult.FAILURE

@@ -50,14 +50,14 @@ def pod_status(
     previous = pod.status
     before = {status.name: status for status in pods.container_statuses(previous)}
     source = StatusSource(pod, observed, sync_state, waiting, before, runtime_name)
-    preparing = [source.status(container) for container in pod.spec.init_containers]
-    working = [source.status(container) for container in pod.spec.containers]
+    init_statuses = [source.status(container) for container in pod.spec.init_containers]
+    main_statuses = [source.status(container) for container in pod.spec.containers]
     shutdown_reason = node_shutdown.failure_reason(pod, observed, sync_state, now)
     eviction = None if observed.running or pods.is_terminal(pod) else sync_state.eviction
     if shutdown_reason or eviction:
         phase = pods.FAILED
     else:
-        phase = _phase(pod, observed, sync_state, preparing, working, now)
+        phase = _phase(pod, observed, sync_state, init_statuses, main_statuses, now)
     status = core_pb2.PodStatus(
         phase=phase,
         message=previous.message,
@@ -65,8 +65,8 @@ def pod_status(
         host_ip=host_ip,
         pod_ip=observed.sandbox.address if observed.sandbox else previous.pod_ip,
         start_time=previous.start_time if previous.HasField("start_time") else timestamp(now),
-        init_container_statuses=preparing,
-        container_statuses=working,
+        init_container_statuses=init_statuses,
+        container_statuses=main_statuses,
         ephemeral_container_statuses=[
             source.status(pods.as_container(each)) for each in pod.spec.ephemeral_containers
         ],
@@ -84,9 +84,14 @@ def pod_status(
     if host_ip:
         status.host_ips.add(ip=host_ip)
     occasional = [*_resize_conditions(pod, observed, sync_state), *_image_details(pod, observed)]
-    over = set(_OCCASIONAL_CONDITIONS) - {condition.type for condition in occasional}
-    status.conditions.extend(condition for condition in previous.conditions if condition.type not in over)
-    new_conditions = [*_conditions(pod, observed, sync_state, phase, preparing, working), *occasional]
+    ended_types = set(_OCCASIONAL_CONDITIONS) - {condition.type for condition in occasional}
+    status.conditions.extend(
+        condition for condition in previous.conditions if condition.type not in ended_types
+    )
+    new_conditions = [
+        *_conditions(pod, observed, sync_state, phase, init_statuses, main_statuses),
+        *occasional,
+    ]
     if eviction is not None:
         status.reason, status.message = EVICTED, eviction.message
         if eviction.is_disruption:
@@ -102,8 +107,8 @@ def _phase(
     pod: core_pb2.Pod,
     observed: ObservedPod,
     sync_state: PodSyncState,
-    preparing: _Statuses,
-    working: _Statuses,
+    init_statuses: _Statuses,
+    main_statuses: _Statuses,
     now: float,
 ) -> str:
     """Return the pod's phase. It is Pending until every container has run once, final once nothing runs and
@@ -113,12 +118,12 @@ def _phase(
         return pod.status.phase
     is_ending = pod.metadata.HasField("deletion_timestamp") or is_finished(pod, sync_state, now)
     if is_ending and not observed.running:
-        has_won = all(has_succeeded(status) for status in working) and not is_past_deadline(pod, now)
-        return pods.SUCCEEDED if has_won else pods.FAILED
-    was_at_work = any(has_run(status) for status in working)
-    if not was_at_work and not all(_lets_next_start(pod, status) for status in preparing):
+        is_success = all(has_succeeded(status) for status in main_statuses) and not is_past_deadline(pod, now)
+        return pods.SUCCEEDED if is_success else pods.FAILED
+    was_at_work = any(has_run(status) for status in main_statuses)
+    if not was_at_work and not all(_lets_next_start(pod, status) for status in init_statuses):
         return pods.PENDING
-    return pods.RUNNING if all(has_run(status) for status in working) else pods.PENDING
+    return pods.RUNNING if all(has_run(status) for status in main_statuses) else pods.PENDING
 
 
 def _lets_next_start(pod: core_pb2.Pod, status: core_pb2.ContainerStatus) -> bool:
@@ -131,13 +136,13 @@ def _conditions(
     observed: ObservedPod,
     sync_state: PodSyncState,
     phase: str,
-    preparing: _Statuses,
-    working: _Statuses,
+    init_statuses: _Statuses,
+    main_statuses: _Statuses,
 ) -> Iterable[meta_pb2.Condition]:
     has_sandbox = observed.sandbox is not None and phase not in (pods.SUCCEEDED, pods.FAILED)
     yield meta_pb2.Condition(type="PodReadyToStartContainers", status=str(has_sandbox))
-    yield _initialized(pod, phase, preparing, working)
-    containers_ready = _containers_ready(pod, phase, preparing, working)
+    yield _initialized(pod, phase, init_statuses, main_statuses)
+    containers_ready = _containers_ready(pod, phase, init_statuses, main_statuses)
     yield _ready(pod, sync_state, containers_ready)
     yield containers_ready
     yield meta_pb2.Condition(type="PodScheduled", status="True")
@@ -176,6 +181,7 @@ def _resize_conditions(
 
 
 def _image_details(pod: core_pb2.Pod, observed: ObservedPod) -> Iterable[meta_pb2.Condition]:
+    """Yield the condition that lists the exposed ports and the health of a stack's running containers."""
     runs = observed.running if stack_labels.STACK_LABEL in pod.metadata.labels else ()
     details, lines = meta_pb2.ConditionDetails(), []
     for run in sorted(runs, key=lambda run: run.name):
@@ -189,12 +195,12 @@ def _image_details(pod: core_pb2.Pod, observed: ObservedPod) -> Iterable[meta_pb
 
 
 def _initialized(
-    pod: core_pb2.Pod, phase: str, preparing: _Statuses, working: _Statuses
+    pod: core_pb2.Pod, phase: str, init_statuses: _Statuses, main_statuses: _Statuses
 ) -> meta_pb2.Condition:
-    unfinished = [status.name for status in preparing if not _lets_next_start(pod, status)]
+    unfinished = [status.name for status in init_statuses if not _lets_next_start(pod, status)]
     if phase == pods.SUCCEEDED:
         return meta_pb2.Condition(type="Initialized", status="True", reason="PodCompleted")
-    if not unfinished or any(has_run(status) for status in working):
+    if not unfinished or any(has_run(status) for status in main_statuses):
         return meta_pb2.Condition(type="Initialized", status="True")
     return meta_pb2.Condition(
         type="Initialized",
@@ -205,15 +211,17 @@ def _initialized(
 
 
 def _containers_ready(
-    pod: core_pb2.Pod, phase: str, preparing: _Statuses, working: _Statuses
+    pod: core_pb2.Pod, phase: str, init_statuses: _Statuses, main_statuses: _Statuses
 ) -> meta_pb2.Condition:
     """Return the condition ContainersReady, which covers the main containers and the sidecars."""
     if phase in (pods.SUCCEEDED, pods.FAILED):
         reason = "PodCompleted" if phase == pods.SUCCEEDED else "PodFailed"
         return meta_pb2.Condition(type="ContainersReady", status="False", reason=reason)
-    sidecars = [status for status in preparing if container_roles.is_sidecar(pod, status.name)]
-    needed = [each for each in working if not (has_succeeded(each) and stack_labels.may_end(pod, each.name))]
-    unready = [status.name for status in (*sidecars, *(needed or working)) if not status.ready]
+    sidecars = [status for status in init_statuses if container_roles.is_sidecar(pod, status.name)]
+    needed = [
+        each for each in main_statuses if not (has_succeeded(each) and stack_labels.may_end(pod, each.name))
+    ]
+    unready = [status.name for status in (*sidecars, *(needed or main_statuses)) if not status.ready]
     if not unready:
         return meta_pb2.Condition(type="ContainersReady", status="True")
     return meta_pb2.Condition(

@@ -226,8 +226,8 @@ class StatusManager:
             current = await self._client.get(core_pb2.Pod, pod.name, pod.namespace)
             merged = with_others_conditions(status, current.status)
             try:
-                now = int(current.metadata.resource_version)
-                await self._commit([_Write(pod, merged, now, is_merged=True)])
+                current_revision = int(current.metadata.resource_version)
+                await self._commit([_Write(pod, merged, current_revision, is_merged=True)])
                 return
             except ConflictError:
                 if current.metadata.uid != pod.uid:
@@ -269,8 +269,8 @@ class StatusManager:
 
 
 def with_others_conditions(ours: core_pb2.PodStatus, theirs: core_pb2.PodStatus) -> core_pb2.PodStatus:
-    """Return our status, with the conditions in `theirs` that do not belong to the howbelet. Whoever disrupts
-    a pod says so in DisruptionTarget, and that may be the howbelet."""
+    """Return our status, with the conditions in `theirs` that do not belong to the howbelet. Both the
+    howbelet and other components set DisruptionTarget. Ours is kept only if `theirs` has none."""
     merged = core_pb2.PodStatus()
     merged.CopyFrom(ours)
     del merged.conditions[:]

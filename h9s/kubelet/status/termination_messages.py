@@ -22,7 +22,9 @@ logger = logging.getLogger(__name__)
 
 DEFAULT_PATH = "/dev/termination-log"
 _FILE_BYTES = 4096
-_OUTPUT_LINES, _OUTPUT_BYTES = 80, 2048
+#: How much of the log's end is used with the policy FallbackToLogsOnError.
+_OUTPUT_LINES = 80
+_OUTPUT_BYTES = 2048
 
 
 class TerminationMessages:

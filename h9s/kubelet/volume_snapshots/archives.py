@@ -25,8 +25,11 @@ from h9s.programs.runner import running
 
 #: ACLs are extended attributes too, and as such keep their numeric ids. Labels of SELinux belong to a node.
 _FAITHFUL = ("--numeric-owner", "--xattrs", "--xattrs-include=*", "--xattrs-exclude=security.selinux")
-#: Work stops before less than this is free, so that pods and an apiserver on the same disk can still write.
-_RESERVED_SHARE, _MOST_RESERVED_BYTES = 0.1, 2**30
+#: Work stops before less than this share of the disk is free, so that pods and an apiserver on the same disk
+#: can still write.
+_RESERVED_SHARE = 0.1
+#: On a large disk, this much is enough.
+_MOST_RESERVED_BYTES = 2**30
 _SPACE_CHECK_SECONDS = 0.02
 _PIECE_BYTES = 2**20
 _ESCAPE = re.compile(rb"\\([0-7]{3}|.)")
@@ -144,8 +147,9 @@ async def sha256(file: Path) -> str:
 
 
 async def _run(*command: str, beside: Path | None, pieces: AsyncIterator[bytes] | None = None) -> None:
-    """Run a program that writes `beside`, and reads `pieces`. Any complaint is a failure: tar only warns of
-    an attribute that it could not set. The program has ended when this returns or raises."""
+    """Run a program with `pieces` as its input. It is stopped if the disk of the path `beside` runs low. Any
+    message on stderr is a failure, because tar only warns of an attribute that it could not set. The program
+    has ended when this returns or raises."""
 
     def check_space() -> None:
         if beside is not None:

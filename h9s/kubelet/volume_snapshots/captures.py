@@ -1,7 +1,8 @@
 """Takes volumes at one instant, and freezes their pods as briefly as it can.
 
-A folder is copied while its pods run, so that only what has changed since is left for the freeze. A
-replicated volume gives a block snapshot. Staging copies are a cache: they go before any pod is evicted.
+A local volume is copied to a *staging copy* in passes. The first passes run while its pods do, so that the
+last pass, during the freeze, copies only what has changed since. A replicated volume gets a block snapshot
+instead. Staging copies are a cache: they are removed before any pod is evicted.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ _UNUSED_SECONDS = 8 * 24 * 3600
 _SWEEP_SECONDS = 10.0
 #: After a pass as short as this, another one would leave no less for the freeze.
 _SHORT_PASS_SECONDS = 1.0
-#: Copies stop this far above the thresholds of eviction.
+#: Staging copies leave this multiple of the eviction thresholds free.
 _HEADROOM = 1.25
 #: How long an eviction waits for a capture to end.
 _GIVE_WAY_SECONDS = 30.0
@@ -183,6 +184,8 @@ class Captures:
             yield Capture(folders, freeze.seconds)
 
     async def _copy_ahead(self, copiers: list[Copier]) -> None:
+        """Make a pass over each volume while its pods run. If the disk is full, drop unused copies and
+        retry."""
         for copier in copiers:
             copier.begin(staging.RUNNING)
             try:
@@ -214,10 +217,14 @@ class Captures:
 
     @asynccontextmanager
     async def _home(self, volume: str, *, keep: bool) -> AsyncIterator[Path]:
-        # No volume has such a name, so the sweep takes what a crash leaves.
+        """Lock and yield the directory of the volume's staging copy. `give_way` can end the block, which then
+        raises DiskFullError."""
+        # A copy that is not kept gets a name that no volume can have. So if a crash leaves it behind, the
+        # sweep takes it for the copy of a deleted volume, and removes it.
         name = volume if keep else f"{volume}~"
         async with self._locks.setdefault(name, asyncio.Lock()):
-            home, ended = await in_thread(self._store.staging_copy, name), asyncio.Event()
+            home = await in_thread(self._store.staging_copy, name)
+            ended = asyncio.Event()
             try:
                 async with time_limit(None) as limit:
                     self._in_use[limit] = ended

@@ -72,6 +72,7 @@ class ClaimUsers:
         #: There is one lock for each namespace: a pod with two claims must not be thawed for one while the
         #: other is read.
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        #: The ids of the containers that could not be thawed yet.
         self._leftovers: set[str] = set()
         self._has_leftovers = asyncio.Event()
 
@@ -126,7 +127,8 @@ class ClaimUsers:
         except TimeoutError:
             if not limit.expired():
                 raise
-        # A howbelet that has hung may see its work end before the limit, but the timer has thawed the pods.
+        # The clock is checked too. After a hang, the work may finish before the event loop notices the limit,
+        # although the timer has already thawed the pods.
         if seconds is not None and (limit.expired() or self._context.clock.monotonic() - began > seconds):
             raise FreezeLimitError(
                 f"the volumes were not taken within the {seconds:g}s that pods may be frozen"

@@ -1,4 +1,8 @@
-"""Brings together a ClaimRestore's job, which has the new volume, and the call that has the backup's keys."""
+"""Connects the two halves of restoring a claim from a backup.
+
+The job of the ClaimRestore knows the new volume's directory, and waits in `receive`. Only a call from a
+server has the keys of the backup. That call downloads the data into the directory with `deliver`.
+"""
 
 from __future__ import annotations
 

@@ -154,7 +154,8 @@ class Jobs:
         is_complete = snapshots.nodes_of(snapshot) == [self._node_name]
         taken = snapshots.advanced(snapshot, snapshots.READY if is_complete else snapshots.COPYING)
         taken.status.frozen_milliseconds, taken.status.files = round(frozen_seconds * 1000), files
-        taken.status.size_bytes, taken.status.sha256 = archive.stat().st_size, await archives.sha256(archive)
+        taken.status.size_bytes = archive.stat().st_size
+        taken.status.sha256 = await archives.sha256(archive)
         await in_thread(self._store.keep, archive, snapshot.metadata.uid)
         return taken
 
@@ -206,8 +207,8 @@ class Jobs:
             await in_thread(self._store.add_volume, content, restore.status.volume_name)
             return snapshots.advanced(restore)
         directory = await self._directory(await self._volume(restore, restore.status.volume_name))
-        # If the inodes are equal, an earlier howbelet has replaced the content, and pods may have written to
-        # it since.
+        # `status.inode` is that of the new content. If the directory has it, an earlier howbelet has replaced
+        # the content, and pods may have written to it since.
         if _inode(directory) != restore.status.inode:
             claim = restore.metadata.namespace, restore.spec.claim_name
             self._users.require_restartable(claim)
@@ -273,7 +274,8 @@ class Jobs:
             ) from None
 
     async def _stop(self, restore: ClaimRestore, work: Path) -> ClaimRestore:
-        """Stop the pods of a closed volume. They stay stopped, because they have seen that it is closed."""
+        """Stop the pods of a volume that the restore has closed with the annotation `CLOSED_BY`. This first
+        waits until the node's pods can see the annotation, which keeps them from starting again."""
         uid, name = restore.metadata.uid, restore.status.old_volume_name
         claim = restore.metadata.namespace, restore.spec.claim_name
         if snapshots.mode_of(restore) == snapshots.MOVE:
@@ -325,15 +327,13 @@ class Jobs:
         snapshot or restore."""
         volume = await self._client.get(volumes_pb2.PersistentVolume, name)
         owner = volume.spec.claim_ref
-        if (
-            (owner.namespace, owner.name) != (request.metadata.namespace, request.spec.claim_name)
-            or volume.metadata.HasField("deletion_timestamp")
-            or not (
-                storage.is_local_path(volume)
-                or replication.is_replicated(volume)
-                or host_folders.is_folder(volume)
-            )
-        ):
+        is_of_claim = (owner.namespace, owner.name) == (request.metadata.namespace, request.spec.claim_name)
+        is_supported = (
+            storage.is_local_path(volume)
+            or replication.is_replicated(volume)
+            or host_folders.is_folder(volume)
+        )
+        if not is_of_claim or volume.metadata.HasField("deletion_timestamp") or not is_supported:
             raise RefusedError(f"claim {request.spec.claim_name!r} does not have its volume any more")
         return volume
 

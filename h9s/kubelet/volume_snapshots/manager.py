@@ -21,8 +21,9 @@ from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 logger = logging.getLogger(__name__)
 
 _RETRY_SECONDS = 10.0
-#: A restored backup may change no snapshot. It must be noticed all the same, or the next deletion would count
-#: as one of its losses.
+#: How often the archives are compared with the snapshots without any event. A restore of the cluster may
+#: change no snapshot, but has to be noticed. Otherwise the next snapshot that is deleted would seem to be
+#: lost in the restore, and its archive would be kept.
 _RESYNC_SECONDS = 60.0
 
 
@@ -54,7 +55,7 @@ class VolumeSnapshotManager:
             for informer in informers:
                 informer.add_handler(lambda _old, _new: self._changed.set())
                 group.create_task(informer.run(), name=informer.cls.__name__)
-            # Before that, every archive would look like garbage.
+            # Until the objects are listed, every archive would look like garbage.
             for informer in informers:
                 await informer.synced.wait()
             group.create_task(self._collect_garbage(), name="garbage of snapshots")
@@ -100,14 +101,14 @@ class VolumeSnapshotManager:
     async def _remove_archives(self) -> None:
         """Remove the archives that have no object. If the object may have gone with a restored backup, the
         archive is only set aside."""
-        found, revision = self._store.archives(), self._snapshots.revision
-        if not (found or self._tasks):
+        orphans, revision = self._store.archives(), self._snapshots.revision
+        if not (orphans or self._tasks):
             return
         for snapshot in _current(self._snapshots):
             if self._node_name in snapshots.nodes_of(snapshot):
-                found.pop(snapshot.metadata.uid, None)
+                orphans.pop(snapshot.metadata.uid, None)
         noted = self._store.noted_revision()
-        for archive in found.values():
+        for archive in orphans.values():
             if noted is None or may_be_restored(earlier=noted, now=revision):
                 moved = await asyncio.to_thread(self._store.set_aside, archive)
                 logger.warning("the cluster does not know the snapshot in %s: it is kept", moved)
@@ -143,6 +144,7 @@ class VolumeSnapshotManager:
 
 
 def _current(informer: Informer[snapshots.S]) -> list[snapshots.S]:
+    """Return the informer's objects, except those that predate a restore of the cluster."""
     return [
         each for each in informer.items() if not snapshots.predates_cluster_restore(each, informer.revision)
     ]

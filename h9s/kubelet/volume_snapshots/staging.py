@@ -47,12 +47,15 @@ RUNNING, FROZEN = "running\n", "frozen\n"
 LONGEST_PATH_BYTES = 4095
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW
-_PIECE_BYTES, _LARGE_BYTES = 2**18, 2**24
+_PIECE_BYTES = 2**18
+_LARGE_BYTES = 2**24
 #: For how long a file must have been left alone; longer where timestamps have only whole seconds.
-_SETTLE_SECONDS, _COARSE_SETTLE_SECONDS = 1.0, 3.0
+_SETTLE_SECONDS = 1.0
+_COARSE_SETTLE_SECONDS = 3.0
 _NICENESS = 10
 #: From linux/fs.h.
-_FICLONE, _WRITE_AND_WAIT = 0x40049409, 7
+_FICLONE = 0x40049409
+_WRITE_AND_WAIT = 7
 #: What a pod causes by removing or replacing something that was just listed.
 _RACES = (errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ESTALE)
 #: Labels of SELinux belong to a node. The others are second names that XFS has for ACLs.
@@ -81,7 +84,8 @@ class Stager:
         """Prepare the pass. `is_frozen` says that nothing may change meanwhile, and that time is short."""
         self._source, self._home, self._reserve, self._clock = source, home, reserve, clock
         self._boot = Path("/proc/sys/kernel/random/boot_id").read_bytes()
-        self._mark, self._content = home / "boot", home / "content"
+        self._mark = home / "boot"
+        self._content = home / "content"
         if not (self._content.exists() and self._mark.exists() and self._mark.read_bytes() == self._boot):
             (home / "index").unlink(missing_ok=True)
         self._mark.unlink(missing_ok=True)
@@ -95,7 +99,10 @@ class Stager:
             self._device = os.fstat(one.fileno()).st_dev
             self._has_reflinks = _clone(one.fileno(), other.fileno())
             self._write_back = _no_write_back if is_frozen else _working_write_back(one.fileno())
-        self._began, self._is_frozen, self._root, self._unchecked_bytes = clock.wall(), is_frozen, -1, 0
+        self._began = clock.wall()
+        self._is_frozen = is_frozen
+        self._root = -1
+        self._unchecked_bytes = 0
 
     def require_room(self, archives: int) -> None:
         """Fail at once if a first copy, and so many archives of it, will not fit."""
@@ -121,6 +128,8 @@ class Stager:
         self._mark.write_bytes(self._boot)
 
     def _folder(self, source: int, copy: int, path: bytes) -> None:
+        """Bring the copy of one folder up to date. `source` and `copy` are descriptors of the two folders,
+        and `path` is their path below the root."""
         row = self._index.execute("SELECT stamps FROM folders WHERE path = ?", (path,)).fetchone()
         known: dict[str, _Stamp | None] = marshal.loads(row[0]) if row else dict.fromkeys(os.listdir(copy))
         stamps: dict[str, _Stamp | None] = dict.fromkeys(os.listdir(source))
@@ -148,8 +157,8 @@ class Stager:
 
     def _descend(self, source: int, copy: int, name: str, path: bytes) -> None:
         with _Opened(name, _DIRECTORY, source) as inner:
-            there = _look(copy, name)
-            if there is None or not stat.S_ISDIR(there.st_mode):
+            in_copy = _look(copy, name)
+            if in_copy is None or not stat.S_ISDIR(in_copy.st_mode):
                 self._remove(copy, name, path)
                 self._spend(0)
                 os.mkdir(name, 0o700, dir_fd=copy)
@@ -164,32 +173,37 @@ class Stager:
         if first is None or stat.S_ISSOCK(seen.st_mode):
             self._index.execute("REPLACE INTO links VALUES (?, ?)", (inode, _joined(path, name)))
             return False
-        there = _look(copy, name)
-        if there is None or there.st_ino != os.lstat(first[0], dir_fd=self._root).st_ino:
+        in_copy = _look(copy, name)
+        if in_copy is None or in_copy.st_ino != os.lstat(first[0], dir_fd=self._root).st_ino:
             self._remove(copy, name, path)
             os.link(first[0], name, src_dir_fd=self._root, dst_dir_fd=copy, follow_symlinks=False)
         return True
 
     def _entry(self, source: int, copy: int, name: str, path: bytes) -> _Stamp | None:
         """Copy anything but a folder. Return its stamp if that can be relied on."""
+        # This is called only to raise an error for a path that is too long.
         _joined(path, name)
         with _Opened(name, os.O_PATH | os.O_NOFOLLOW, source) as handle:
             seen, is_settled = self._settled(handle)
-            kind, there = stat.S_IFMT(seen.st_mode), _look(copy, name)
-            if there and not (kind == stat.S_IFREG == stat.S_IFMT(there.st_mode) and there.st_nlink == 1):
+            kind = stat.S_IFMT(seen.st_mode)
+            in_copy = _look(copy, name)
+            # Only a regular file without further links is updated in place. Anything else is made anew.
+            if in_copy and not (
+                kind == stat.S_IFREG == stat.S_IFMT(in_copy.st_mode) and in_copy.st_nlink == 1
+            ):
                 self._remove(copy, name, path)
-                there = None
-            if there is None:
+                in_copy = None
+            if in_copy is None:
                 self._spend(0)
             else:
-                _allow(_at(copy, name), there, stat.S_IRUSR | stat.S_IWUSR)
+                _allow(_at(copy, name), in_copy, stat.S_IRUSR | stat.S_IWUSR)
             if kind == stat.S_IFREG:
                 with (
                     _Opened(f"/proc/self/fd/{handle}", os.O_RDONLY) as file,
                     _Opened(name, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, copy) as target,
                 ):
                     is_settled = is_settled and self._write_back(file)
-                    self._data(file, target, seen.st_size, there.st_size if there else 0)
+                    self._data(file, target, seen.st_size, in_copy.st_size if in_copy else 0)
                     _copy_attributes(file, target, seen)
             elif kind not in (stat.S_IFSOCK, stat.S_IFDIR):
                 if kind == stat.S_IFLNK:
@@ -204,7 +218,8 @@ class Stager:
 
     def _settled(self, handle: int) -> tuple[os.stat_result, bool]:
         """Return the file's status, and whether it has been left alone for long enough."""
-        now, seen = self._clock.wall(), os.fstat(handle)
+        now = self._clock.wall()
+        seen = os.fstat(handle)
         if self._is_frozen or seen.st_dev != self._device:
             return seen, False
         needed = _SETTLE_SECONDS if seen.st_ctime_ns % 10**9 else _COARSE_SETTLE_SECONDS
@@ -217,8 +232,12 @@ class Stager:
         return seen, left <= 0
 
     def _data(self, file: int, target: int, size: int, old_size: int) -> None:
-        # A clone waits for the disk and sets the copy's times, so small files are rather compared.
-        if self._has_reflinks and (size > _PIECE_BYTES or not (old_size or self._is_frozen)):
+        """Give `target` the content of `file`, by a reflink or by writing the pieces that differ. Holes stay
+        holes."""
+        # A clone waits for the disk and sets the copy's times. So a small file is cloned only if there is
+        # nothing to compare it with, and the pods are not frozen.
+        prefers_clone = size > _PIECE_BYTES or (not old_size and not self._is_frozen)
+        if self._has_reflinks and prefers_clone:
             if old_size:
                 old_size = 0
                 os.ftruncate(target, 0)
@@ -228,6 +247,7 @@ class Stager:
         while position < size:
             # This also waits for a buffered write that is under way.
             start = _seek(file, position, os.SEEK_DATA, size)
+            # If the copy has data where the file has a hole, the rest of the copy is written anew.
             if start > position and _seek(target, position, os.SEEK_DATA, size) < start:
                 old_size = position
                 os.ftruncate(target, position)
@@ -323,6 +343,7 @@ def _look(folder: int, name: str) -> os.stat_result | None:
 
 
 def _allow(copy: int | str, there: os.stat_result, rights: int) -> None:
+    """Give the owner these rights to an entry of the copy if it lacks them. Root needs none."""
     if there.st_mode & rights != rights and os.geteuid():
         os.chmod(copy, rights)
 
@@ -396,22 +417,23 @@ def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -
     """Copy the owner, mode, extended attributes and times, as far as they differ. The owner comes first,
     because a new one clears capabilities and setuid bits."""
     is_open = isinstance(copy, int)
-    there = os.stat(copy, follow_symlinks=is_open)
-    has_other_owner = (there.st_uid, there.st_gid) != (seen.st_uid, seen.st_gid)
+    of_copy = os.stat(copy, follow_symlinks=is_open)
+    has_other_owner = (of_copy.st_uid, of_copy.st_gid) != (seen.st_uid, seen.st_gid)
     if has_other_owner:
         os.chown(copy, seen.st_uid, seen.st_gid, follow_symlinks=is_open)
-    wanted, found = _extended_attributes(source), _extended_attributes(copy, is_open=is_open)
+    wanted = _extended_attributes(source)
+    found = _extended_attributes(copy, is_open=is_open)
     if wanted != found:
         for name in found.keys() - wanted.keys():
             os.removexattr(copy, name, follow_symlinks=is_open)
         # An ACL is set last, since it may take away the right to write the others.
         for name, value in sorted(wanted.items() - found.items(), reverse=True):
             os.setxattr(copy, name, value, follow_symlinks=is_open)
-    if (has_other_owner or wanted != found or there.st_mode != seen.st_mode) and not stat.S_ISLNK(
-        seen.st_mode
-    ):
+    # A new owner or ACL may have changed the mode. A symbolic link has no mode of its own.
+    may_have_other_mode = has_other_owner or wanted != found or of_copy.st_mode != seen.st_mode
+    if may_have_other_mode and not stat.S_ISLNK(seen.st_mode):
         os.chmod(copy, stat.S_IMODE(seen.st_mode))
-    if there.st_mtime_ns != seen.st_mtime_ns:
+    if of_copy.st_mtime_ns != seen.st_mtime_ns:
         os.utime(copy, ns=(seen.st_atime_ns, seen.st_mtime_ns), follow_symlinks=is_open)
 
 
@@ -422,8 +444,8 @@ def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
         result = errno.EIO, "the copy has failed: see the howbelet's log"
         try:
             # This lowers the priority of this thread alone, also for the disk. Only root could raise it
-            # again. It stays if somebody waits for an archive, which on a busy machine would take many times
-            # as long.
+            # again. The priority is not lowered during a freeze, or if somebody waits for an archive, because
+            # on a busy machine the pass would take many times as long.
             os.nice(0 if is_frozen or archives else _NICENESS)
             stager = Stager(source, home, reserve, SystemClock(), is_frozen=is_frozen)
             stager.require_room(archives)

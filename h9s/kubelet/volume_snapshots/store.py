@@ -24,7 +24,8 @@ from h9s.files.durable import ORDINARY, replacing, sync_paths
 from h9s.kubelet.kernel.remove_tree import remove_tree
 
 #: From linux/fcntl.h and linux/fs.h.
-_AT_FDCWD, _RENAME_EXCHANGE = -100, 2
+_AT_FDCWD = -100
+_RENAME_EXCHANGE = 2
 
 
 class VolumeSnapshotStore:

@@ -16,8 +16,11 @@ import subprocess
 import sys
 import time
 
-#: It thaws several times, since a pause may still be on its way, and waits for an engine that is away.
-_SUCCESSES, _ATTEMPTS, _ROUND_SECONDS = 10, 600, 1.0
+#: The timer thaws this many times, because a request to pause may still be on its way.
+_SUCCESSES = 10
+#: It tries this many times in all, because the engine may be unavailable for a while.
+_ATTEMPTS = 600
+_ROUND_SECONDS = 1.0
 
 
 def main(seconds: float | None, notes: list[str], command: list[str]) -> None:

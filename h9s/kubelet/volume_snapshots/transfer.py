@@ -76,6 +76,8 @@ class SnapshotsServer(snapshots_pb2_grpc.SnapshotsServicer):
             await abort(context, error)
 
     async def _receivers(self, snapshot: ClaimSnapshot) -> set[str]:
+        """Return the nodes that may fetch the archive: those that now copy the snapshot, or restore from
+        it."""
         restores = (await self._client.list(ClaimRestore, snapshot.metadata.namespace)).items
         found = {
             snapshots.acting_node(restore)

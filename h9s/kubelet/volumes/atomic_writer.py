@@ -63,20 +63,19 @@ def _next_name(current: Path | None) -> str:
 
 
 def _holds(directory: Path, wanted: Payload, group: int | None) -> bool:
-    there = {str(path.relative_to(directory)): path for path in directory.rglob("*") if not path.is_dir()}
-    return there.keys() == wanted.keys() and all(
-        _is(there[name], file, group) for name, file in wanted.items()
+    existing = {str(path.relative_to(directory)): path for path in directory.rglob("*") if not path.is_dir()}
+    return existing.keys() == wanted.keys() and all(
+        _matches(existing[name], file, group) for name, file in wanted.items()
     )
 
 
-def _is(path: Path, file: File, group: int | None) -> bool:
+def _matches(path: Path, file: File, group: int | None) -> bool:
+    """Return whether the file at `path` has the wanted mode, owner, group and content."""
     stat = path.stat()
-    return (
-        stat.st_mode & 0o7777 == file.mode
-        and stat.st_uid == (os.geteuid() if file.user is None else file.user)
-        and (group is None or stat.st_gid == group)
-        and path.read_bytes() == file.content
-    )
+    has_mode = stat.st_mode & 0o7777 == file.mode
+    has_owner = stat.st_uid == (os.geteuid() if file.user is None else file.user)
+    has_group = group is None or stat.st_gid == group
+    return has_mode and has_owner and has_group and path.read_bytes() == file.content
 
 
 def _write(directory: Path, name: str, file: File, group: int | None) -> None:
@@ -91,6 +90,7 @@ def _write(directory: Path, name: str, file: File, group: int | None) -> None:
 
 
 def _own_directory(directory: Path, group: int | None) -> None:
+    """Set the directory's mode. With a group, the directory belongs to it and gets the setgid bit."""
     if group is not None:
         os.chown(directory, -1, group)
     directory.chmod(_DIRECTORY_MODE if group is None else _DIRECTORY_MODE | 0o2050)

@@ -73,38 +73,43 @@ async def claimed_path(
     if claim.status.phase != "Bound" or not claim.spec.volume_name:
         unbound = VolumeError(f"persistentvolumeclaim {name!r} is not bound yet")
         raise Details(Fault.NOT_BOUND, "PersistentVolumeClaim", name).on(unbound)
-    found = await _read(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
-    if found.spec.claim_ref.uid != claim.metadata.uid:
-        raise VolumeError(f"persistentvolume {found.metadata.name!r} is bound to another claim than {name!r}")
-    if snapshots.CLOSED_BY in found.metadata.annotations:
+    bound_volume = await _read(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
+    if bound_volume.spec.claim_ref.uid != claim.metadata.uid:
+        raise VolumeError(
+            f"persistentvolume {bound_volume.metadata.name!r} is bound to another claim than {name!r}"
+        )
+    if snapshots.CLOSED_BY in bound_volume.metadata.annotations:
         closed = VolumeError(f"persistentvolumeclaim {name!r} is getting a new volume")
         raise Details(Fault.GETTING_VOLUME, "PersistentVolumeClaim", name).on(closed)
-    if replicated is not None and replication.is_replicated(found):
-        folder = await replicated.acquire(found.metadata.name, pod.metadata.uid)
+    if replicated is not None and replication.is_replicated(bound_volume):
+        folder = await replicated.acquire(bound_volume.metadata.name, pod.metadata.uid)
         return ClaimedPath(str(folder), may_change_owner=True, is_provisioned=True)
-    node = found.metadata.labels.get(storage.HOSTNAME_LABEL)
-    if storage.is_moved_to(claim, found) and node != pod.spec.node_name:
+    node = bound_volume.metadata.labels.get(storage.HOSTNAME_LABEL)
+    if storage.is_moved_to(claim, bound_volume) and node != pod.spec.node_name:
         raise VolumeError(f"persistentvolumeclaim {name!r} was moved to node {node!r}")
-    if found.spec.volume_mode == "Block":
-        raise VolumeError(f"persistentvolume {found.metadata.name!r} is a block device, which is not mounted")
-    if found.spec.HasField("nfs"):
-        read_only = found.spec.nfs.read_only or volume.persistent_volume_claim.read_only
-        export = Export(nfs_export(found.spec.nfs), read_only, tuple(found.spec.mount_options))
+    if bound_volume.spec.volume_mode == "Block":
+        raise VolumeError(
+            f"persistentvolume {bound_volume.metadata.name!r} is a block device, which is not mounted"
+        )
+    if bound_volume.spec.HasField("nfs"):
+        read_only = bound_volume.spec.nfs.read_only or volume.persistent_volume_claim.read_only
+        export = Export(nfs_export(bound_volume.spec.nfs), read_only, tuple(bound_volume.spec.mount_options))
         return ClaimedPath("", may_change_owner=False, export=export)
-    if host_folders.is_folder(found):
-        # Only a hostPath may write there, because admission judges that and not a claim.
-        return ClaimedPath(found.spec.host_path.path, may_change_owner=False, read_only=True)
-    return await asyncio.to_thread(_path_of, found)
+    if host_folders.is_folder(bound_volume):
+        # A host folder is read-only through its claim. Only a hostPath volume may write there, because
+        # admission decides on that access by the pod's hostPath volumes.
+        return ClaimedPath(bound_volume.spec.host_path.path, may_change_owner=False, read_only=True)
+    return await asyncio.to_thread(_path_of, bound_volume)
 
 
 async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None:
     """Raise VolumeError if a host folder of the pod is being moved into a volume, or has been. What the pod
     wrote there would be lost."""
-    for claim, found in await _ties(objects, pod):
+    for claim, volume in await _ties(objects, pod):
         if (
             host_folders.is_adopted(claim)
-            or found is None
-            or snapshots.CLOSED_BY in found.metadata.annotations
+            or volume is None
+            or snapshots.CLOSED_BY in volume.metadata.annotations
         ):
             raise VolumeError(f"a volume is taking the place of {host_folders.folder_of(claim)}")
 
@@ -115,10 +120,10 @@ async def lost_folders(objects: ObjectReader, pod: core_pb2.Pod) -> list[str]:
     has_run = any(each.container_id for each in pod.status.container_statuses)
     created = pod.metadata.creation_timestamp.ToSeconds()
     paths = []
-    for claim, found in await _ties(objects, pod):
-        if found is None or not host_folders.is_folder(found):
+    for claim, volume in await _ties(objects, pod):
+        if volume is None or not host_folders.is_folder(volume):
             continue
-        if has_run or found.metadata.creation_timestamp.ToSeconds() < created:
+        if has_run or volume.metadata.creation_timestamp.ToSeconds() < created:
             paths.append(host_folders.folder_of(claim))
     return [path for path in paths if not await asyncio.to_thread(os.path.exists, path)]
 

@@ -1,7 +1,7 @@
 """Measures the emptyDir volumes of pods, and sizes those in memory.
 
-No kill frees a tmpfs, and the kernel would kill other pods for it. So each is no larger than the memory that
-is left: a pod that fills it gets ENOSPC, and is evicted.
+Killing processes does not free the memory of a tmpfs, so the kernel would go on to kill other pods. Each
+tmpfs is therefore no larger than the memory that is left: a pod that fills it gets ENOSPC, and is evicted.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class EmptyDirs:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        #: By how many bytes a tmpfs may grow; None: not known.
+        #: By how many bytes a tmpfs may grow, or None until the machine's memory is measured.
         self.room: int | None = None
 
     def tmpfs_size(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, *, used: int = 0) -> int:
@@ -34,6 +34,8 @@ class EmptyDirs:
         limits = [
             each.resources.limits.get("memory") for each in (*pod.spec.init_containers, *pod.spec.containers)
         ]
+        # The smallest of these counts, where 0 means no limit: the volume's own limit, the sum of the
+        # containers' limits, the pod's limit, and what the machine has left.
         sizes = (
             quantity.byte_count(volume.empty_dir.size_limit or "0"),
             sum(quantity.byte_count(limit or "0") for limit in limits) if all(limits) else 0,

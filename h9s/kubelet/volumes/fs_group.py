@@ -12,8 +12,10 @@ import stat
 from pathlib import Path
 
 _SET_GID = stat.S_ISGID
-#: The group may do with files what it needs to write them, and enter directories.
-_FILE_BITS, _DIRECTORY_BITS = 0o660, 0o770 | _SET_GID
+#: The owner and the group may read and write files.
+_FILE_BITS = 0o660
+#: They may also enter directories, and new files there inherit the group.
+_DIRECTORY_BITS = 0o770 | _SET_GID
 
 
 def set_group_ownership(volume: Path, group: int, *, policy: str = "Always") -> None:

@@ -35,7 +35,7 @@ logger = logging.getLogger(__name__)
 _HELPER = (sys.executable, "-P", "-m", "h9s.kubelet.volumes.nfs_helper")
 #: What mount.nfs and mount say if the kernel does not know the file system.
 _NO_FILE_SYSTEM = re.compile(r"No such device|unknown filesystem type")
-#: For how long the answer of a server says that a container can be created.
+#: How long the result of a slow attempt is kept for its container. After that, the server is checked again.
 _FRESH_SECONDS = 10.0
 
 
@@ -146,9 +146,9 @@ class NfsMounts:
     async def prepare(
         self, uid: str, container: str, exports: Mapping[str, Export], uses: tuple[Use, ...]
     ) -> dict[int, Source]:
-        """Mount the pod's `exports`, by volume, and check that the servers of this container answer: a
-        runtime would hang too. Return the source of each use, by its number. Raises VolumeError, also if the
-        work still goes on."""
+        """Mount the pod's `exports`, by volume, and check that the servers of this container answer, because
+        the runtime would hang on one that does not. Return the source of each use, by its number. Raises
+        VolumeError, also if the work still goes on."""
         key = uid, container, uses
         attempt = self._attempts.get(key)
         if attempt is None:
@@ -188,6 +188,8 @@ class NfsMounts:
     def _announce(
         self, key: tuple[str, str, tuple[Use, ...]], attempt: asyncio.Task[dict[int, Source]]
     ) -> None:
+        """Wake the pod whose slow attempt has ended, and drop the result if it is not fetched soon."""
+
         def expire() -> None:
             if self._attempts.get(key) is attempt:
                 del self._attempts[key]
@@ -217,7 +219,8 @@ class NfsMounts:
         if target in linux_mounts.mounts_below(target.parent):
             return
         target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        # mkdir(exist_ok=True) would look at it, and a mount of an earlier howbelet may just have succeeded.
+        # The parent is listed because mkdir(exist_ok=True) would stat the target. That could hang if a mount
+        # of an earlier howbelet has just succeeded.
         if target.name not in os.listdir(target.parent):
             os.mkdir(target)
         if export.smb_login:
@@ -228,7 +231,7 @@ class NfsMounts:
         else:
             await self._mount_nfs(export, target)
         if target not in linux_mounts.mounts_below(target.parent):
-            # The pod would write to this node's disk.
+            # Without the mount, the pod would write to this node's disk.
             raise VolumeError("mount reported success, but nothing is mounted")
 
     async def _mount_nfs(self, export: Export, target: Path) -> None:

@@ -21,7 +21,7 @@ from h9s.kubelet.volumes import smb_mount
 def check(volume: Path, sub_path: str, target: Path) -> bool:
     """Ask the volume's server, bind-mount the subPath if there is one, and return whether the container gets
     a directory. Raises OSError and ContainerConfigError."""
-    # The kernel answers stat(2) from its cache, but never this.
+    # The kernel answers stat(2) from its cache, but statvfs(2) always asks the server.
     os.statvfs(volume)
     if not sub_path:
         return True

@@ -13,7 +13,8 @@ from h9s.kubelet.containers.environment import Referenced, TokenSpec
 from h9s.kubelet.containers.resource_fields import Allocatable, resource_value
 from h9s.kubelet.containers.run_options import VolumeError, missing_reference
 
-_DEFAULT_MODE, _PRIVATE_MODE = 0o644, 0o600
+_DEFAULT_MODE = 0o644
+_PRIVATE_MODE = 0o600
 
 
 @dataclass(frozen=True)

@@ -53,7 +53,9 @@ class Request(NamedTuple):
 
 def request_for(source: str, options: Iterable[str]) -> Request:
     """Sort out the options of a share. Of two that contradict each other, the later counts."""
-    server, flags, rest = source.split("/")[2].strip("[]"), 0, []
+    server = source.split("/")[2].strip("[]")
+    flags = 0
+    rest = []
     for option in options:
         if names := next((each for each in _FLAGS if option in each), None):
             if option == names[0]:

@@ -58,11 +58,12 @@ def with_image_volumes(
 
 
 def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]]:
-    """Yield the containers that lend this one their unnamed volumes. Each comes as the pod's volume, the
-    lender's name, and whether the mount is read-only."""
+    """Yield the containers that lend this one their unnamed volumes, by Compose's `volumes_from`. Each comes
+    as the pod's volume, the lender's name, and whether the mount is read-only."""
     text = stack_labels.container_annotation(pod.metadata.annotations, stack_volumes.VOLUMES_FROM, container)
     for line in text.splitlines():
         claim, _, other = line.removesuffix(":ro").partition("/")
+        # The name becomes part of a path, so a line with any other character than a name has is ignored.
         if (volume := stack_volumes.volume_of_claim(pod.spec, claim)) and other.replace("-", "").isalnum():
             yield volume, other, line.endswith(":ro")
 

@@ -23,8 +23,10 @@ from h9s.kubelet.containers.environment import TokenSpec
 
 logger = logging.getLogger(__name__)
 
-#: As in Kubernetes, a token is renewed after this part of its life, and after a day at the latest.
-_RENEWED_AFTER, _MAX_AGE_SECONDS = 0.8, 24 * 3600.0
+#: As in Kubernetes, a token is renewed after this part of its life.
+_RENEWED_AFTER = 0.8
+#: A token is renewed at this age at the latest.
+_MAX_AGE_SECONDS = 24 * 3600.0
 _CHECK_SECONDS = 2.0
 #: How long a request may take: longer than an election.
 _TIMEOUT_SECONDS = 10.0
@@ -35,8 +37,8 @@ class TokenReader(Protocol):
     """Gives the volumes of pods what they need to reach the API."""
 
     def root_ca(self, uid: str) -> config_pb2.ConfigMap:
-        """Return what the ConfigMap kube-root-ca.crt has, without reading it. Until `release`, a change of it
-        counts as one of this pod's tokens."""
+        """Return what the ConfigMap kube-root-ca.crt has, without reading it. Until `release`, the pod is
+        told of a change of the CA in the same way as of a new token."""
         ...
 
     async def get(self, pod: core_pb2.Pod, spec: TokenSpec, *, stored: Callable[[], bytes]) -> bytes:

@@ -85,7 +85,8 @@ class VolumeManager:
         self.nfs = nfs or NfsMounts(folder / linux_mounts.NFS_FOLDER)
         #: Only one thread at a time may mount or unmount the tmpfs for Secrets.
         self._memory_lock = threading.Lock()
-        #: (uid, volume) of claims whose fsGroup has been applied: a large volume takes long.
+        #: (uid, volume) of claims whose fsGroup has been applied. It is applied only once, because that takes
+        #: long on a large volume.
         self._given: set[tuple[str, str]] = set()
         #: What `refresh` need not write again, by uid and volume. Every change of a pod causes a refresh.
         self._written: dict[str, dict[str, payload.Payload]] = {}
@@ -229,6 +230,7 @@ class VolumeManager:
     async def _show(
         self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, files: payload.Payload
     ) -> VolumePath:
+        """Write the files of a volume that shows API objects, and remember them for `refresh`."""
         written = self._written.setdefault(pod.metadata.uid, {})
         written.pop(volume.name, None)
         path = await asyncio.to_thread(self._make, pod, volume, files)
@@ -242,7 +244,8 @@ class VolumeManager:
                 return VolumePath(Path(volume.host_path.path))
             if payload.shows_objects(volume):
                 path = self._payload_path(pod.metadata.uid, volume)
-                # Without root, an fsGroup fails only the pods that have asked for a volume.
+                # Without root, setting the fsGroup may fail. It is skipped for the token volume that
+                # admission adds, so that only pods which have asked for a volume fail for that.
                 has_group = self.may_mount or not token_volume.is_automatic(volume)
                 write_payload(path, files, group=_fs_group(pod) if has_group else None)
                 return VolumePath(path, read_only=True, is_ours=True, is_of_pod=True)
@@ -257,6 +260,7 @@ class VolumeManager:
     def _payload_path(self, uid: str, volume: volumes_pb2.Volume) -> Path:
         if not (self.may_mount and payload.holds_secrets(volume)):
             return self._path(uid, volume.name)
+        # This creates the pod's folder on disk, by which `has_volumes` knows the pod.
         self._path(uid, volume.name)
         with self._memory_lock:
             if not os.path.ismount(self._memory):
@@ -319,7 +323,7 @@ class VolumeManager:
         env: Mapping[str, str],
         nfs_sources: Mapping[int, Source],
     ) -> tuple[Mount, ...]:
-        found = []
+        mounts = []
         for number, wanted in enumerate(container.volume_mounts):
             place = volume_paths.get(wanted.name)
             if place is None:
@@ -336,7 +340,7 @@ class VolumeManager:
                     raise ContainerConfigError(
                         f"subPath {sub_path!r} of volume {wanted.name!r}: {error}"
                     ) from error
-            found.append(
+            mounts.append(
                 Mount(
                     str(source),
                     os.path.join("/", wanted.mount_path),
@@ -346,16 +350,17 @@ class VolumeManager:
                     is_ours=place.is_of_pod or place.is_provisioned,
                 )
             )
-        for wanted, mount in zip(container.volume_mounts, found, strict=True):
+        for wanted, mount in zip(container.volume_mounts, mounts, strict=True):
             if mount.read_only and volume_paths[wanted.name].is_of_pod:
-                _make_mount_points(mount, found, container)
+                _make_mount_points(mount, mounts, container)
         names = [wanted.name for wanted in container.volume_mounts]
         if token_volume.NAME in names:
-            own = [mount for name, mount in zip(names, found, strict=True) if volume_paths[name].is_of_pod]
+            own = [mount for name, mount in zip(names, mounts, strict=True) if volume_paths[name].is_of_pod]
             index = names.index(token_volume.NAME)
-            if not sub_paths.prepare_token_mount(found[index], found, own=own):
-                del found[index]
-        return tuple(found)
+            # A token that cannot be mounted is left out, and the caller warns of that.
+            if not sub_paths.prepare_token_mount(mounts[index], mounts, own=own):
+                del mounts[index]
+        return tuple(mounts)
 
     def _sub_path(self, place: VolumePath, sub_path: str, pinned: Path) -> Path:
         unpin(pinned)
@@ -380,7 +385,8 @@ class VolumeManager:
             linux_mounts.unmount(target)
 
     def _remove(self, uid: str) -> bool:
-        own, secret = self._folder / uid, self._memory / uid
+        own = self._folder / uid
+        secret = self._memory / uid
         try:
             if own.exists():
                 self._unmount(uid)
