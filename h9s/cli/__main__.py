@@ -7,8 +7,8 @@ import gc
 
 def main() -> None:
     """Run the process's command line and exit."""
-    # Most commands end before there is garbage worth collecting. Looking for it while modules load, and again
-    # when the interpreter exits, takes a fifth of their time.
+    # Most commands end before there is garbage worth collecting, and the garbage collector would take a fifth
+    # of their time. The high threshold keeps it idle while modules load, and `freeze` keeps it idle at exit.
     gc.set_threshold(100_000)
     from h9s.cli.root import howbectl
 

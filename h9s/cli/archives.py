@@ -1,6 +1,9 @@
-"""Copies files to and from containers as tar archives, which are made and read in Python on this side.
+"""Copies files to and from containers as tar archives.
 
-The archive of a container is not trusted: nothing is written outside the destination.
+A command in the container packs or unpacks the archive, which travels over an exec call. On this side, a
+thread runs Python's `tarfile`. A *feed* is a function that writes the command's standard input to the call.
+
+An archive from a container is not trusted: nothing is written outside the destination.
 """
 
 from __future__ import annotations
@@ -36,7 +39,7 @@ T = TypeVar("T")
 _CHUNKS_AHEAD = 16
 _READ_BYTES = 64 * 1024
 _WRITE_BYTES = 256 * 1024
-#: The mode of copied files: not writable by others, no special bits.
+#: The permission bits that a copied file may keep. Only its owner may write it, and it has no special bits.
 _DEFAULT_MODE = 0o755
 #: The user who copies a file can always read and replace it.
 _OWNER_MODE = 0o600
@@ -69,12 +72,12 @@ class RemoteContainer:
         if (await self._run("test", "-d", destination))[0] == 0:
             destination = posixpath.join(destination, source.name if own_name in ("", "..") else own_name)
         folder, name = posixpath.split(destination)
-        plain = () if preserve else ("--no-same-permissions", "--no-same-owner")
+        tar_options = () if preserve else ("--no-same-permissions", "--no-same-owner")
 
         def pack(archive: tarfile.TarFile) -> None:
             archive.add(source, arcname=name)
 
-        await self.send(("tar", "-xmf", "-", *plain, "-C", folder or "."), packing(pack))
+        await self.send(("tar", "-xmf", "-", *tar_options, "-C", folder or "."), packing(pack))
 
     async def send(
         self, command: Sequence[str], feed: Feed, take: Callable[[bytes], Awaitable[None]] | None = None
@@ -122,10 +125,10 @@ class RemoteContainer:
                 asyncio.to_thread(_unpack, _CallReader(chunks, loop, count), extract)
             )
             await _wait_for_both(unpacking, ending)
-            code, complaint = await ending
+            code, stderr = await ending
         finally:
             call.cancel()
-        _raise_on_failure(code, complaint)
+        _raise_on_failure(code, stderr)
 
     async def output(self, command: Sequence[str], take: Callable[[bytes], Awaitable[None]]) -> None:
         """Run a command, and pass its output to `take`. Raises CommandError."""
@@ -161,41 +164,45 @@ def _normalize_path(text: str) -> str:
     return f"./{path}" if path.startswith("-") else path
 
 
-async def _wait_for_both(ours: asyncio.Task[None], far: asyncio.Task[tuple[int, str]]) -> None:
-    """Wait for our side and the container's. Raises CommandError if ours fails. If both fail, the
-    container's error says more."""
+async def _wait_for_both(local: asyncio.Task[None], remote: asyncio.Task[tuple[int, str]]) -> None:
+    """Wait for the local task and for the command in the container. Raises CommandError if the local task
+    fails.
+
+    A broken archive or connection is not reported if the command has failed too. The caller then reports the
+    command's error, which says more.
+    """
     try:
-        await asyncio.wait([ours, far], return_when=asyncio.FIRST_EXCEPTION)
-        failure = ours.exception() if ours.done() else None
+        await asyncio.wait([local, remote], return_when=asyncio.FIRST_EXCEPTION)
+        failure = local.exception() if local.done() else None
         if isinstance(failure, OSError | CommandError):
             raise CommandError(f"cannot copy: {failure}")
-        # An error of the archive or the connection is a result of what the container did. Other errors are
-        # not.
+        # A broken archive or connection may only be a consequence of a failed command, so wait for that
+        # command. All other errors are raised at once.
         if failure is not None and not isinstance(failure, tarfile.TarError | H9sError):
             raise failure
-        await asyncio.wait([far])
-        if far.exception() is None and far.result()[0] == 0:
+        await asyncio.wait([remote])
+        if remote.exception() is None and remote.result()[0] == 0:
             try:
-                await ours
+                await local
             except tarfile.TarError as error:
                 raise CommandError(
                     f"cannot copy: the container did not send a valid archive: {error}"
                 ) from error
     finally:
-        await cancel_and_wait(ours, far)
+        await cancel_and_wait(local, remote)
 
 
 async def _wait_for_exit(call: Call, take: Callable[[bytes], Awaitable[None]]) -> tuple[int, str]:
     """Return the exit code and the stderr of a command; pass its output to `take`."""
-    complaint = b""
+    stderr = b""
     while (response := await call.read()) is not None:
         match response.WhichOneof("message"):
             case "stdout":
                 await take(response.stdout)
             case "stderr":
-                complaint += response.stderr
+                stderr += response.stderr
             case "exit_code":
-                return response.exit_code, complaint.decode(errors="replace").strip()
+                return response.exit_code, stderr.decode(errors="replace").strip()
     raise CommandError("the connection to the container was lost")
 
 
@@ -203,9 +210,9 @@ async def _discard(_: bytes) -> None:
     pass
 
 
-def _raise_on_failure(code: int, complaint: str) -> None:
+def _raise_on_failure(code: int, stderr: str) -> None:
     if code:
-        text = complaint or f"tar exited with code {code}"
+        text = stderr or f"tar exited with code {code}"
         if code in _COMMAND_NOT_FOUND:
             raise NoProgramError(f"{text}; tar must be installed in the container")
         raise CommandError(text)
@@ -260,7 +267,8 @@ class _CallReader(io.RawIOBase):
             self._count(len(chunk))
             self._rest += chunk
             self._has_ended = not chunk
-        piece, self._rest = self._rest[:size], self._rest[size:]
+        piece = self._rest[:size]
+        self._rest = self._rest[size:]
         return piece
 
     def read_to_the_end(self) -> None:

@@ -25,10 +25,12 @@ from h9s.api.cluster.gateways import ApiEndpoint
 UNREACHABLE = "unreachable"
 _REPLICA_HEADER = ["REPLICA", "ROLE", "ADDRESS", "TERM", "COMMIT", "APPLIED", "REVISION", "LAG", "VERSION"]
 _NO_VALUE = "-"
+#: The components that elect a leader, each with the consequence of having none.
 _ELECTED = {
     "howbe-scheduler": "no scheduler is active: new pods stay Pending",
     "howbe-controller-manager": "no controller manager is active: nothing is rolled out, scaled or replaced",
 }
+#: The components of a node, each with the node condition in which it reports.
 _NODE_CONDITIONS = {
     "howbelet": READY,
     "howbe-proxy": SERVICE_PROXY_READY,
@@ -87,19 +89,20 @@ class ClusterView:
         kept: dict[str, cluster_pb2.ClusterStatusResponse | None] = {}
         stale_addresses: list[str] = []
         answering: set[str] = set()
-        own = {replica.api_address for answer in self._answered() for replica in answer.replicas}
-        for address, answer in sorted(self.answers.items(), key=lambda each: each[0] not in own):
+        member_addresses = {replica.api_address for answer in self._answered() for replica in answer.replicas}
+        # If a replica answers at several addresses, keep the one in the list of members, which sorts first.
+        for address, answer in sorted(self.answers.items(), key=lambda each: each[0] not in member_addresses):
             if answer is not None and answer.replica_id not in answering:
                 answering.add(answer.replica_id)
                 kept[address] = answer
         members = self.members
-        all_answer = answering.issuperset(members.values())
+        all_answer = bool(answering) and answering.issuperset(members.values())
         for address, answer in self.answers.items():
             if answer is not None:
                 continue
-            # An address that no replica knows may belong to a replica that does not answer.
-            is_old = members[address] in answering if address in members else bool(answering) and all_answer
-            if is_old:
+            # An unknown address may belong to a silent replica, unless all replicas have answered.
+            is_stale = members[address] in answering if address in members else all_answer
+            if is_stale:
                 stale_addresses.append(address)
             else:
                 kept[address] = None
@@ -132,6 +135,7 @@ class ClusterView:
     def rows(self) -> list[list[str]]:
         """Return the table of replicas, header first, sorted by replica id."""
         members = self.members
+        # "~" sorts after the ids, so addresses of unknown replicas come last.
         ordered = sorted(self.answers.items(), key=lambda item: (members.get(item[0], "~"), item[0]))
         return [
             _REPLICA_HEADER,
@@ -195,11 +199,11 @@ def components_of(
 ) -> list[Component]:
     """Return all components: those that elect a leader first, then gateways, then those of each node. `now`
     is in seconds since 1970."""
-    found = [component for name in _ELECTED for component in _elected_components(name, leases, now)]
-    found += map(_gateway_component, gateways)
+    components = [component for name in _ELECTED for component in _elected_components(name, leases, now)]
+    components += map(_gateway_component, gateways)
     for node in sorted(nodes, key=lambda node: node.metadata.name):
-        found += _node_components(node)
-    return found
+        components += _node_components(node)
+    return components
 
 
 def _elected_components(
@@ -209,16 +213,16 @@ def _elected_components(
     elections = [lease for lease in leases if lease.metadata.name == name]
     holder = elections[0].spec.holder_identity if elections else ""
     leads = bool(holder) and is_renewed(elections[0], now)
-    running: Mapping[str, bool] = {
+    is_alive: Mapping[str, bool] = {
         lease.spec.holder_identity: is_renewed(lease, now)
         for lease in leases
         if lease.metadata.labels.get(COMPONENT_LABEL) == name
     }
-    for identity in sorted({*running, *([holder] if holder else [])}):
+    for identity in sorted({*is_alive, *([holder] if holder else [])}):
         if identity == holder:
             yield Component(name, identity, "leader" if leads else "silent")
         else:
-            yield Component(name, identity, "standby" if running[identity] else "silent")
+            yield Component(name, identity, "standby" if is_alive[identity] else "silent")
     if elections and not leads:
         yield Component(name, "-", "missing", _ELECTED[name])
 
@@ -237,22 +241,22 @@ def _node_components(node: core_pb2.Node) -> Iterator[Component]:
     machine = node.metadata.name
     howbelet_is_ready = conditions.is_true(node.status.conditions, READY)
     for name, type_ in _NODE_CONDITIONS.items():
-        known = conditions.get(node.status.conditions, type_)
-        if known is None:
+        condition = conditions.get(node.status.conditions, type_)
+        if condition is None:
             # Not every machine runs an ingress controller, but services and DNS names do not work without a
             # proxy.
             if name != "howbe-ingress":
                 yield Component(name, machine, "missing", "it has never reported")
-        elif known.reason == HOWBELET_RESTARTING:
-            yield Component(name, machine, "silent", known.message)
-        elif known.status == "True" and (howbelet_is_ready or name == "howbelet"):
+        elif condition.reason == HOWBELET_RESTARTING:
+            yield Component(name, machine, "silent", condition.message)
+        elif condition.status == "True" and (howbelet_is_ready or name == "howbelet"):
             yield Component(name, machine, "ready", _shortages(node) if name == "howbelet" else "")
-        elif known.status == "True":
+        elif condition.status == "True":
             yield Component(name, machine, "unknown", "the node is not ready")
-        elif known.status == "False" and name != "howbelet":
-            yield Component(name, machine, "failing", known.message)
+        elif condition.status == "False" and name != "howbelet":
+            yield Component(name, machine, "failing", condition.message)
         else:
-            yield Component(name, machine, "silent", known.message)
+            yield Component(name, machine, "silent", condition.message)
 
 
 def _shortages(node: core_pb2.Node) -> str:
@@ -260,12 +264,12 @@ def _shortages(node: core_pb2.Node) -> str:
     return "; ".join(f"{one.type}: {one.message}" for one in short)
 
 
-def component_rows(found: Sequence[Component], *, everything: bool) -> list[list[str]]:
+def component_rows(components: Sequence[Component], *, everything: bool) -> list[list[str]]:
     """Return the table of components, header first. In a large cluster it has only unhealthy components,
     unless `everything` is set."""
-    shown = found
-    if len(found) > _MAX_ROWS and not everything:
-        shown = [component for component in found if not component.is_healthy]
+    shown = components
+    if len(components) > _MAX_ROWS and not everything:
+        shown = [component for component in components if not component.is_healthy]
     return [_COMPONENT_HEADER, *([one.name, one.machine, one.state, one.message] for one in shown)]
 
 
@@ -332,7 +336,7 @@ def _rounded(value: float) -> str:
 
 
 def format_status(
-    view: ClusterView, found: Iterable[Component], output: str, *, backups: list[dict[str, Any]] | None
+    view: ClusterView, components: Iterable[Component], output: str, *, backups: list[dict[str, Any]] | None
 ) -> str:
     """Return the status of all replicas (null for one that does not answer), components and backup targets
     (null if they cannot be read), as yaml or json."""
@@ -342,7 +346,7 @@ def format_status(
     ]
     plain = {
         "replicas": replicas,
-        "components": [dataclasses.asdict(component) for component in found],
+        "components": [dataclasses.asdict(component) for component in components],
         "backupTargets": backups,
     }
     if output == "json":

@@ -127,6 +127,7 @@ def _object_names(ctx: click.Context, kind: Kind, prefix: str) -> list[str]:
 
 
 def _quick_session(ctx: click.Context) -> Session:
+    """Return the session, with a timeout that is short enough for a person who has pressed Tab."""
     session = ctx.find_object(Session)
     assert session is not None
     session.request_timeout = _TIMEOUT_SECONDS
@@ -136,6 +137,8 @@ def _quick_session(ctx: click.Context) -> Session:
 def _names_with_prefix(
     session: Session, work: Callable[[Client], Coroutine[Any, Any, list[str]]], prefix: str
 ) -> list[str]:
+    """Return the names from `work` that begin with `prefix`. Errors give no names, because a message would
+    disturb the command line."""
     try:
         return [name for name in session.run(work) if name.startswith(prefix)]
     except (H9sError, OSError):

@@ -17,7 +17,7 @@ def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, no
     if isinstance(error, RefusedCertificateError):
         has_ended = error.fault == Fault.CERTIFICATE_EXPIRED
         clock = f" (this machine's clock says {date_of(now)})" if has_ended else ""
-        return f"{error.message}{clock}. {_way_to_a_new(certificate)}"
+        return f"{error.message}{clock}. {_renewal_advice(certificate)}"
     if error.fault == Fault.OTHER_AUTHORITY:
         return (
             f"the servers at {', '.join(servers)} do not belong to the cluster in this configuration: their "
@@ -29,7 +29,8 @@ def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, no
     return f"no response from the cluster (tried {', '.join(servers)}): {error.message}"
 
 
-def _way_to_a_new(certificate: bytes) -> str:
+def _renewal_advice(certificate: bytes) -> str:
+    """Return how the holder of a refused certificate gets a new one."""
     try:
         holder = Identity.of_certificate(certificate)
     except InvalidError:

@@ -100,7 +100,8 @@ def format_error(error: H9sError) -> str:
 
 
 def _too_new_resource(error: InvalidError) -> str:
-    """Return the built-in resource of which an apiserver says that it does not know it, or ""."""
+    """If the error says that an older apiserver does not know a built-in kind, return that kind's resource.
+    Otherwise return ""."""
     from h9s.api.details import Details, Fault
     from h9s.api.kinds import KINDS
 
@@ -115,7 +116,8 @@ def _too_new_resource(error: InvalidError) -> str:
 
 
 def _resource_version_hint(error: FutureRevisionError) -> str:
-    """Name the revision that a number stands for if it can be a resourceVersion of the REST API."""
+    """Return a hint if the user seems to have given a resourceVersion of the REST API instead of a revision.
+    Otherwise return ""."""
     from h9s.api.resource_versions import is_plain_revision, revision_of
 
     if "revision" not in error.details:

@@ -1,4 +1,7 @@
-"""Chooses the addresses for kubeconfigs."""
+"""Chooses the gateway addresses for kubeconfigs and links.
+
+The *usual* address of a gateway is on the host of a replica, at the replica's port plus `GATEWAY_OFFSET`.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +40,8 @@ def parse_address(text: str) -> str:
 
 
 async def find_contexts(client: Client, name: str, *, local: bool) -> dict[str, str]:
-    """Ask the cluster for what `choose_contexts` needs. A user who may not read that gets `usual_contexts`.
-    Raises NoGatewayError."""
+    """Return the gateway address of each kubeconfig context, by name. A user who may not read the gateways or
+    the network gets the usual addresses. Raises NoGatewayError."""
     replicas = (await client.cluster_status()).replicas
     try:
         ready = await list_gateways(client)
@@ -60,6 +63,7 @@ def usual_contexts(name: str, replicas: Sequence[cluster_pb2.Replica], *, local:
 
 
 def _usual_addresses(replicas: Iterable[cluster_pb2.Replica]) -> dict[Address, str]:
+    """Return the usual address of each replica's gateway, with the id of that replica."""
     usual: dict[Address, str] = {}
     for replica in replicas:
         host, _, port = replica.api_address.rpartition(":")
@@ -89,7 +93,7 @@ def choose_contexts(
         return {name: f"{LOCAL_API_HOST}:{base_port + LOCAL_API_OFFSET}"}
     if vip:
         return {name: f"{vip}:{ready[0][1]}"}
-    # A server that is down now will be needed later.
+    # Include the gateways that are down now, because the kubeconfig will need them later.
     addresses = [*ready, *(usual if is_usual else ())]
     return {
         f"{name}-{usual.get((host, port), f'{host}-{port}')}": f"{host}:{port}" for host, port in addresses

@@ -26,7 +26,9 @@ from h9s.programs.command_line import goes_on_despite
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-_POLL_SECONDS, _READ_SECONDS = 1.0, 10.0
+_POLL_SECONDS = 1.0
+_READ_SECONDS = 10.0
+#: The exit code if a result of a drill differs from its plan.
 _DIFFERS = 3
 
 
@@ -68,7 +70,8 @@ def carry_out(
     output: str | None,
 ) -> None:
     """Do what the options say. Only the result goes to the standard output."""
-    if status + cancel + (dry_run or bool(spec.machines)) > 1:
+    is_new_request = dry_run or bool(spec.machines)
+    if [status, cancel, is_new_request].count(True) > 1:
         raise UsageError(
             "--status and --cancel cannot be combined with each other, with machines or with --dry-run"
         )
@@ -80,7 +83,8 @@ def carry_out(
         request = session.run(partial(_cancel if cancel else _find, action=spec.action))
     else:
         new = Maintenance(spec=spec)
-        new.metadata.generate_name, new.spec.timeout_seconds = f"{spec.action.lower()}-", int(timeout)
+        new.metadata.generate_name = f"{spec.action.lower()}-"
+        new.spec.timeout_seconds = int(timeout)
         names = ", ".join(session.run(partial(_show_plan, request=new)))
         if dry_run:
             return
@@ -119,11 +123,14 @@ async def _show_plan(client: Client, request: Maintenance) -> list[str]:
 
 
 async def _find(client: Client, action: str) -> Maintenance:
+    """Return the Maintenance of this action that is in progress, or else the last one. Raises CommandError if
+    there is none."""
     requests = maintenance.by_age((await client.list(Maintenance)).items, action)
     if not requests:
         raise CommandError(f"the cluster has no record of a {action.lower()}")
     last = maintenance.latest(requests, action) if action == maintenance.DRILL else None
-    # A request that was refused during a round is newer than that round, but has ended before it.
+    # Choose by the last write, not by age. A request that was refused during a round of reboots is newer than
+    # that round, but has ended before it.
     last = last or max(requests, key=lambda each: int(each.metadata.resource_version))
     return next(filter(maintenance.is_active, reversed(requests)), last)
 
@@ -140,31 +147,36 @@ async def _cancel(client: Client, action: str) -> Maintenance:
 
 async def _follow(client: Client, request: Maintenance) -> Maintenance:
     """Print the progress until the Maintenance ends, also if this machine is cut off in between."""
-    name, said, warned = request.metadata.name, "", 0
-    started = answered = client.clock.monotonic()
+    name = request.metadata.name
+    last_printed = ""
+    warned_count = 0
+    started_at = answered_at = client.clock.monotonic()
     while maintenance.is_active(request):
         await asyncio.sleep(_POLL_SECONDS)
         try:
             async with time_limit(_READ_SECONDS):
                 request = await client.get(Maintenance, name)
-            news, answered = request.status.message, client.clock.monotonic()
+            news, answered_at = request.status.message, client.clock.monotonic()
         except (TimeoutError, TimeoutExpiredError, UnavailableError) as error:
             news = "the cluster is unreachable from this machine; retrying"
-            if client.clock.monotonic() - answered > request.spec.timeout_seconds + request.spec.cut_seconds:
+            if (
+                client.clock.monotonic() - answered_at
+                > request.spec.timeout_seconds + request.spec.cut_seconds
+            ):
                 raise CommandError(
                     f"the cluster is still unreachable; the last status was: {request.status.message}"
                 ) from error
-        if not request.status.phase and answered - started > maintenance.ANSWER_SECONDS:
+        if not request.status.phase and answered_at - started_at > maintenance.ANSWER_SECONDS:
             raise CommandError(
                 f"no server has accepted {name}, so it has expired. Run `h9s doctor` on the servers"
             )
         if request.spec.action == maintenance.REBOOT:
-            for each in request.status.predictions[warned:]:
+            for each in request.status.predictions[warned_count:]:
                 if each.severity != plans.NOTICE:
                     print_warning(f"while {each.machine} reboots, {each.message}")
-        warned = len(request.status.predictions)
-        if news != said and maintenance.is_active(request):
-            said = news
+        warned_count = len(request.status.predictions)
+        if news != last_printed and maintenance.is_active(request):
+            last_printed = news
             _say(news)
     return request
 
@@ -176,9 +188,11 @@ def _print_result(request: Maintenance, output: str | None, *, expected: str) ->
     if output:
         print_objects([request], output, single=True)
     elif status.results:
-        rows, differences = [("NAMESPACE", "NAME", "PLANNED", "OBSERVED", "AWAY", "MEASURED BY")], []
+        rows = [("NAMESPACE", "NAME", "PLANNED", "OBSERVED", "AWAY", "MEASURED BY")]
+        differences = []
         for each in status.results:
-            name, away = f"{each.kind.lower()}/{each.name}", f"{each.away_milliseconds / 1000:.1f}s"
+            name = f"{each.kind.lower()}/{each.name}"
+            away = f"{each.away_milliseconds / 1000:.1f}s"
             if each.disturbed_milliseconds > each.away_milliseconds + 1000:
                 away += f" within {each.disturbed_milliseconds / 1000:.0f}s"
             seen = (each.observed, away) if each.observed else ("Unknown", "-")

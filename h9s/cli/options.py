@@ -53,7 +53,8 @@ def _store_impersonation(ctx: click.Context, param: click.Parameter, value: Any)
     session = ctx.find_object(Session)
     if value is None or session is None:
         return
-    # With the empty variable of a script, the command must not run with the caller's own rights.
+    # Refuse an empty value, such as an unset variable in a script. The command would otherwise run with the
+    # caller's own rights.
     if not all(value if isinstance(value, tuple) else [value]):
         raise click.BadParameter("it is empty", ctx, param)
     field = param.name or ""
@@ -137,6 +138,8 @@ class HowbectlCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Rewrite `-o=yaml` and `--wait=false`, then parse."""
         if (session := ctx.find_object(Session)) is not None:
+            # Decide before parsing whether this is a plan, because usage errors of a plan have another exit
+            # code.
             is_named = "plan" in args if ctx.parent is None else self.name == "plan"
             session.plans = is_named or ("--plan" in args and self.name in ("howbectl", "stack", "deploy"))
         return super().parse_args(ctx, _normalize(self, ctx, args))
@@ -237,7 +240,7 @@ def filename_option(*, required: bool) -> Callable[[F], F]:
     )
 
 
-#: The printers find it in the session.
+#: This flag is stored in the session, where the printers read it.
 show_managed_fields_option = _session_flag(
     "--show-managed-fields",
     field="show_managed_fields",

@@ -27,8 +27,10 @@ if TYPE_CHECKING:
     from h9s._pb import api_pb2
     from h9s.client.client import Client
 
-#: Exit codes.
-_CHANGES, _PROBLEMS = 2, 3
+#: The exit code if objects would change, and there are no problems.
+_CHANGES = 2
+#: The exit code if something would not fit or would stop.
+_PROBLEMS = 3
 
 
 class Question(NamedTuple):
@@ -42,7 +44,8 @@ class Question(NamedTuple):
         self, client: Client, dry_run: Callable[[], Awaitable[Sequence[Step]]] | None = None
     ) -> int:
         """Print the plan, and return the exit code. `dry_run` gives the change to make first."""
-        # Read first, so that whatever the diff has missed comes after this revision.
+        # Read the revision before the dry run. Any write that the diff misses is then later than this
+        # revision, and --if-revision detects it.
         revision = (await client.plan()).revision if dry_run else 0
         steps = await dry_run() if dry_run else None
         plan = await client.plan(
@@ -53,26 +56,27 @@ class Question(NamedTuple):
 
 
 def _operations(steps: Iterable[Step]) -> list[api_pb2.Operation]:
-    """Return the operations for steps that a dry run has answered. Custom objects decide nothing without
-    their operators, which no plan asks."""
+    """Return the operations for the steps of a dry run. Custom objects are left out: they only have an effect
+    through their operators, and a plan runs none."""
     changing = [step for step in steps if step.action is not Action.UNCHANGED]
     if custom := sorted({kind_of(step.message).kind for step in changing if kind_of(step.message).is_custom}):
         print_warning(f"the plan lacks what operators would do about: {', '.join(custom)}")
-    found = []
+    writes = []
     for step in sorted(
         changing, key=lambda each: (each.action is not Action.PRUNE, operations.creation_order(each.message))
     ):
         if kind_of(step.message).is_custom or kind_of(step.message).kind == "CustomResourceDefinition":
             continue
         if step.action is not Action.UPDATE and step.before is not None:
-            found.append(operations.delete(step.before))
+            writes.append(operations.delete(step.before))
         if step.action is not Action.PRUNE:
-            obj, exists = copy.deepcopy(step.message), step.action is Action.UPDATE
+            obj = copy.deepcopy(step.message)
+            exists = step.action is Action.UPDATE
             if isinstance(obj, Job) and not (exists or obj.spec.manual_selector):
-                # The dry run has made it from a uid that the Job will not have.
+                # The dry run has generated the selector from a uid that the real Job will not have.
                 obj.spec.ClearField("selector")
-            found.append(write_operation(obj, exists=exists, patch=True))
-    return found
+            writes.append(write_operation(obj, exists=exists, patch=True))
+    return writes
 
 
 def _print(plan: PlanResponse, steps: Sequence[Step] | None, *, any_node: bool, output: str | None) -> int:
@@ -152,31 +156,34 @@ async def require_unchanged(client: Client, steps: Sequence[Step], revision: int
         raise CommandError(f"revision {revision} does not exist yet: the latest is {latest}")
 
     async def change_of(step: Step) -> str:
-        now, kind, metadata = step.before, kind_of(step.message), step.message.metadata
-        if now is not None and int(now.metadata.resource_version) <= revision:
+        current, kind, metadata = step.before, kind_of(step.message), step.message.metadata
+        if current is not None and int(current.metadata.resource_version) <= revision:
             return ""
         try:
-            then = await client.get(kind, metadata.name, metadata.namespace, revision=revision)
+            earlier = await client.get(kind, metadata.name, metadata.namespace, revision=revision)
         except (NotFoundError, InvalidError) as error:
             if isinstance(error, InvalidError) and not is_undefined(kind, error):
                 raise
-            return "" if now is None else "was created"
+            return "" if current is None else "was created"
         except (CompactedError, ForbiddenError):
-            # To create an object takes nothing from anybody.
-            return "" if now is None else "was written"
-        if now is None:
+            # The past cannot be read. Creating a missing object is allowed, as it overwrites nothing.
+            return "" if current is None else "was written"
+        if current is None:
             return "was deleted"
-        return "" if _declared(then) == _declared(now) else "was changed"
+        return "" if _declared(earlier) == _declared(current) else "was changed"
 
     changes = await gather_bounded(map(change_of, steps))
-    if found := [
+    if conflicts := [
         f"{object_name(step.message)} {what}" for step, what in zip(steps, changes, strict=True) if what
     ]:
-        raise CommandError(f"since revision {revision}, {'; '.join(found)}. Nothing was applied: plan again")
+        raise CommandError(
+            f"since revision {revision}, {'; '.join(conflicts)}. Nothing was applied: plan again"
+        )
 
 
 def _declared(obj: ApiObject) -> tuple[object, ...]:
-    """Return what tells two versions of an object apart, but for their status."""
+    """Return the parts of an object that a manifest declares, for comparing two versions without their
+    status."""
     metadata = obj.metadata
     annotations = {key: value for key, value in metadata.annotations.items() if key != REVISION_ANNOTATION}
     content: Any = copy.deepcopy(obj)

@@ -93,7 +93,7 @@ _SECTIONS: dict[str, dict[str, str]] = {
     },
 }
 _SUMMARIES = {name: summary for section in _SECTIONS.values() for name, summary in section.items()}
-#: As shells do: 128 and the number of the signal.
+#: The exit codes that shells use for a signal: 128 plus its number.
 _EXIT_INTERRUPTED = 130
 _EXIT_BROKEN_PIPE = 141
 

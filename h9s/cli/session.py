@@ -37,7 +37,8 @@ SERVER_CONFIG = "/etc/h9s/howbectl.yaml"
 #: How long to retry requests, in seconds: long enough for several failovers.
 DEFAULT_REQUEST_TIMEOUT = 10.0
 #: If a command takes longer than this many seconds, howbectl checks whether any server accepts connections.
-#: It gives up if none does in all checks: a new leader is elected sooner, a stopped cluster never answers.
+#: If all servers refuse in every check, the cluster is taken to be stopped, and the command fails early. An
+#: election does not look like that, because the remaining servers accept connections.
 _REACHABILITY_CHECK_INTERVAL = 1.0
 _REACHABILITY_CHECKS = 2
 
@@ -92,7 +93,7 @@ class Session:
         self.as_uid = ""
         #: In seconds; 0 means no limit.
         self.request_timeout = DEFAULT_REQUEST_TIMEOUT
-        #: Whether the command prints a plan. Then the exit code 2 means changes, so all errors have 1.
+        #: Whether the command prints a plan. Its exit code 2 means changes, so all errors then exit with 1.
         self.plans = False
         #: Values of -R and --skip-unknown, which concern the manifests of -f.
         self.recursive = False
@@ -177,8 +178,10 @@ class Session:
         return replace(config, servers=tuple(self.server.split(",")), path=None) if self.server else config
 
     def run(self, work: Callable[[Client], Coroutine[Any, Any, T]], runner: Runner | None = None) -> T:
-        """Run `work` with a client of the cluster. Calls that follow a watch share its `runner`: gRPC may
-        report the watch's end late, and prints a traceback if that loop is closed.
+        """Run `work` with a client of the cluster.
+
+        A command that calls this again after a watch must pass the same `runner` each time. gRPC may report
+        the end of the watch late, and prints a traceback if its event loop is closed by then.
 
         Raises what `work` raises. A connection error becomes a CommandError with the addresses that were
         tried.
@@ -190,7 +193,8 @@ class Session:
     async def _with_client(self, work: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
         config = self.config
         if config.id_token is not None:
-            # Fails with the reason, also for commands that go on after errors of single calls.
+            # Get the token now, so that a failed sign-in is reported even by commands that ignore errors of
+            # single calls.
             config.id_token()
         deadline = self.request_timeout or math.inf
         async with self._open_client(config, clock=self.clock, rng=self.rng, deadline=deadline) as client:

@@ -22,8 +22,11 @@ _ATTRIBUTES: dict[object, dict[str, Any]] = {
 def setting_option(
     group: type[Group], name: str, *names: str, keeps: bool = False, **more: Any
 ) -> Callable[[F], F]:
-    """Add an option with the type, help and default of a setting. If it `keeps`, it is None unless given,
-    for commands that keep the stored value. `names` and `more` are for `click.option`."""
+    """Add an option with the type, help and default of a setting.
+
+    `keeps` is for commands that keep the stored value: the option is then None unless it is given. `names`
+    and `more` are passed to `click.option`.
+    """
     field = group.fields[name]
     attributes = {"help": field.meaning, **_ATTRIBUTES.get(field.type, {})}
     if field.default:

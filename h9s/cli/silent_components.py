@@ -1,7 +1,7 @@
-"""Names the scheduler, controller manager or gateway that does no work although all servers answer.
+"""Finds a scheduler, controller manager or gateway that does no work although all servers answer.
 
-An installed machine restarts such a process, and says so on its Node. Nothing does that for one that keeps
-crashing, or in a cluster of `h9s up`.
+An installed machine restarts a hanging process, and reports that on its Node. This check covers the other
+cases: a process that keeps crashing, and the clusters of `h9s up`.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ async def silent_components(client: Client) -> list[tuple[Subject, Verdict]]:
     # The gateway of a server that was removed stays in the list for a while.
     hosts = {replica.api_address.rpartition(":")[0].strip("[]") for replica in status.replicas}
     gateways = [gateway for gateway in gateways_in(slices.items) if gateway.address in hosts]
-    # The user's own clock may be wrong by more than a Lease lasts.
+    # Use the server's clock, because the user's may be off by more than the duration of a Lease.
     now = status.wall_time_ms / 1000
-    found = []
+    verdicts = []
     for component in components_of((), leases.items, gateways, now=now):
         if component.state == "missing":
             name, cause = component.name, f"it hangs or has stopped, so {component.message}"
@@ -44,5 +44,5 @@ async def silent_components(client: Client) -> list[tuple[Subject, Verdict]]:
             name, cause = f"{component.name} at {component.machine}", "it hangs or has stopped"
         else:
             continue
-        found.append((Subject("Process", "", name), Verdict("warning", "No answer", cause, _NEXT_STEP)))
-    return found
+        verdicts.append((Subject("Process", "", name), Verdict("warning", "No answer", cause, _NEXT_STEP)))
+    return verdicts

@@ -179,7 +179,8 @@ async def _print_output(call: Call) -> int:
 async def _running_in_background(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
     """Run `work` for as long as the block lasts.
 
-    If the call breaks, the block fails too when it reads from the call, with a better message.
+    An H9sError of `work` is ignored on purpose. It means that the call broke, and the block then gets a
+    better message when it reads from the call.
     """
     task = asyncio.create_task(work)
     try:

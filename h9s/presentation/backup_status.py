@@ -21,19 +21,19 @@ def ages(target: BackupTarget, now: float) -> str:
 
 def lines(targets: Sequence[BackupTarget], now: float) -> list[str]:
     """Return the warnings and the ages of each target."""
-    found = []
+    texts = []
     for target in targets:
         about = f"backups to {target.metadata.name}"
-        wrong = (*problems(target, now).values(), *target.status.warnings)
-        found += [*(f"warning: {about}: {each}" for each in wrong), f"{about}: {ages(target, now)}"]
-    return found or ["volumes are not backed up: see `howbectl backup target add`"]
+        warnings = (*problems(target, now).values(), *target.status.warnings)
+        texts += [*(f"warning: {about}: {each}" for each in warnings), f"{about}: {ages(target, now)}"]
+    return texts or ["volumes are not backed up: see `howbectl backup target add`"]
 
 
 def document(target: BackupTarget, now: float) -> dict[str, Any]:
     """Return a target's warnings and times as a document for programs. What has never happened is None."""
     status = target.status
-    found: dict[str, Any] = {"name": target.metadata.name}
+    fields: dict[str, Any] = {"name": target.metadata.name}
     for key, time in (("lastComplete", status.last_complete_time), ("lastProven", status.last_proven_time)):
-        found[f"{key}Time"] = time.ToJsonString() if time.seconds else None
-        found[f"{key}AgeSeconds"] = max(int(now) - time.seconds, 0) if time.seconds else None
-    return found | {"problems": problems(target, now), "warnings": list(status.warnings)}
+        fields[f"{key}Time"] = time.ToJsonString() if time.seconds else None
+        fields[f"{key}AgeSeconds"] = max(int(now) - time.seconds, 0) if time.seconds else None
+    return fields | {"problems": problems(target, now), "warnings": list(status.warnings)}

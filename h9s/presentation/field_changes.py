@@ -62,7 +62,8 @@ class FieldChange(NamedTuple):
 
 def field_changes(before: ApiObject, after: ApiObject, *, show_secrets: bool = False) -> list[FieldChange]:
     """Return the fields that differ, in the order of the manifest."""
-    old, new = to_dict(before), to_dict(after)
+    old = to_dict(before)
+    new = to_dict(after)
     if not show_secrets:
         hide_secrets(old, new)
     return document_changes(old, new)
@@ -78,8 +79,8 @@ def without_secret_values(
 ) -> tuple[ApiObject | None, ApiObject | None]:
     """Return two states of an object, without the values of a Secret.
 
-    Those of a Secret are copies, with marks that show only which values differ. That includes annotations:
-    tools keep copies of the whole Secret in them.
+    For a Secret, the result is a pair of copies in which marks replace the values, and show only which ones
+    differ. Annotations are hidden too, because tools keep copies of the whole Secret in them.
     """
     if not isinstance(before or after, Secret):
         return before, after

@@ -65,6 +65,8 @@ def parse_time(text: str, *, now: float, may_be_ahead: bool = False) -> float:
 
 
 def _ago(text: str, now: float) -> float | None:
+    """Return the time that a duration such as `10m` lies before `now`, or None if the text is no duration. A
+    final `Z` marks a timestamp."""
     if not text.strip()[-1:].isalpha() or text.strip()[-1:] == "Z":
         return None
     try:

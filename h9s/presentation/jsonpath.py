@@ -119,6 +119,7 @@ class Template:
     def parse(cls, text: str) -> Template:
         """Parse a template. Raises UsageError."""
         stack: list[tuple[Path | None, list[_Part]]] = [(None, [])]
+        # The stack has the whole template, and above it each open range, with the parts read so far.
         for piece in _split_template(text):
             word = piece.strip() if piece.startswith("{") else ""
             inside = word[1:-1].strip()
@@ -224,6 +225,7 @@ def _refuse_many_searches(parts: Sequence[_Part]) -> None:
 
 
 def _searches(part: _Part | _Step) -> int:
+    """Return how many `..` searches are nested in each other in this part."""
     if isinstance(part, Path):
         return len(part.recursive) + sum(map(_searches, part.steps))
     if isinstance(part, _Range):
@@ -283,7 +285,9 @@ def _parse_filter(text: str, position: int) -> tuple[_Filter, int]:
         literal = _LITERAL.match(text, sign.end())
         if literal is None:
             raise _syntax_error(text)
-        compare, value, position = _COMPARISONS[sign[1]], _value(literal), literal.end()
+        compare = _COMPARISONS[sign[1]]
+        value = _value(literal)
+        position = literal.end()
     end = re.compile(r"\s*\)\s*\]").match(text, position)
     if end is None:
         raise _syntax_error(text)
@@ -294,7 +298,9 @@ def _value(literal: re.Match[str]) -> Any:
     single, double, number, boolean = literal.groups()
     if number is not None:
         return float(number)
-    return boolean == "true" if boolean else _unescaped(single if single is not None else double)
+    if boolean:
+        return boolean == "true"
+    return _unescaped(single if single is not None else double)
 
 
 def _unescaped(text: str) -> str:
@@ -302,6 +308,8 @@ def _unescaped(text: str) -> str:
 
 
 def _compare(compare: Callable[[Any, Any], bool], found: Any, value: Any) -> bool:
+    """Compare a field with a literal. Booleans, and a text and a non-text, can be equal or unequal, but have
+    no order."""
     if isinstance(found, bool) or isinstance(value, bool) or isinstance(found, str) != isinstance(value, str):
         return compare in (operator.eq, operator.ne) and compare(found, value)
     try:

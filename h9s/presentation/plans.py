@@ -44,9 +44,9 @@ def verdict(losses: Sequence[PlanOutcome], *, any_node: bool) -> str:
 
 def document(plan: PlanResponse, *, any_node: bool) -> dict[str, Any]:
     """Return a plan as a document for JSON."""
-    found = MessageToDict(plan, always_print_fields_with_no_presence=True)
-    found |= {"revision": plan.revision, "severity": severity_of(plan.change, *plan.losses)}
-    return found | ({"verdict": verdict(plan.losses, any_node=any_node)} if plan.losses else {})
+    fields = MessageToDict(plan, always_print_fields_with_no_presence=True)
+    fields |= {"revision": plan.revision, "severity": severity_of(plan.change, *plan.losses)}
+    return fields | ({"verdict": verdict(plan.losses, any_node=any_node)} if plan.losses else {})
 
 
 def title(key: ObjectKey) -> str:
@@ -70,18 +70,19 @@ def headline(loss: PlanOutcome) -> str:
 
 def pod_lines(outcome: PlanOutcome) -> Iterator[str]:
     """Yield a line for each workload, and below it the lines of its pods by their fate."""
-    found: defaultdict[str, defaultdict[str, Counter[tuple[str, str]]]] = defaultdict(
+    # For each workload and fate, count the pods by node and name. New pods have no name yet.
+    by_workload: defaultdict[str, defaultdict[str, Counter[tuple[str, str]]]] = defaultdict(
         lambda: defaultdict(Counter)
     )
     for pod in outcome.pods:
-        found[title(pod.workload)][pod.fate][pod.node, pod.name] += 1
-    for workload, fates in found.items():
+        by_workload[title(pod.workload)][pod.fate][pod.node, pod.name] += 1
+    for workload, fates in by_workload.items():
         yield f"  {workload}"
         for fate in filter(fates.__contains__, FATES):
-            places = [
-                f"{name or f'{count} new'}{f' on {node}' if node else ''}"
-                for (node, name), count in sorted(fates[fate].items())
-            ]
+            places = []
+            for (node, name), count in sorted(fates[fate].items()):
+                which = name or f"{count} new"
+                places.append(f"{which} on {node}" if node else which)
             yield f"    {_FATE_WORDS[fate]:<10} {_some(places)}"
 
 
@@ -94,6 +95,8 @@ def finding_lines(findings: Iterable[PlanFinding]) -> Iterator[str]:
 
 
 def _some(names: Sequence[str], *, last: str = ", ") -> str:
+    """Join the names with commas, and the last one with `last`. A long list ends with the number of the
+    rest."""
     if len(names) > _MOST_NAMES:
         names = [*names[: _MOST_NAMES - 1], f"{len(names) - _MOST_NAMES + 1} more"]
     if not names:

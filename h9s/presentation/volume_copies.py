@@ -28,7 +28,11 @@ def home_of(volume: PersistentVolume) -> str:
 
 
 def resync_of(record: ReplicatedVolume) -> CopyReport | None:
-    """Return the report of the copy that catches up. It counts only if a primary that works says the same."""
+    """Return the report of the copy that is being resynced, or None.
+
+    Reports can be outdated. So this one counts only if the volume is degraded but works, and the other copy
+    reports that it is the source of a resync.
+    """
     reports = {each.report.connection: each.report for each in record.status.copies}
     is_confirmed = record.status.phase == replication.DEGRADED and "SyncSource" in reports
     return reports.get("SyncTarget") if is_confirmed else None
@@ -45,18 +49,29 @@ def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] 
     elif copy.node_name == record.status.primary:
         words.append("primary")
     report = copy.report
-    work = {"SyncTarget": "resync", "VerifyS": "comparison"}.get(report.connection)
+    # The keys are DRBD's connection states for the target of a resync and the source of a comparison.
+    activity = {"SyncTarget": "resync", "VerifyS": "comparison"}.get(report.connection)
     if ready is not None and copy.node_name not in ready:
         words.append("node not ready")
     elif report.waiting and record.status.phase in (replication.REPLICATED, replication.DEGRADED):
         words.append(f"{'comparison' if report.disk == replication.UP_TO_DATE else 'resync'} is queued")
         if report.bytes_left:
             words.append(f"{format_bytes(report.bytes_left)} left")
-    elif work and not record.status.restored and (ready is not None or report == resync_of(record)):
-        words.append(f"{work} {report.percent_done}%")
+    elif activity and _is_report_current(record, report, ready):
+        words.append(f"{activity} {report.percent_done}%")
         if report.seconds_left:
             words.append(f"{human_duration(report.seconds_left)} left")
     return ", ".join(words)
+
+
+def _is_report_current(record: ReplicatedVolume, report: CopyReport, ready: Collection[str] | None) -> bool:
+    """Return whether to believe the progress in a report whose node is not known to be down."""
+    if record.status.restored:
+        return False
+    if ready is not None:
+        return True
+    # Without the list of ready nodes, the node may be down. Only the other copy can confirm the report.
+    return report == resync_of(record)
 
 
 def copies_of(record: ReplicatedVolume, ready: Collection[str] | None = None) -> str:

@@ -73,9 +73,10 @@ def apply_command(
     try:
         application = read_application(session, filenames, if_revision=if_revision, **options)
     except ComposeFileError as error:
-        is_plain = not (
+        has_manifest_options = (
             any(map(options.get, ("selector", "prune", "strict"))) or output or dry_run == "client"
         )
+        is_plain = not has_manifest_options
         deploy_compose_files(
             error, filenames, is_plain=is_plain, dry_run=dry_run == "server", if_revision=if_revision
         )
@@ -87,8 +88,11 @@ def apply_command(
 def deploy_compose_files(
     error: ComposeFileError, filenames: tuple[str, ...], *, is_plain: bool, **options: Any
 ) -> None:
-    """Run `stack deploy --detach` with these options. Raises the error if not all files are Compose files, or
-    the command has options for manifests."""
+    """Run `stack deploy --detach` with these options.
+
+    `is_plain` says that the command line has no option that only applies to manifests. Raises `error` unless
+    it is set and all files are Compose files.
+    """
     if not is_plain or error.sources != tuple(str(Path(each)) for each in filenames):
         raise error
     from h9s.cli.commands.stack.deploy import deploy_command

@@ -119,7 +119,7 @@ def _parse_access(
 def _namespace(session: Session, resource: str, name: str, *, namespaced: bool) -> str:
     if namespaced:
         return session.namespace
-    # A request for a Namespace counts as one in this namespace.
+    # The apiserver authorizes a request for a Namespace object as a request inside that namespace.
     return name if resource == "namespaces" else ""
 
 

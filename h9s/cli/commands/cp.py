@@ -36,20 +36,21 @@ def cp_command(session: Session, source: str, destination: str, container: str, 
     howbectl cp web:/etc/nginx/nginx.conf nginx.conf
     howbectl cp ./pages web:/usr/share/nginx/html -c app
     """
-    here, there = parse_file_spec(source), parse_file_spec(destination)
-    if bool(here.pod) == bool(there.pod):
+    from_spec = parse_file_spec(source)
+    to_spec = parse_file_spec(destination)
+    if bool(from_spec.pod) == bool(to_spec.pod):
         raise UsageError("one path must be in a pod, as in POD:PATH, and the other must be local")
-    place = here if here.pod else there
-    namespace = place.namespace or session.namespace
+    in_pod = from_spec if from_spec.pod else to_spec
+    namespace = in_pod.namespace or session.namespace
 
     async def work(client: Client) -> None:
-        pod = await get_object(client, core_pb2.Pod, place.pod, namespace)
-        far = RemoteContainer(client, namespace, place.pod, choose_container(pod, container))
+        pod = await get_object(client, core_pb2.Pod, in_pod.pod, namespace)
+        remote = RemoteContainer(client, namespace, in_pod.pod, choose_container(pod, container))
         try:
-            if here.pod:
-                await far.download(here.path, Path(there.path))
+            if from_spec.pod:
+                await remote.download(from_spec.path, Path(to_spec.path))
             else:
-                await far.upload(Path(here.path), there.path, preserve=not no_preserve)
+                await remote.upload(Path(from_spec.path), to_spec.path, preserve=not no_preserve)
         except UnavailableError as error:
             raise CommandError(f"the connection to the container was lost: {error.message}") from error
 

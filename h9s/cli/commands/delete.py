@@ -136,6 +136,7 @@ def _parse_arguments(
 
 
 def _grace_period(seconds: int, *, now: bool, force: bool) -> int | None:
+    """Return the grace period to send, or None for each pod's own. `seconds` is -1 without --grace-period."""
     if seconds < -1:
         raise UsageError("--grace-period takes a number of seconds")
     if now and seconds >= 0:
@@ -147,7 +148,8 @@ def _grace_period(seconds: int, *, now: bool, force: bool) -> int | None:
             )
         return 0
     if now or seconds == 0:
-        return 1  # at once, but known to have stopped: only --force does without
+        # 0 would remove a pod without waiting until its containers have stopped. Only --force may do that.
+        return 1
     return None if seconds < 0 else seconds
 
 

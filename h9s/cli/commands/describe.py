@@ -97,8 +97,8 @@ async def _read(client: Client, arguments: Sequence[ObjectArgument], query: Quer
             everything = await read_argument(client, replace(argument, name=""), query)
         except ForbiddenError:
             raise result from None
-        begin_so = [one for one in everything.objects if one.metadata.name.startswith(argument.name)]
-        if not begin_so:
+        with_prefix = [one for one in everything.objects if one.metadata.name.startswith(argument.name)]
+        if not with_prefix:
             raise result
-        results.append(ReadResult(argument, tuple(begin_so), everything.revision))
+        results.append(ReadResult(argument, tuple(with_prefix), everything.revision))
     return results

@@ -40,8 +40,10 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
     from h9s.client.objects.history import ObjectChange
 
-#: Exit codes of `diff -f`.
-_DIFFERENT, _FAILED = 1, 2
+#: The exit code of `diff -f` if there are differences.
+_DIFFERENT = 1
+#: The exit code of `diff -f` after an error.
+_FAILED = 2
 
 
 @command("diff")
@@ -102,34 +104,36 @@ def diff_command(
     start = parse_revision_or_time(since, now=session.now)
     end = parse_revision_or_time(until, now=session.now) if until else NOW
     if any(argument.name for argument in wanted) and not session.explicit_namespace:
+        # A name is unique only in its namespace, so do not search all of them.
         session.explicit_namespace = session.namespace
 
     async def work(client: Client) -> tuple[int, int, list[ObjectChange]]:
-        first, last = await revision_since(client, start), await revision_at(client, end)
+        first = await revision_since(client, start)
+        last = await revision_at(client, end)
         if last and last < first:
             raise UsageError(f"--to is revision {last}, --from is revision {first}: --to must not be earlier")
         if not last:
             last = (await client.cluster_status()).revision
             last = max(first, last)
-        found: list[ObjectChange] = []
+        changes: list[ObjectChange] = []
         namespace = session.explicit_namespace or ""
         readable = None if wanted else history_pb2.HistoryFilter(namespace=namespace)
         for key in _keys(wanted, namespace):
             async for each in client.history.differences(
                 key, from_revision=first, to_revision=last, only=readable
             ):
-                found.append(each)  # noqa: PERF401
-        return first, last, found
+                changes.append(each)  # noqa: PERF401
+        return first, last, changes
 
     try:
-        first, last, found = session.run(work)
+        first, last, changes = session.run(work)
     except ForbiddenError as error:
         if session.explicit_namespace:
             raise
         raise ForbiddenError(
             f"{error.message}; use -n to choose a namespace that you are allowed to read"
         ) from error
-    shown = [each for each in found if _is_shown(each, session.explicit_namespace, wanted, everything)]
+    shown = [each for each in changes if _is_shown(each, session.explicit_namespace, wanted, everything)]
     if show_secrets:
         require_values(shown)
     if output:
@@ -139,7 +143,7 @@ def diff_command(
         click.echo(difference_headline(change, now=session.now))
         for field in changed_fields(change, show_secrets=show_secrets):
             click.echo(f"    {field}")
-    click.echo(_summary(first, last, shown, len(found) - len(shown)), err=True)
+    click.echo(_summary(first, last, shown, len(changes) - len(shown)), err=True)
 
 
 def _diff_manifests(session: Session, filenames: Sequence[str], options: ApplyOptions) -> int:

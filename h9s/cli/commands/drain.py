@@ -59,7 +59,8 @@ from h9s.programs.command_line import goes_on_despite
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-#: How often the volumes that switch over are checked. No pod waits for this.
+#: How often to check whether the volumes have switched over. The interval only delays this command, not a
+#: pod.
 _SWITCH_SECONDS = 0.25
 
 
@@ -116,7 +117,8 @@ def drain_command(
     """
     if bool(nodes) == bool(selector):
         raise UsageError("name the nodes, or choose them with -l")
-    # 0 would remove a pod without waiting for its end, as only `delete --force` may.
+    # A grace period of 0 would remove a pod without waiting until it has stopped. Only `delete --force` may
+    # do that.
     seconds = max(grace_period, 1) if grace_period >= 0 else None
     draining = DrainOptions(grace_period=seconds, dry_run=dry_run != "none", **options)
     wanted = Selector.parse(pod_selector)
@@ -160,7 +162,7 @@ async def _warn_of_problems(
             members = [pod for pod in await pods_on(client, name) if wanted.matches(pod.metadata.labels)]
             verdict = select_pods(members, draining)
             if verdict.errors:
-                # The drain ends there.
+                # The drain will fail at this node, so later nodes need no plan.
                 break
             changes += [write_operation(node, patch=True), *map(draining.removal, verdict.pods_to_evict)]
         if not changes:
@@ -242,7 +244,7 @@ async def evict_pods(
 
     async def remove(pod: core_pb2.Pod) -> None:
         try:
-            # Nothing announces when a disruption budget allows the next eviction.
+            # Poll, because no event tells when a disruption budget allows the next eviction.
             while not await _evict(client, pod, draining, on_delayed):  # noqa: ASYNC110
                 await asyncio.sleep(draining.retry_seconds)
         except (ForbiddenError, InvalidError, RefusedError) as error:
@@ -251,11 +253,11 @@ async def evict_pods(
         on_evicted(pod)
         if not draining.dry_run:
             await wait_until_deleted(client, [pod], timeout=0)
-            left.discard(pod.metadata.name)
+            remaining.discard(pod.metadata.name)
 
     members = list(pods_to_evict)
-    left = {pod.metadata.name for pod in members}
-    async with waiting_for(lambda: f"the deletion of pods {', '.join(sorted(left))}", draining.timeout):
+    remaining = {pod.metadata.name for pod in members}
+    async with waiting_for(lambda: f"the deletion of pods {', '.join(sorted(remaining))}", draining.timeout):
         # All at once: a pod that has to wait must not hold up the eviction of others.
         await asyncio.gather(*map(remove, members))
     if failures:

@@ -72,10 +72,8 @@ def events_command(
     async def work(client: Client) -> None:
         found = await read_argument(client, argument, query)
         events = sorted((event for event in found.objects if is_wanted(event)), key=_sort_key)
-        show(
-            events,
-            "" if watch else f"No events found{'' if everywhere else f' in {session.namespace} namespace'}.",
-        )
+        scope = "" if everywhere else f" in {session.namespace} namespace"
+        show(events, "" if watch else f"No events found{scope}.")
         if watch:
             await watch_query(
                 client, found, query, lambda event, _: show([event], "") if is_wanted(event) else None

@@ -134,15 +134,7 @@ def get_command(
     )
 
     async def work(client: Client) -> None:
-        revision = await revision_at(client, point)
-        found = await gather_bounded(
-            (
-                read_argument_or_error(client, argument, replace(where, revision=revision))
-                for argument, where in places
-            )
-        )
-        objects = [result for result in found if isinstance(result, ReadResult)]
-        missing = [result for result in found if isinstance(result, NotFoundError)]
+        objects, missing = await _read(client, places, await revision_at(client, point))
         objects = [replace(each, objects=_sort(each.objects, sort_by)) for each in objects]
         show = _printer(session, style, given_format, single=_is_single(wanted))
         if not watch_only:
@@ -166,6 +158,19 @@ def get_command(
     session.run(work)
 
 
+async def _read(
+    client: Client, places: Sequence[tuple[ObjectArgument, Query]], revision: int
+) -> tuple[list[ReadResult], list[NotFoundError]]:
+    """Read each argument with its query. Return the results, and an error for each missing object."""
+    results = await gather_bounded(
+        read_argument_or_error(client, argument, replace(query, revision=revision))
+        for argument, query in places
+    )
+    objects = [result for result in results if isinstance(result, ReadResult)]
+    missing = [result for result in results if isinstance(result, NotFoundError)]
+    return objects, missing
+
+
 def _sort(objects: Sequence[ApiObject], path: str | None) -> tuple[ApiObject, ...]:
     """Sort by `path` if it is given, else events by time; other objects are sorted by name already."""
     if path:
@@ -182,8 +187,11 @@ def _is_single(wanted: Sequence[ObjectArgument]) -> bool:
 def _printer(
     session: Session, style: TableOptions, output: Format | None, *, single: bool
 ) -> Callable[[Sequence[ReadResult], bool, str], None]:
-    """Return a function that prints objects. Its flag says whether this is the whole result; its text is the
-    type of the watch event to print them in, or ""."""
+    """Return a function `show(results, final, event)` that prints objects.
+
+    `final` says that these results are the whole output. `event` is the type of the watch event to print with
+    each object, or "" for none.
+    """
     if output is not None and not isinstance(output, str):
         from h9s.cli.printers.templates import template_printer
 

@@ -104,7 +104,8 @@ async def _file_chunks(descriptor: int) -> AsyncGenerator[bytes, None]:
 
 async def _read_at(descriptor: int, offset: int) -> bytes:
     if sys.platform == "win32":
-        # Not in a thread, which could move the position after the upload has begun again.
+        # Windows has no pread. Do not use a thread: after a retry of the upload, a thread of the old attempt
+        # could still move the file position.
         os.lseek(descriptor, offset, os.SEEK_SET)
         return os.read(descriptor, loaded_images.CHUNK_BYTES)
     return await asyncio.to_thread(os.pread, descriptor, loaded_images.CHUNK_BYTES, offset)
@@ -138,15 +139,15 @@ def _list(session: Session) -> None:
         return
     rows = [["IMAGE", "ID", "PLATFORMS", "SIZE", "NODES", "AGE", "MISSING ON"]]
     for image in sorted(images, key=lambda image: image.spec.image):
-        spec, found = image.spec, distribution(image, nodes)
-        missing = found.failed | found.pending | found.kept | dict.fromkeys(found.away, "not ready")
+        spec, spread = image.spec, distribution(image, nodes)
+        missing = spread.failed | spread.pending | spread.kept | dict.fromkeys(spread.away, "not ready")
         rows.append(
             [
                 spec.image,
                 ",".join(each.id[7:19] for each in spec.platforms),
                 loaded_images.platforms_text(spec),
                 loaded_images.size_text(spec.size_bytes),
-                f"{len(found.loaded)}/{len(nodes)}",
+                f"{len(spread.loaded)}/{len(nodes)}",
                 age(spec.load_time, session.now),
                 "; ".join(by_cause(missing)) or "<none>",
             ]
@@ -189,15 +190,15 @@ async def _require_unused(client: Client, names: Iterable[str]) -> None:
     except ForbiddenError as error:
         raise CommandError(f"cannot check whether pods use it ({error.message}): use --force") from error
     for name in names:
-        users = [
+        using_pods = [
             f"{pod.metadata.namespace}/{pod.metadata.name}"
             for pod in active
             if loaded_images.uses_image(pod, name)
         ]
-        if users:
+        if using_pods:
             raise CommandError(
-                f"pods use {name}: {some(users)}. Without it they may fail to restart; use --force to remove "
-                "it anyway"
+                f"pods use {name}: {some(using_pods)}. Without it they may fail to restart; use --force to "
+                "remove it anyway"
             )
 
 

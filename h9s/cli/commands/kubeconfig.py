@@ -47,6 +47,6 @@ def kubeconfig_command(session: Session, local: bool, address: str | None, name:
     if address is None:
         text = kubeconfig_text(config, session.run(lambda client: find_contexts(client, name, local=local)))
     else:
-        # The gateways' certificates do not have this host.
+        # The gateways' certificates may not name this host, so kubectl checks the name that all of them have.
         text = kubeconfig_text(config, {name: parse_address(address)}, server_name=GATEWAY_NAME)
     click.echo(text, nl=False)

@@ -70,7 +70,8 @@ def metadata_command(name: str, *, field: str, done: str, undone: str, help: str
             if not changes.wanted and not changes.removed:
                 return [(message, "") for message in objects]
             for message in objects:
-                change(message)  # before the first one is written
+                # Try the change on all objects first, so that a refusal comes before any write.
+                change(message)
             verb = done if changes.wanted else undone
             return await update_objects(
                 client, objects, change, session=session, done=verb, unchanged=f"not {done}"

@@ -68,7 +68,10 @@ def login_command(
         address = address.removeprefix("https://").partition("/")[0]
         if not is_host_and_port(address):
             raise UsageError(f"{address!r} is not of the form HOST:PORT")
-        addresses, trusted = (address,), trusted if address in addresses else b""
+        if address not in addresses:
+            # The saved CA is trusted only for the gateways that were saved with it.
+            trusted = b""
+        addresses = (address,)
     elif not addresses:
         raise UsageError(
             "specify a gateway of the cluster, such as `howbectl login cluster.example.com:7404`"
@@ -80,7 +83,7 @@ def login_command(
         answer = flows.with_device_code(gateways, clock=session.clock, **fields)
     else:
         answer = flows.with_browser(gateways, [port] if port else flows.PORTS, opens=not no_browser, **fields)
-    # Addresses that were given with --server stay.
+    # When signing in to the same cluster again, keep the addresses that an earlier --server has added.
     kept = before.servers if addresses[0] in before.login else ()
     servers = session.server.split(",") if session.server else [*kept, *answer["servers"]]
     config = replace(

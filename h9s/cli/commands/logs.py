@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 _RETRY_SECONDS = 0.25
 #: With --since-time, ask the node for this many seconds more: its clock may differ.
 _CLOCK_SKEW = 60.0
+#: The timestamp at the start of a line. Its groups are the second, its fraction, and the time zone.
 _STAMPED = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d) ")
 #: How long before the last line a resumed stream starts, in seconds: the clocks of machines differ.
 _OVERLAP = 60.0
@@ -86,14 +87,7 @@ def logs_command(
     howbectl logs cronjob/sync --since=24h
     howbectl logs -l app=web --tail=20
     """
-    if bool(arguments) == bool(selector):
-        raise UsageError("name a pod, a KIND/NAME, or a selector with -l")
-    if len(arguments) > 2 or (len(arguments) == 2 and container):
-        raise UsageError("name one pod, and at most one container")
-    if len(arguments) == 2:
-        container = arguments[1]
-    if all_containers and container:
-        raise UsageError("--all-containers and the name of a container do not go together")
+    container = _chosen_container(arguments, selector, container, all_containers=all_containers)
     if since is not None and since_time is not None:
         raise UsageError("give --since or --since-time, not both")
     start = 0.0
@@ -113,6 +107,9 @@ def logs_command(
     )
 
     async def work(client: Client) -> None:
+        earliest = None
+        if since is not None:
+            earliest = start or session.now - since
         wanted = Wanted(
             session.namespace,
             parse_pod_argument(arguments[0]) if arguments else None,
@@ -121,7 +118,7 @@ def logs_command(
             all_containers=all_containers,
             all_pods=all_pods,
             previous=previous,
-            since=None if since is None else start or session.now - since,
+            since=earliest,
         )
         past, sources = await find_sources(client, wanted)
         printer = _Printer(client, session, request, start, has_prefix=prefix or all_pods)
@@ -134,6 +131,21 @@ def logs_command(
                 await printer.print_log(source)
 
     session.run(work)
+
+
+def _chosen_container(
+    arguments: Sequence[str], selector: str, container: str, *, all_containers: bool
+) -> str:
+    """Check the arguments, and return the container that they or -c name, or "". Raises UsageError."""
+    if bool(arguments) == bool(selector):
+        raise UsageError("name a pod, a KIND/NAME, or a selector with -l")
+    if len(arguments) > 2 or (len(arguments) == 2 and container):
+        raise UsageError("name one pod, and at most one container")
+    if len(arguments) == 2:
+        container = arguments[1]
+    if all_containers and container:
+        raise UsageError("--all-containers and the name of a container do not go together")
+    return container
 
 
 class _Printer:
@@ -197,19 +209,20 @@ class _Printer:
         return f"[pod/{source.pod}/{source.container}] ".encode() if self._has_prefix else b""
 
     async def _print_saved(self, source: Source, saved: SavedLog) -> None:
-        asked = self._request
-        since = self._start or (asked.since_seconds and self._session.now - asked.since_seconds)
+        options = self._request
+        since = self._start or (options.since_seconds and self._session.now - options.since_seconds)
         request = ReadSavedLogRequest(
-            namespace=asked.namespace,
+            namespace=options.namespace,
             pod=saved.pod,
             node_name=saved.node_name,
             id=saved.id,
-            timestamps=asked.timestamps,
-            tail_lines=asked.tail_lines if asked.HasField("tail_lines") else None,
+            timestamps=options.timestamps,
+            tail_lines=options.tail_lines if options.HasField("tail_lines") else None,
             since_ms=int(1000 * since),
         )
         if data := (await self._client.read_saved_log(request)).data:
-            # A crash may have cut the last line, and the next log must begin on its own.
+            # End every line with a newline. A crash may have cut the last one, and the next log must not
+            # continue it.
             _write(self._prefix(source), [line + b"\n" for line in data.removesuffix(b"\n").split(b"\n")])
 
     async def _print_once(self, request: api_pb2.LogsRequest, prefix: bytes) -> None:

@@ -64,7 +64,8 @@ def _set(session: Session, /, **options: str | IO[bytes] | None) -> None:
         old, _ = await client.look_up(Secret, SECRET_NAME, NAMESPACE)
         before = _setting_in(old) if old else Oidc()
         if changes.get("issuer", before.issuer) != before.issuer:
-            # The secret must not go to another provider.
+            # The issuer changes. Drop the old client secret and CA, so that the secret is never sent to
+            # another provider.
             before = replace(before, client_secret="", ca="")
         setting = replace(before, **changes)
         if not (setting.issuer and setting.client_id):
@@ -74,7 +75,8 @@ def _set(session: Session, /, **options: str | IO[bytes] | None) -> None:
         except (InvalidError, RefusedError) as error:
             raise CommandError(f"{error.message}. Nothing was changed") from error
         if old is None or dict(old.data) != setting.data():
-            # A new uid ends what the old setting has admitted.
+            # Recreate the Secret instead of updating it. Its new uid ends the sessions that the old setting
+            # admitted.
             create = operations.create(setting.as_object())
             await client.commit([operations.delete(old), create] if old else [create])
         return setting, tried

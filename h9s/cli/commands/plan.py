@@ -75,6 +75,7 @@ def plan_command(
         raise UsageError(
             "--any-node simulates the loss of each machine, so it cannot be used with --without-node"
         )
+    # --field-manager has a default, so it does not count as a given option.
     is_plain = not any(value for name, value in options.items() if name != "field_manager")
     if not (filenames or is_plain):
         raise UsageError("the options of `apply` require -f")

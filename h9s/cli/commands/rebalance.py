@@ -87,6 +87,7 @@ def _seconds(text: str) -> float:
         seconds = parse_duration(text)
     except ValueError:
         seconds = 0.0
+    # `check` returns the problem with a value. It also refuses the 0 that stands for an unreadable duration.
     if Rebalancing.fields["after"].check(seconds):
         raise UsageError(f"--auto must be off, or a duration from 1s to a year such as 10m, not {text!r}")
     return seconds
@@ -110,10 +111,10 @@ async def rebalance(
     if namespace:
         await get_object(client, Namespace, namespace, "")
     read = partial(_read, client, setting, namespace, None if dry_run else timeout)
-    rebalancer, moved, failed = await read(), 0, 0
-    while (move := next(filter(None, rebalancer.search()), None)) and moved + failed < (
-        setting.max_moves or math.inf
-    ):
+    rebalancer = await read()
+    moved = failed = 0
+    max_moves = setting.max_moves or math.inf
+    while (move := next(filter(None, rebalancer.search()), None)) and moved + failed < max_moves:
         line = f"{_title(move.pod)}: {move.pod.spec.node_name} -> {move.node} ({move.why})"
         if dry_run:
             click.echo(line)

@@ -104,12 +104,12 @@ async def _recreate(
 
 
 def _without_server_fields(message: ApiObject) -> ApiObject:
-    unborn: Any = copy.deepcopy(message)
+    stripped: Any = copy.deepcopy(message)
     for field in _SERVER_FIELDS:
-        unborn.metadata.ClearField(field)
+        stripped.metadata.ClearField(field)
     if kind_of(message).has_status:
-        unborn.ClearField("status")
-    return unborn  # type: ignore[no-any-return]
+        stripped.ClearField("status")
+    return stripped  # type: ignore[no-any-return]
 
 
 def _require_valid(message: ApiObject, kind: Kind) -> None:

@@ -38,8 +38,10 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _KINDS = (apps_pb2.Deployment, apps_pb2.StatefulSet, apps_pb2.DaemonSet)
-#: A rollout that stands still is diagnosed after the first number of seconds, then ever more rarely.
-_FIRST_LOOK, _RAREST_LOOK = 0.5, 8.0
+#: A rollout that stands still is first diagnosed after this many seconds. The pause then doubles each time.
+_FIRST_LOOK = 0.5
+#: The longest pause between two diagnoses, in seconds.
+_RAREST_LOOK = 8.0
 
 _workloads_argument = objects_argument("KIND [NAME]... | KIND/NAME...", required=True)
 
@@ -137,8 +139,10 @@ async def _follow(client: Client, argument: ObjectArgument, namespace: str, *, w
         except H9sError as error:
             print_warning(f"cannot tell what is blocking {_title(argument)}: {error.message}")
             return
-        # While it watches, pods that only start are no news.
-        is_news = verdict.is_unwell or verdict.state is State.PAUSED or (verdict.next_step and not watch)
+        is_blocked = verdict.is_unwell or verdict.state is State.PAUSED
+        # Advice about pods that are merely starting is printed only if the command will not wait for them.
+        has_advice = verdict.next_step and not watch
+        is_news = is_blocked or has_advice
         if is_news and verdict.cause != last_cause:
             last_cause = verdict.cause
             log = await last_lines(client, workload.metadata.namespace, verdict)
@@ -219,7 +223,8 @@ def _print_history(
 @pass_session
 def _undo(session: Session, arguments: tuple[str, ...], selector: str, to_revision: int) -> None:
     """Roll back to an earlier revision."""
-    # The next apply takes over what a rollback has written, but not a pause or a restart.
+    # A rollback has its own field manager, because the next apply takes over the fields of a rollback, but
+    # not those of a pause or a restart.
     session.field_manager = "howbectl-rollout-undo"
     wanted = _parse_workloads(arguments, session, selector)
 

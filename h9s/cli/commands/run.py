@@ -130,11 +130,11 @@ def run_command(
 
     async def work(client: Client) -> int:
         created = await create_objects(client, [*service, pod], session=session, strict=strict)
-        made = created[-1]
-        assert isinstance(made, core_pb2.Pod)
+        created_pod = created[-1]
+        assert isinstance(created_pod, core_pb2.Pod)
         try:
-            made = await wait_for_running_pod(client, made, timeout=timeout)
-            return await attach(client, made, name, tty=tty, interactive=interactive, logs=True)
+            created_pod = await wait_for_running_pod(client, created_pod, timeout=timeout)
+            return await attach(client, created_pod, name, tty=tty, interactive=interactive, logs=True)
         finally:
             if removes:
                 await _remove(client, created, quiet=quiet)

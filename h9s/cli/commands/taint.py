@@ -65,7 +65,8 @@ def taint_command(
     async def work(client: Client) -> list[tuple[ApiObject, str]]:
         nodes = await _nodes(client, names, selector)
         for node in nodes:
-            change(node)  # before the first one is written
+            # Try the change on all nodes first, so that a refusal comes before any write.
+            change(node)
         return await update_objects(
             client, nodes, change, session=session, done=changes.done, unchanged=f"not {changes.done}"
         )

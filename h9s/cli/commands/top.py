@@ -172,18 +172,20 @@ def pod_rows(
     with_sum: bool = False,
 ) -> list[list[str]]:
     """Return the table of pods or containers, header first. `sort_by` is "", "cpu" or "memory"."""
-    found: list[tuple[list[str], Usage]] = []
+    amounts: list[tuple[list[str], Usage]] = []
     for pod in usages:
         name = [pod.namespace, pod.name] if all_namespaces else [pod.name]
         if containers:
-            found += (([*name, one.name], Usage(one.cpu_millis, one.memory_bytes)) for one in pod.containers)
+            amounts += (
+                ([*name, one.name], Usage(one.cpu_millis, one.memory_bytes)) for one in pod.containers
+            )
         else:
-            found.append((name, pod_amount(pod)))
-    found.sort(key=lambda row: _sort_key(sort_by, *row))
+            amounts.append((name, pod_amount(pod)))
+    amounts.sort(key=lambda row: _sort_key(sort_by, *row))
     header = [*(["NAMESPACE"] if all_namespaces else []), *(["POD", "NAME"] if containers else ["NAME"])]
-    rows = [[*header, "CPU(cores)", "MEMORY(bytes)"], *([*name, *amount.cells()] for name, amount in found)]
+    rows = [[*header, "CPU(cores)", "MEMORY(bytes)"], *([*name, *amount.cells()] for name, amount in amounts)]
     if with_sum:
-        rows.append([*[""] * len(header), *total(amount for _, amount in found).cells()])
+        rows.append([*[""] * len(header), *total(amount for _, amount in amounts).cells()])
     return rows
 
 
@@ -202,15 +204,15 @@ def node_rows(
     amounts.sort(key=lambda row: _sort_key(sort_by, row[0], row[1]))
     rows = [["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]]
     for name, amount in amounts:
-        there = allocatable.get(name, {})
+        capacity = allocatable.get(name, {})
         cpu, memory = amount.cells()
         rows.append(
             [
                 name,
                 cpu,
-                _percent(amount.cpu_millis, there.get("cpu", ""), quantity.cpu_millis),
+                _percent(amount.cpu_millis, capacity.get("cpu", ""), quantity.cpu_millis),
                 memory,
-                _percent(amount.memory_bytes, there.get("memory", ""), quantity.byte_count),
+                _percent(amount.memory_bytes, capacity.get("memory", ""), quantity.byte_count),
             ]
         )
     return rows + [[name, *[UNKNOWN] * 4] for name in sorted(missing) if name in allocatable]
@@ -218,7 +220,7 @@ def node_rows(
 
 def _percent(used: int, allocatable: str, read: Callable[[str], int]) -> str:
     try:
-        there = read(allocatable) if allocatable else 0
+        capacity = read(allocatable) if allocatable else 0
     except InvalidError:
-        there = 0
-    return f"{100 * used // there}%" if there else UNKNOWN
+        capacity = 0
+    return f"{100 * used // capacity}%" if capacity else UNKNOWN

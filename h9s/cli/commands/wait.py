@@ -123,14 +123,14 @@ def _status_condition(goal: str) -> Callable[[Any], bool]:
     expected = (status or "True").lower()
 
     def is_met(message: Any) -> bool:
-        found: Any = to_dict(message).get("status")
-        conditions = found.get("conditions") if isinstance(found, dict) else None
+        object_status: Any = to_dict(message).get("status")
+        conditions = object_status.get("conditions") if isinstance(object_status, dict) else None
         if not isinstance(conditions, list):
             return False
         for condition in conditions:
             if isinstance(condition, dict) and str(condition.get("type")).lower() == name.lower():
                 # A condition for an older generation of the spec does not count.
-                observed = condition.get("observedGeneration") or found.get("observedGeneration")
+                observed = condition.get("observedGeneration") or object_status.get("observedGeneration")
                 is_old = isinstance(observed, int) and 0 < observed < message.metadata.generation
                 return str(condition.get("status")).lower() == expected and not is_old
         return False

@@ -48,7 +48,8 @@ def web_command(session: Session, local: bool, address: str | None, set_name: st
         )
     given = None if address is None else parse_address(address)
     if session.config.login:
-        # Only a certificate gets a link. The page leads to the provider.
+        # Sign-in links are only for users with a certificate. Others get the plain address, where the page
+        # sends them to the OpenID Connect provider.
         click.echo(page_url(given or session.config.login[0]))
         return
 

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _Found: TypeAlias = list[tuple[Subject, Verdict]]
-#: Further crashes are listed without their last lines.
+#: The most crashes whose logs are read. Further crashes are listed without their last lines.
 _MOST_LOGS = 20
 
 
@@ -54,53 +54,61 @@ def why_command(
     howbectl why pods           all unhealthy pods
     """
     kind, *names = "/".join(arguments).split("/")
+    # The number of objects that the user has named. Those are shown even if they are healthy.
     named = 0
     if not arguments:
-        found = session.run(lambda client: _everything(client, session, all_namespaces))
+        verdicts = session.run(lambda client: _everything(client, session, all_namespaces))
     elif kind.lower() in ("stack", "stacks"):
         if (named := len(names)) != 1 or all_namespaces:
             raise UsageError("name one stack, as in `stack/NAME`, without --all-namespaces")
-        found = session.run(lambda client: _stack(client, session, names[0]))
+        verdicts = session.run(lambda client: _stack(client, session, names[0]))
     elif kind.lower() in ("server", "servers"):
         named = len(names)
-        found = session.run(lambda client: _servers(client, names))
+        verdicts = session.run(lambda client: _servers(client, names))
     else:
-        wanted, query = (
-            parse_object_arguments(arguments, session.kinds),
-            Query("" if all_namespaces else session.namespace),
-        )
+        wanted = parse_object_arguments(arguments, session.kinds)
+        query = Query("" if all_namespaces else session.namespace)
         check_query(wanted, query)
         named = sum(bool(each.name) for each in wanted)
-        found = [
+        verdicts = [
             each
             for each in session.run(lambda client: _objects(client, wanted, query))
             if named or each[1].is_unwell or each[1].is_starting
         ]
-    unwell = [each for each in found if named or each[1].is_unwell]
+    unwell = [each for each in verdicts if named or each[1].is_unwell]
     if output:
-        items = [
-            {
-                "apiVersion": "h9s.io/v1",
-                "kind": "Diagnosis",
-                **diagnosis_document(subject, each if named else each.abridged()),
-            }
-            for subject, each in unwell
-        ]
-        print_document(
-            items[0] if named == 1 else {"apiVersion": "v1", "kind": "List", "items": items}, output
-        )
+        _print_documents(unwell, output, named=named)
     else:
-        shown = unwell or found
-        has_logs = any(verdict.log for _, verdict in shown)
-        logs = session.run(lambda client: _logs(client, shown)) if has_logs else {}
-        texts = [
-            verdict_text(str(subject), verdict, brief=not named, log=logs.get(subject, ()))
-            for subject, verdict in shown
-        ]
-        if found and not unwell:
-            # No rule tells a deploy that is slow from one that is stuck for an unknown reason.
-            texts.insert(0, "Nothing has failed, but not everything is ready yet.\n")
-        click.echo("\n".join(texts) or "Nothing is unhealthy.\n", nl=False)
+        _print_text(session, verdicts, unwell, brief=not named)
+
+
+def _print_documents(verdicts: _Found, output: str, *, named: int) -> None:
+    """Print a Diagnosis for each verdict: alone if the user has named one object, or else in a list."""
+    items = [
+        {
+            "apiVersion": "h9s.io/v1",
+            "kind": "Diagnosis",
+            **diagnosis_document(subject, each if named else each.abridged()),
+        }
+        for subject, each in verdicts
+    ]
+    print_document(items[0] if named == 1 else {"apiVersion": "v1", "kind": "List", "items": items}, output)
+
+
+def _print_text(session: Session, verdicts: _Found, unwell: _Found, *, brief: bool) -> None:
+    """Print the verdicts in `unwell`. If there are none, print the others, which are still starting."""
+    shown = unwell or verdicts
+    has_logs = any(verdict.log for _, verdict in shown)
+    logs = session.run(lambda client: _logs(client, shown)) if has_logs else {}
+    texts = [
+        verdict_text(str(subject), verdict, brief=brief, log=logs.get(subject, ()))
+        for subject, verdict in shown
+    ]
+    if verdicts and not unwell:
+        # Show what is starting, because a slow deploy looks the same as one that is stuck for an unknown
+        # reason.
+        texts.insert(0, "Nothing has failed, but not everything is ready yet.\n")
+    click.echo("\n".join(texts) or "Nothing is unhealthy.\n", nl=False)
 
 
 async def _logs(client: Client, found: _Found) -> dict[Subject, list[str]]:
@@ -110,14 +118,17 @@ async def _logs(client: Client, found: _Found) -> dict[Subject, list[str]]:
 
 
 async def _everything(client: Client, session: Session, all_namespaces: bool) -> _Found:
-    reader, namespace = Reader(client), "" if all_namespaces else session.explicit_namespace or ""
+    reader = Reader(client)
+    namespace = session.explicit_namespace or ""
+    if all_namespaces:
+        namespace = ""
     servers = [] if namespace else await reader.unwell_servers()
     for subject, verdict in servers:
         if verdict.level == "error":
-            # Without a majority, the lists below wait and then fail.
+            # Warn now, because without a majority of the servers the lists below wait and then fail.
             print_warning(f"{subject}: {verdict}")
     try:
-        found = await reader.unwell(namespace, or_starting=True)
+        verdicts = await reader.unwell(namespace, or_starting=True)
     except (UnavailableError, TimeoutExpiredError) as error:
         # The servers take a few seconds to notice a loss, so they may know more by now.
         lost = [each for each in await reader.unwell_servers() if each[1].level == "error"]
@@ -129,18 +140,19 @@ async def _everything(client: Client, session: Session, all_namespaces: bool) ->
         if namespace or all_namespaces:
             raise
         namespace = session.namespace
-        found = await reader.unwell(namespace, or_starting=True)
+        verdicts = await reader.unwell(namespace, or_starting=True)
         print_warning(f"this is only namespace {namespace}: you may not see the whole cluster")
     if not namespace and not servers:
-        # A server that is unwell explains the silence of its other processes.
+        # Look for silent components only if all servers are well. A failed server already explains their
+        # silence.
         servers = await silent_components(client)
-    if namespace and not found:
+    if namespace and not verdicts:
         # A mistyped namespace must not look healthy.
         with suppress(ForbiddenError):
             await client.get(Namespace, namespace)
     if left_out := reader.left_out(namespace):
         print_warning(left_out)
-    return servers + found
+    return servers + verdicts
 
 
 async def _servers(client: Client, names: Sequence[str]) -> _Found:

@@ -18,7 +18,8 @@ from h9s.presentation.columns.nodes import worker_rows
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-#: How long a replica may take to accept a connection, in seconds. Then another address is printed.
+#: How long a replica may take to accept a connection, in seconds. After that, the join command gets the
+#: address of another replica.
 _REPLICA_TIMEOUT = 0.5
 _ONE_HOUR = 3600.0
 
@@ -59,8 +60,8 @@ class _JoinCommand:
     @property
     def command(self) -> str:
         """The command to run on the new machine."""
-        # The token is not an argument, because all users of the machine can see arguments. `echo` is built
-        # into the shell.
+        # The token is piped in, because all users of a machine can see the arguments of its processes. `echo`
+        # is built into the shell, so it starts no process.
         return f"echo {self.token} | howbelet --join {self.address} --token-file -"
 
 

@@ -40,8 +40,8 @@ from h9s.cli.describe.related import Related
 
 _Part = Callable[[Description, Any], None]
 
-#: What follows the name. Pods and a few other kinds have their own lines between, so they add these parts
-#: themselves.
+#: The orders in which the metadata follows the name. Pods and a few other kinds put their own lines in
+#: between, so their describers add the metadata themselves.
 _LABELS_FIRST: Sequence[_Part] = (Description.add_labels, Description.add_creation_time)
 _CREATION_FIRST: Sequence[_Part] = (Description.add_creation_time, Description.add_labels)
 _WITH_OWNER: Sequence[_Part] = (*_CREATION_FIRST, Description.add_owner)
@@ -74,7 +74,8 @@ def describe(message: ApiObject, related: Related, now: float) -> str:
 def _describe_fields(description: Description, message: ApiObject) -> None:
     """Write out all fields of a kind that has no describer."""
     fields = to_dict(message)
-    for name in ("metadata",) if isinstance(message, CustomObject) else ("apiVersion", "kind", "metadata"):
+    hidden = ("metadata",) if isinstance(message, CustomObject) else ("apiVersion", "kind", "metadata")
+    for name in hidden:
         fields.pop(name, None)
     _add_fields(description, fields)
 

@@ -1,6 +1,6 @@
 """Which pods a Service reaches, which it does not reach, and why. Pure.
 
-Traffic follows the EndpointSlices. The pods tell why they are not in them.
+The EndpointSlices say where traffic goes. The status and the events of a pod say why it gets none.
 """
 
 from __future__ import annotations
@@ -46,9 +46,9 @@ def endpoint_rows(
     are keyed by the uid of their pod."""
     by_uid = {pod.metadata.uid: pod for pod in selected}
     rows = []
-    for piece in endpoint_slices:
-        ports = ports_text(piece.ports)
-        for endpoint in piece.endpoints:
+    for endpoint_slice in endpoint_slices:
+        ports = ports_text(endpoint_slice.ports)
+        for endpoint in endpoint_slice.endpoints:
             pod = by_uid.get(endpoint.target_ref.uid)
             row = EndpointRow(
                 addresses=",".join(endpoint.addresses),
@@ -56,7 +56,7 @@ def endpoint_rows(
                 target=target_text(endpoint),
                 node=endpoint.node_name or NONE,
                 ready=ready_text(endpoint.conditions),
-                why=_why(service, piece, endpoint, pod, events),
+                why=_why(service, endpoint_slice, endpoint, pod, events),
             )
             rows.append(row)
     return sorted(rows, key=lambda row: (row.ready != "yes", row.target, row.addresses))
@@ -64,11 +64,12 @@ def endpoint_rows(
 
 def _why(
     service: services_pb2.Service,
-    piece: services_pb2.EndpointSlice,
+    endpoint_slice: services_pb2.EndpointSlice,
     endpoint: services_pb2.Endpoint,
     pod: core_pb2.Pod | None,
     events: Events,
 ) -> str:
+    """Return the WHY column of an endpoint: what is unusual about it, or "" if nothing is."""
     reasons = []
     is_ready = ready_text(endpoint.conditions) == "yes"
     if pod is not None:
@@ -84,8 +85,8 @@ def _why(
     elif not is_ready:
         reasons.append("reported as not ready")
     if pod is not None:
-        has = {port.name for port in piece.ports}
-        reasons += [_missing_port(port) for port in service.spec.ports if port.name not in has]
+        served_ports = {port.name for port in endpoint_slice.ports}
+        reasons += [_missing_port(port) for port in service.spec.ports if port.name not in served_ports]
     return "; ".join(reasons)
 
 
@@ -94,7 +95,9 @@ def missing_pods(
 ) -> list[MissingPod]:
     """Return the selected pods that are in no EndpointSlice. Pods that have ended are included only if
     there are no others."""
-    named = {endpoint.target_ref.uid for piece in endpoint_slices for endpoint in piece.endpoints}
+    named = {
+        endpoint.target_ref.uid for endpoint_slice in endpoint_slices for endpoint in endpoint_slice.endpoints
+    }
     missing = [pod for pod in selected if pod.metadata.uid not in named]
     living = [pod for pod in missing if not pods.is_terminal(pod)]
     shown = living or ([] if named else missing)
@@ -118,15 +121,16 @@ def _why_missing(pod: core_pb2.Pod, events: Sequence[core_pb2.Event]) -> str:
 
 
 def _missing_port(port: services_pb2.ServicePort) -> str:
-    protocol, of = port.protocol or "TCP", port.name or port.port
-    return f"declares no {protocol} port named {port.target_port.string_value!r} (port {of})"
+    protocol = port.protocol or "TCP"
+    service_port = port.name or port.port
+    return f"declares no {protocol} port named {port.target_port.string_value!r} (port {service_port})"
 
 
-def ready_text(found: services_pb2.EndpointConditions) -> str:
-    """Return `yes`, `no` or `terminating`. An endpoint that does not say is ready."""
-    if found.terminating:
-        return "terminating" + (", serving" if found.serving else "")
-    return "no" if found.HasField("ready") and not found.ready else "yes"
+def ready_text(conditions: services_pb2.EndpointConditions) -> str:
+    """Return `yes`, `no` or `terminating`. An endpoint without the condition `ready` counts as ready."""
+    if conditions.terminating:
+        return "terminating" + (", serving" if conditions.serving else "")
+    return "no" if conditions.HasField("ready") and not conditions.ready else "yes"
 
 
 def target_text(endpoint: services_pb2.Endpoint) -> str:

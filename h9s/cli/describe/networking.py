@@ -75,15 +75,19 @@ def _backend_endpoints(backend: networking_pb2.IngressBackend, related: Related)
     )
     if port is None:
         return "the Service has no such port"
-    found: list[str] = []
-    for piece in related.endpoint_slices:
-        if piece.metadata.labels.get(SERVICE_NAME_LABEL) != wanted.name:
+    addresses: list[str] = []
+    for endpoint_slice in related.endpoint_slices:
+        if endpoint_slice.metadata.labels.get(SERVICE_NAME_LABEL) != wanted.name:
             continue
-        ready = [each for each in piece.endpoints if each.addresses and ready_text(each.conditions) == "yes"]
-        for served in piece.ports:
+        ready = [
+            each
+            for each in endpoint_slice.endpoints
+            if each.addresses and ready_text(each.conditions) == "yes"
+        ]
+        for served in endpoint_slice.ports:
             if served.name == port.name:
-                found += [f"{endpoint.addresses[0]}:{served.port}" for endpoint in ready]
-    return shortened(found) if found else "no ready endpoints"
+                addresses += [f"{endpoint.addresses[0]}:{served.port}" for endpoint in ready]
+    return shortened(addresses) if addresses else "no ready endpoints"
 
 
 def _port_references(port: services_pb2.ServicePort) -> list[networking_pb2.ServiceBackendPort]:
@@ -118,16 +122,16 @@ def _add_rules(section: Section, title: str, direction: str, rows: list[list[str
 
 
 def _ports(ports: Iterable[networking_pb2.NetworkPolicyPort]) -> str:
-    found = []
+    texts = []
     for port in ports:
         text = int_or_string.text(port.port) if port.HasField("port") else "any"
         end = f"-{port.end_port}" if port.HasField("end_port") else ""
-        found.append(f"{text}{end}/{port.protocol or 'TCP'}")
-    return ", ".join(found) or "any"
+        texts.append(f"{text}{end}/{port.protocol or 'TCP'}")
+    return ", ".join(texts) or "any"
 
 
 def _peers(peers: Iterable[networking_pb2.NetworkPolicyPeer]) -> str:
-    found = []
+    texts = []
     for peer in peers:
         parts = []
         if peer.HasField("ip_block"):
@@ -137,5 +141,5 @@ def _peers(peers: Iterable[networking_pb2.NetworkPolicyPeer]) -> str:
             parts.append(f"namespaces {selector_text(peer.namespace_selector)}")
         if peer.HasField("pod_selector"):
             parts.append(f"pods {selector_text(peer.pod_selector)}")
-        found.append(" and ".join(parts))
-    return "; ".join(found) or "anybody"
+        texts.append(" and ".join(parts))
+    return "; ".join(texts) or "anybody"

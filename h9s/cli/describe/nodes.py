@@ -65,16 +65,16 @@ def percentage(part: int, whole: int) -> str:
 
 
 def _add_pods(section: Section, pods: Sequence[core_pb2.Pod], node: core_pb2.Node, now: float) -> None:
-    has = node_resources(node)
+    allocatable = node_resources(node)
     rows = []
     for pod in sorted(pods, key=lambda pod: (pod.metadata.namespace, pod.metadata.name)):
-        asked = cpu_and_memory_requests(on_its_node(pod))
+        requested = cpu_and_memory_requests(on_its_node(pod))
         rows.append(
             [
                 pod.metadata.namespace,
                 pod.metadata.name,
-                _cpu(asked, has),
-                _memory(asked, has),
+                _cpu(requested, allocatable),
+                _memory(requested, allocatable),
                 age(pod.metadata.creation_timestamp, now),
             ]
         )
@@ -82,14 +82,14 @@ def _add_pods(section: Section, pods: Sequence[core_pb2.Pod], node: core_pb2.Nod
     section.add_table(f"Pods ({len(rows)})", header, rows)
     total = total_requests(pods)
     section = section.add_section("Requested by Pods")
-    section.add("cpu", _cpu(total, has))
-    section.add("memory", _memory(total, has))
+    section.add("cpu", _cpu(total, allocatable))
+    section.add("memory", _memory(total, allocatable))
 
 
-def _cpu(asked: Resources, has: Resources) -> str:
-    return f"{asked.cpu_millis}m ({percentage(asked.cpu_millis, has.cpu_millis)})"
+def _cpu(requested: Resources, allocatable: Resources) -> str:
+    return f"{requested.cpu_millis}m ({percentage(requested.cpu_millis, allocatable.cpu_millis)})"
 
 
-def _memory(asked: Resources, has: Resources) -> str:
-    text = quantity.format_bytes(asked.memory_bytes)
-    return f"{text} ({percentage(asked.memory_bytes, has.memory_bytes)})"
+def _memory(requested: Resources, allocatable: Resources) -> str:
+    text = quantity.format_bytes(requested.memory_bytes)
+    return f"{text} ({percentage(requested.memory_bytes, allocatable.memory_bytes)})"

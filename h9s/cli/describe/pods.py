@@ -77,11 +77,11 @@ def _add_containers(
     containers: Iterable[core_pb2.Container],
     statuses: Iterable[core_pb2.ContainerStatus],
 ) -> None:
-    found = {status.name: status for status in statuses}
+    status_by_name = {status.name: status for status in statuses}
     list_section = description.add_section(title)
     for container in containers:
         section = list_section.add_section(container.name)
-        status = found.get(container.name)
+        status = status_by_name.get(container.name)
         if status is not None:
             section.add_if_set("Container ID", status.container_id)
         add_container(section, container)

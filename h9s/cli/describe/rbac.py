@@ -21,21 +21,21 @@ def describe_role(description: Description, role: rbac_pb2.Role | rbac_pb2.Clust
 def rule_rows(rules: Iterable[rbac_pb2.PolicyRule], *, merge: bool = False) -> list[list[str]]:
     """Return a row for each resource or URL of each rule. With `merge`, the rows are sorted, and one row has
     all verbs."""
-    found: list[tuple[tuple[str, str, str], Sequence[str]]] = []
+    entries: list[tuple[tuple[str, str, str], Sequence[str]]] = []
     for rule in rules:
         names = f"[{' '.join(rule.resource_names)}]"
         resources = [_qualified(name, group) for group in rule.api_groups for name in rule.resources]
-        found += (((resource, "[]", names), rule.verbs) for resource in resources)
-        found += ((("", f"[{url}]", names), rule.verbs) for url in rule.non_resource_urls)
+        entries += (((resource, "[]", names), rule.verbs) for resource in resources)
+        entries += ((("", f"[{url}]", names), rule.verbs) for url in rule.non_resource_urls)
     if merge:
         merged: dict[tuple[str, str, str], set[str]] = {}
-        for subject, verbs in found:
+        for subject, verbs in entries:
             merged.setdefault(subject, set()).update(verbs)
-        found = [
+        entries = [
             (subject, sorted(merged[subject]))
             for subject in sorted(merged, key=lambda each: (not each[0], each))
         ]
-    return [[*subject, f"[{' '.join(verbs)}]"] for subject, verbs in found]
+    return [[*subject, f"[{' '.join(verbs)}]"] for subject, verbs in entries]
 
 
 def describe_binding(

@@ -63,7 +63,7 @@ class Related:
     pod_events: Mapping[str, Sequence[core_pb2.Event]] = field(default_factory=dict)
     #: For an Ingress: what exists in its namespace.
     services: Sequence[services_pb2.Service] = ()
-    #: None if the user may not know.
+    #: For an Ingress: the names of the Secrets in its namespace, or None if the user may not list them.
     secret_names: frozenset[str] | None = frozenset()
     #: Resources that belong into the description, but that the user may not list.
     forbidden: frozenset[str] = frozenset()
@@ -151,6 +151,9 @@ class _Reader:
         pods = [
             pod for pod in namespace_pods if services.selects_pod(service, namespace, pod.metadata.labels)
         ]
+        has_selector = services.selects_pods(service)
+        other_namespaces = await self._other_namespaces(service) if has_selector and not pods else []
+        is_dns = not endpoint_slices and not has_selector and await self._is_dns(service)
         by_pod: defaultdict[str, list[core_pb2.Event]] = defaultdict(list)
         for event in pod_events:
             by_pod[event.involved_object.uid].append(event)
@@ -159,10 +162,8 @@ class _Reader:
             endpoint_slices=endpoint_slices,
             pods=pods,
             namespace_pods=namespace_pods,
-            other_namespaces=[]
-            if pods or not services.selects_pods(service)
-            else await self._other_namespaces(service),
-            is_dns=not endpoint_slices and not services.selects_pods(service) and await self._is_dns(service),
+            other_namespaces=other_namespaces,
+            is_dns=is_dns,
             pod_events=dict(by_pod),
             silent_proxies=silent_proxies(nodes or ()),
         )
@@ -190,7 +191,7 @@ class _Reader:
         return Related(events=events, services=found, endpoint_slices=endpoint_slices, secret_names=names)
 
     async def in_namespace(self, cls: type[M]) -> list[M]:
-        """List objects of a kind in a Namespace."""
+        """If the described object is a Namespace, list the objects of a kind in it. Otherwise return none."""
         if not isinstance(self._message, core_pb2.Namespace):
             return []
         return await self._list(cls, namespace=self._message.metadata.name)

@@ -81,10 +81,12 @@ def _add_endpoints(description: Description, service: services_pb2.Service) -> N
         description.add("Why", f"the selector matches no pod; {hint}")
 
 
-def describe_endpoint_slice(description: Description, piece: services_pb2.EndpointSlice) -> None:
+def describe_endpoint_slice(description: Description, endpoint_slice: services_pb2.EndpointSlice) -> None:
     """Add the ports and the endpoints."""
-    description.add("AddressType", piece.address_type)
-    ports = [[port.name or "<unset>", str(port.port), port.protocol or "TCP"] for port in piece.ports]
+    description.add("AddressType", endpoint_slice.address_type)
+    ports = [
+        [port.name or "<unset>", str(port.port), port.protocol or "TCP"] for port in endpoint_slice.ports
+    ]
     description.add_table("Ports", ["Name", "Port", "Protocol"], ports)
     rows = [
         [
@@ -95,7 +97,7 @@ def describe_endpoint_slice(description: Description, piece: services_pb2.Endpoi
             endpoint.hostname or NONE,
             endpoint.zone or NONE,
         ]
-        for endpoint in piece.endpoints
+        for endpoint in endpoint_slice.endpoints
     ]
     description.add_table("Endpoints", ["Addresses", "Ready", "Target", "Node", "Hostname", "Zone"], rows)
 

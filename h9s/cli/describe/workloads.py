@@ -47,7 +47,8 @@ def _strategy(
     if not rolls:
         return strategy.type
     rolling = strategy.rolling_update
-    surge, unavailable = int_or_string.text(rolling.max_surge), int_or_string.text(rolling.max_unavailable)
+    surge = int_or_string.text(rolling.max_surge)
+    unavailable = int_or_string.text(rolling.max_unavailable)
     return f"{strategy.type}, {unavailable} max unavailable, {surge} max surge"
 
 
@@ -133,7 +134,8 @@ def _add_volume_claims(description: Description, spec: apps_pb2.StatefulSetSpec)
         claim.add("Capacity", template.spec.resources.requests.get("storage") or NONE)
         claim.add("Access Modes", ", ".join(template.spec.access_modes) or NONE)
     policy = spec.persistent_volume_claim_retention_policy
-    deleted, scaled = policy.when_deleted or "Retain", policy.when_scaled or "Retain"
+    deleted = policy.when_deleted or "Retain"
+    scaled = policy.when_scaled or "Retain"
     description.add("Claim Retention", f"{deleted} when deleted, {scaled} when scaled down")
 
 

@@ -44,17 +44,17 @@ def history(
     and may include those of other owners."""
     if isinstance(rolled_out, apps_pb2.Deployment):
         replica_sets = (each for each in revision_objects if isinstance(each, apps_pb2.ReplicaSet))
-        found = [
+        revisions = [
             Revision(number, _cause(each), _template_of_replica_set(each))
             for number, each in own_replica_sets(rolled_out, replica_sets).items()
         ]
     else:
-        found = [
+        revisions = [
             Revision(each.revision, _cause(each), template_of_revision(each))
             for each in revision_objects
             if isinstance(each, apps_pb2.ControllerRevision) and is_controlled_by(each, rolled_out)
         ]
-    return {each.number: each for each in sorted(found, key=lambda each: each.number)}
+    return {each.number: each for each in sorted(revisions, key=lambda each: each.number)}
 
 
 def find_revision(title: str, revisions: Mapping[int, Revision], number: int) -> Revision:

@@ -21,11 +21,12 @@ from h9s.cli.printers.tables import printable
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
 
-#: Those of kubelogin, so that one entry at the provider serves both.
+#: The ports for the redirect. kubelogin uses the same, so one client at the provider works for both programs.
 PORTS = (8000, 18000)
+#: How long a person has to sign in.
 _PERSON_SECONDS = 600
 _TOO_LATE = f"the sign-in was not completed within {_PERSON_SECONDS // 60} minutes"
-#: RFC 8628.
+#: How much the polling interval grows when the provider answers `slow_down` (RFC 8628).
 _SLOW_DOWN_SECONDS = 5
 
 
@@ -43,7 +44,7 @@ def with_browser(gateways: Gateways, ports: Sequence[int], *, opens: bool, **fie
             err=True,
         )
         if opens:
-            # Some browsers return only when they are closed.
+            # Use a thread, because for some browsers `open` returns only when they are closed.
             Thread(target=webbrowser.open, args=[begun["url"]], daemon=True).start()
         code = asyncio.run(_receive_code(listener, begun["state"]))
     return gateways.ask("redeem", code=code, verifier=begun["verifier"], redirectUri=redirect, **fields)
@@ -57,7 +58,8 @@ def with_device_code(gateways: Gateways, *, clock: Clock, **fields: str) -> dict
         f"Open this on any machine. The code is {printable(begun['userCode'])}\n\n  {begun['url']}\n",
         err=True,
     )
-    interval, deadline = begun["intervalSeconds"], clock.monotonic() + _PERSON_SECONDS
+    interval = begun["intervalSeconds"]
+    deadline = clock.monotonic() + _PERSON_SECONDS
     while clock.monotonic() < deadline:
         time.sleep(interval)
         answer = gateways.ask("poll", code=begun["code"], verifier=begun.get("verifier", ""), **fields)
@@ -77,10 +79,12 @@ def _listen(ports: Sequence[int]) -> socket.socket:
 
 
 async def _receive_code(listener: socket.socket, state: str) -> str:
+    """Wait until the browser is redirected to `listener`, and return the authorization code. `state` is the
+    nonce of this sign-in."""
     arrived: asyncio.Future[dict[str, str]] = asyncio.get_running_loop().create_future()
 
     async def answer(request: web.BaseRequest) -> web.Response:
-        # Any web page can send the browser here.
+        # Any web page can send the browser to this port. Only the provider's redirect has the right `state`.
         if arrived.done() or not hmac.compare_digest(ascii(request.query.get("state")), ascii(state)):
             return web.Response(status=400, text="This is not the sign-in that howbectl is waiting for.\n")
         arrived.set_result(dict(request.query))

@@ -1,4 +1,5 @@
-"""The steps of signing in go to a gateway, because they need no certificate there."""
+"""Sends the steps of signing in to a gateway. Unlike an apiserver, a gateway accepts them without a client
+certificate."""
 
 from __future__ import annotations
 
@@ -15,7 +16,8 @@ from h9s.cli.errors import CommandError
 from h9s.client.access.kubeconfig import GATEWAY_NAME
 from h9s.errors import UnauthenticatedError, UsageError
 
-_CONNECT_SECONDS, _ANSWER_SECONDS = 3.0, 40.0
+_CONNECT_SECONDS = 3.0
+_ANSWER_SECONDS = 40.0
 _MAX_ANSWER_BYTES = 1024 * 1024
 #: OpenSSL's X509_V_ERR_HOSTNAME_MISMATCH.
 _OTHER_NAME = 62

@@ -32,7 +32,8 @@ def unified_diff(before: ApiObject | None, after: ApiObject) -> str:
 
 def _shown(message: ApiObject) -> dict[str, Any]:
     document = to_dict(as_shown(message))
-    if not isinstance(message, CustomObject):  # its manifest may set its status
+    # The status is shown only for custom objects, whose manifests may set it.
+    if not isinstance(message, CustomObject):
         document.pop("status", None)
     metadata = document.get("metadata", {})
     for field in _HIDDEN_METADATA:

@@ -37,8 +37,8 @@ def _one_line(cell: str) -> str:
 
 
 def printable(text: str) -> str:
-    """Return the text with control characters written out, but for line ends and tabs: a terminal would obey
-    them."""
+    """Return the text with its control characters escaped, so that a terminal does not obey them. Newlines
+    and tabs are kept."""
     return _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
 
 

@@ -78,24 +78,28 @@ def _read(path: str) -> str:
 
 
 def template_printer(
-    made: OutputTemplate, *, headers: bool, single: bool
+    template: OutputTemplate, *, headers: bool, single: bool
 ) -> Callable[[Sequence[ReadResult], bool, str], None]:
-    """Return a function that prints objects. Its flag says whether this is the whole result; its text is the
-    type of the watch event that a jsonpath template gets each object in, or "".
+    """Return a function `show(results, final, event)` that prints objects with the template.
 
-    `single` says that the user asked for one object by name.
+    `final` says that these results are the whole output. `event` is the type of the watch event that wraps
+    each object for a jsonpath template, or "" for none. `single` says that the user asked for one object by
+    name.
     """
     widths = ColumnWidths()
-    titles = [made.titles] if isinstance(made, CustomColumns) and headers else []
+    titles = [template.titles] if isinstance(template, CustomColumns) and headers else []
 
     def show(found: Sequence[ReadResult], final: bool, event: str) -> None:
         objects = [message for each in found for message in each.objects]
-        if isinstance(made, Template):
-            whole = final and not single
-            for document in [list_to_dict(objects)] if whole else map(to_dict, objects):
-                click.echo(made.render({"type": event, "object": document} if event else document), nl=False)
+        if isinstance(template, Template):
+            is_list = final and not single
+            documents = [list_to_dict(objects)] if is_list else map(to_dict, objects)
+            for document in documents:
+                click.echo(
+                    template.render({"type": event, "object": document} if event else document), nl=False
+                )
         else:
-            rows = [made.row(to_dict(message)) for message in objects]
+            rows = [template.row(to_dict(message)) for message in objects]
             click.echo("".join(f"{line}\n" for line in widths.align([*titles, *rows])), nl=False)
             titles.clear()
 

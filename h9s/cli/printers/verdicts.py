@@ -1,4 +1,4 @@
-"""A verdict as text."""
+"""Formats a verdict, which is the state of an object with its cause and the next step, as text."""
 
 from __future__ import annotations
 

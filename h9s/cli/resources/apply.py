@@ -48,7 +48,7 @@ FindPrunable = Callable[["Client"], Awaitable[list[ApiObject]]]
 
 #: Resource, namespace and name.
 _Identity: TypeAlias = tuple[str, str, str]
-#: No Namespaces: too much is deleted with one.
+#: The kinds that --prune deletes. Namespaces are left out, because deleting one deletes everything in it.
 PRUNED_KINDS: tuple[type[ApiObject], ...] = (
     apps_pb2.DaemonSet,
     apps_pb2.Deployment,
@@ -109,7 +109,7 @@ async def apply_manifests(
     changes after it was read, everything is read and merged again, unless a manifest has a resourceVersion.
     """
     kinds = {identity_of(manifest.message): manifest.kind for manifest in manifests}
-    #: What earlier transactions did, however often the rest was worked out again.
+    #: The steps that earlier transactions have committed. They are kept across retries.
     done: dict[_Identity, Step] = {}
 
     async def write(steps: list[Step]) -> list[Step]:
@@ -123,6 +123,8 @@ async def apply_manifests(
 
 
 def _may_merge_again(_error: H9sError, before: list[Step], after: list[Step]) -> bool:
+    """Return whether to retry after a failed write: an object has changed between the two reads, and no
+    manifest demands a resourceVersion."""
     old, new = ([step.message.metadata.resource_version for step in steps] for steps in (before, after))
     return old != new and not any(step.has_resource_version for step in before)
 
@@ -192,7 +194,7 @@ def _result(step: Step, message: ApiObject) -> Step:
         and step.before is not None
         and not has_changed(step.before, step.message, message)
     ):
-        # Only the way to write a value was different.
+        # The manifest only spelled a value differently, so the stored object is the same.
         return Step(Action.UNCHANGED, message, before=step.before)
     return Step(step.action, message, before=step.before)
 
@@ -220,11 +222,12 @@ async def find_prunable(
     namespaces = {namespace} | {
         manifest.message.metadata.namespace for manifest in manifests if kind_of(manifest.message).namespaced
     }
-    places = [
-        (kind, place)
-        for kind in (*map(kind_of, PRUNED_KINDS), *custom_kinds)
-        for place in (sorted(namespaces) if kind.namespaced else [""])
-    ]
+    places: list[tuple[Kind, str]] = []
+    for kind in (*map(kind_of, PRUNED_KINDS), *custom_kinds):
+        if kind.namespaced:
+            places += [(kind, each) for each in sorted(namespaces)]
+        else:
+            places.append((kind, ""))
     forbidden: set[str] = set()
 
     async def read(kind: Kind, place: str) -> list[ApiObject]:
@@ -233,7 +236,8 @@ async def find_prunable(
         except ForbiddenError:
             forbidden.add(kind.resource)
         except InvalidError as error:
-            if kind not in custom_kinds or not is_unknown_kind(error):  # its definition is not written yet
+            # A custom kind whose definition is only in the manifests has no objects yet.
+            if kind not in custom_kinds or not is_unknown_kind(error):
                 raise
         return []
 

@@ -49,7 +49,7 @@ async def commit(
     that the change may have been made."""
     written = (from_any(each.object) for each in operations if each.HasField("object"))
     if any(storage.mentions(each, "csi") for each in written):
-        # A server that is too old would silently store an emptyDir in place of the share.
+        # A server that is too old would silently store an emptyDir in place of an SMB share.
         await require_supported_server(client)
     try:
         response = await client.commit(operations, dry_run=dry_run, strict=strict)
@@ -123,13 +123,16 @@ def _prerequisites(
     kinds = {kind_of_any(each.object).resource for each in part if each.HasField("object")}
     sent = (from_any(each.object) for each in part if each.HasField("object"))
     roles = {each.role_ref.name for each in sent if isinstance(each, RoleBinding | ClusterRoleBinding)}
-    return [
-        each
-        for each in earlier
-        if each.object.type_url.endswith(_NAMESPACE)
-        or (each.object.type_url.endswith(_DEFINITION) and from_any(each.object).metadata.name in kinds)
-        or (each.object.type_url.endswith(_ROLES) and from_any(each.object).metadata.name in roles)
-    ]
+    return [each for each in earlier if _is_prerequisite(each, kinds, roles)]
+
+
+def _is_prerequisite(operation: api_pb2.Operation, kinds: set[str], roles: set[str]) -> bool:
+    type_url = operation.object.type_url
+    if type_url.endswith(_DEFINITION):
+        return from_any(operation.object).metadata.name in kinds
+    if type_url.endswith(_ROLES):
+        return from_any(operation.object).metadata.name in roles
+    return type_url.endswith(_NAMESPACE)
 
 
 def _split_into_batches(operations: Sequence[api_pb2.Operation]) -> list[Sequence[api_pb2.Operation]]:

@@ -55,17 +55,17 @@ async def _readable_api_services(client: Client) -> Sequence[APIService]:
 
 
 class Discovery:
-    """The kinds of the cluster that `run` reaches, which is `Session.run`; without it, the built-in ones.
+    """The kinds of a cluster. `run` is `Session.run`; without it, only the built-in kinds are known.
 
-    Its methods may call the cluster, so they cannot be used inside `Session.run`; only `of` can.
+    All methods except `of` may call the cluster through `run`, so they cannot be used inside `Session.run`.
     """
 
     def __init__(self, run: Callable[[Callable[[Client], Any]], Any] | None = None) -> None:
         self._run = run
         self._listed: list[CustomResourceDefinition] | None = None
-        #: By name: definitions with their schemas.
+        #: The definitions that have their schemas, by name.
         self._complete: dict[str, CustomResourceDefinition] = {}
-        #: By apiVersion and kind: what the command works with.
+        #: The custom kinds that the command has named, by apiVersion and kind.
         self._in_use: dict[tuple[str, str], Kind] = {}
 
     def find(self, name: str) -> Kind:
@@ -153,15 +153,15 @@ class Discovery:
         return self._in_use[key]
 
     def _custom_kind(self, name: str) -> Kind | None:
-        found: list[Kind] = []
+        matches: list[Kind] = []
         for definition in self._definitions():
             versions = [kind for kind in served_kinds(definition) if _is_called(kind, name)]
             if versions:
-                found.append(versions[0])
-        if len(found) > 1:
-            choices = " or ".join(kind.resource for kind in found)
+                matches.append(versions[0])
+        if len(matches) > 1:
+            choices = " or ".join(kind.resource for kind in matches)
             raise InvalidError(f"{name!r} could be {choices}: specify the group")
-        return found[0] if found else None
+        return matches[0] if matches else None
 
     def _api_service_of(self, group: str) -> APIService | None:
         """Return an APIService whose own server has this `GROUP` or `VERSION.GROUP`, if the user sees one."""

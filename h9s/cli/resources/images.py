@@ -73,27 +73,30 @@ async def _wait_and_report(
 ) -> None:
     from h9s.client.images import wait_for_nodes
 
-    deadline, problems = client.clock.monotonic() + timeout, []
+    deadline = client.clock.monotonic() + timeout
+    problems = []
     for image in images:
-        name, found = image.spec.image, await wait_for_nodes(client, image, deadline=deadline)
-        count = len(found.loaded)
+        name = image.spec.image
+        distribution = await wait_for_nodes(client, image, deadline=deadline)
+        count = len(distribution.loaded)
         if not quiet:
             click.echo(f"{name} loaded on {count} node{'' if count == 1 else 's'}")
-        for line in by_cause(found.kept):
+        for line in by_cause(distribution.kept):
             click.echo(f"warning: {name} cannot run on {line}", err=True)
-        if found.away:
+        if distribution.away:
             click.echo(
-                f"warning: {name} will be loaded later on nodes that are not ready now: {some(found.away)}",
+                f"warning: {name} will be loaded later on nodes that are not ready now: "
+                f"{some(distribution.away)}",
                 err=True,
             )
-        problems += _problems(name, found)
+        problems += _problems(name, distribution)
     if problems:
         raise CommandError(f"{'; '.join(problems)}. {outlook}")
 
 
-def _problems(name: str, found: Distribution) -> list[str]:
-    problems = [f"{name} is not on {line}" for line in by_cause(found.failed | found.pending)]
-    if not problems and not found.is_redundant:
+def _problems(name: str, distribution: Distribution) -> list[str]:
+    problems = [f"{name} is not on {line}" for line in by_cause(distribution.failed | distribution.pending)]
+    if not problems and not distribution.is_redundant:
         return [f"no second node has {name} yet, so it would be lost if one machine fails"]
     return problems
 

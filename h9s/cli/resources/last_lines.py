@@ -17,7 +17,9 @@ from h9s.errors import ForbiddenError, H9sError, InvalidError, NotFoundError
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-_LINES, _BYTES, _SECONDS = 10, 2000, 5.0
+_MAX_LINES = 10
+_MAX_BYTES = 2000
+_TIMEOUT_SECONDS = 5.0
 
 
 async def last_lines(client: Client, namespace: str, verdict: Verdict | None) -> list[str]:
@@ -26,7 +28,7 @@ async def last_lines(client: Client, namespace: str, verdict: Verdict | None) ->
     if verdict is None or verdict.log is None:
         return []
     try:
-        async with time_limit(_SECONDS):
+        async with time_limit(_TIMEOUT_SECONDS):
             data = await _read(client, namespace, verdict.log)
     except ForbiddenError:
         return ["(you may not read its log)"]
@@ -34,18 +36,22 @@ async def last_lines(client: Client, namespace: str, verdict: Verdict | None) ->
         return [f"(its log cannot be read: {error.message})"]
     except TimeoutError:
         return ["(its log cannot be read: the node does not answer)"]
-    return data[-_BYTES:].decode(errors="replace").splitlines()
+    return data[-_MAX_BYTES:].decode(errors="replace").splitlines()
 
 
 async def _read(client: Client, namespace: str, log: Log) -> bytes:
     request = api_pb2.LogsRequest(
-        namespace=namespace, pod=log.pod, container=log.container, previous=log.previous, tail_lines=_LINES
+        namespace=namespace,
+        pod=log.pod,
+        container=log.container,
+        previous=log.previous,
+        tail_lines=_MAX_LINES,
     )
     data = b""
     try:
         async with aclosing(client.logs(request)) as chunks:
             async for chunk in chunks:
-                data = (data + chunk.data)[-_BYTES:]
+                data = (data + chunk.data)[-_MAX_BYTES:]
     except (NotFoundError, InvalidError):
         # The pod is gone, or its containers are being removed just now.
         if (saved := await _saved(client, namespace, log)) is None:
@@ -62,6 +68,6 @@ async def _saved(client: Client, namespace: str, log: Log) -> bytes | None:
         return None
     run = max(runs, key=lambda each: (bool(each.exit_code) and not each.was_stopped, each.ended_ms))
     request = ReadSavedLogRequest(
-        namespace=namespace, pod=run.pod, node_name=run.node_name, id=run.id, tail_lines=_LINES
+        namespace=namespace, pod=run.pod, node_name=run.node_name, id=run.id, tail_lines=_MAX_LINES
     )
     return (await client.read_saved_log(request)).data

@@ -1,4 +1,4 @@
-"""Names the files that a transfer leaves among those that it has written."""
+"""Finds leftovers: old files at the destination of a transfer that the transfer does not overwrite."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from h9s.compose import files
 from h9s.errors import InvalidError
 
 _MOST_NAMED = 10
-#: What a database replays into the file beside it.
+#: The suffixes of database journals. A database would replay an old journal into its new file, and corrupt
+#: it.
 _JOURNALS = ("-wal", "-journal", ".wal")
 
 
@@ -57,21 +58,24 @@ class ClaimListing:
                 self.leftovers.add(name.encode(errors="replace").decode())
 
     def _stays(self, name: str) -> bool:
+        """Return whether this entry of the claim is a leftover. Entries inside a leftover folder do not
+        count."""
         if self._folder is None:
             return "/" not in name
-        path, disk = self._folder / name, files.disk()
+        path = self._folder / name
+        disk = files.disk()
         try:
             is_pushed = disk.is_link(path) or disk.is_file(path) or disk.is_folder(path)
             return not is_pushed and disk.is_folder(path.parent)
         except InvalidError:
-            # It is behind a link that leaves a sync's checkout, and that link is pushed.
+            # The path leads through a link out of a sync's checkout. The link itself is pushed.
             return False
 
 
 def not_written(folder: Path, written: Collection[Path]) -> Leftovers:
     """Return what a local folder has beside these paths. Raises InvalidError."""
-    found = Leftovers()
+    leftovers = Leftovers()
     for name, path, _ in files.walk(folder):
         if path not in written and path.parent in written:
-            found.add(name.encode(errors="replace").decode())
-    return found
+            leftovers.add(name.encode(errors="replace").decode())
+    return leftovers

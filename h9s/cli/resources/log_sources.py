@@ -49,11 +49,9 @@ class Wanted:
 
     def takes(self, log: SavedLog) -> bool:
         """Return whether the log is of a container that was asked for."""
-        return (
-            log.container == self.container
-            if self.container
-            else self.all_containers or log.is_default_container
-        )
+        if self.container:
+            return log.container == self.container
+        return self.all_containers or log.is_default_container
 
 
 @dataclass(frozen=True)
@@ -97,6 +95,7 @@ async def find_sources(client: Client, wanted: Wanted) -> tuple[list[Source], li
 
 
 async def _since(client: Client, wanted: Wanted, since: float) -> tuple[list[Source], list[Source]]:
+    """Return what `find_sources` does, for a workload or a selector with --since."""
     request = FindSavedLogsRequest(label_selector=wanted.selector)
     if wanted.argument is not None and wanted.kind in _OWNERS:
         request.owner = f"{wanted.kind}/{wanted.argument.name}"
@@ -111,28 +110,26 @@ async def _since(client: Client, wanted: Wanted, since: float) -> tuple[list[Sou
         if not past:
             raise
         return past, []
-    removed, present = {(each.pod_uid, each.container, each.attempt) for each in saved}, []
+    saved_runs = {(each.pod_uid, each.container, each.attempt) for each in saved}
+    live = []
     for pod in existing:
         statuses = {each.name: each for each in pods.container_statuses(pod.status)}
         for source in _sources([pod], wanted):
             status = statuses.get(source.container, core_pb2.ContainerStatus())
-            if (pod.metadata.uid, source.container, status.restart_count) in removed:
+            if (pod.metadata.uid, source.container, status.restart_count) in saved_runs:
                 continue
             if status.restart_count and status.last_state.terminated.finished_at.seconds >= int(since):
                 past.append(Source(source.pod, source.container, is_required=False))
-            # A replacement that cannot start must not fail the command that explains its predecessor.
-            if (
-                not saved
-                or status.restart_count
-                or status.last_state.HasField("terminated")
-                or _has_started(status)
-            ):
-                present.append(source)
+            has_run = status.restart_count or status.last_state.HasField("terminated") or _has_started(status)
+            # Reading the log of a container that has never run fails. If there are saved logs, only warn,
+            # so that a replacement that cannot start does not fail the command.
+            if has_run or not saved:
+                live.append(source)
             else:
                 print_warning(
                     printable(f"container {source.container} of pod/{source.pod} has not started yet")
                 )
-    return past, present
+    return past, live
 
 
 def _has_started(status: core_pb2.ContainerStatus) -> bool:
@@ -143,13 +140,13 @@ async def _of_deleted_pod(client: Client, wanted: Wanted) -> list[Source]:
     """Return each container's last run or the one before; with `since`, all its runs since then."""
     assert wanted.argument is not None
     name = wanted.argument.name
-    found = await _find(client, FindSavedLogsRequest(pod=name), wanted)
-    runs = list(filter(wanted.takes, found))
-    if found and not runs:
-        names = ", ".join(sorted({each.container for each in found}))
+    saved = await _find(client, FindSavedLogsRequest(pod=name), wanted)
+    runs = list(filter(wanted.takes, saved))
+    if saved and not runs:
+        names = ", ".join(sorted({each.container for each in saved}))
         raise CommandError(f'pod "{name}" is gone, and only the logs of these containers were saved: {names}')
     if runs and (wanted.since is None or wanted.previous):
-        # A StatefulSet gives the same name to one pod after the other.
+        # A StatefulSet reuses the names of its pods, so keep only the runs of the newest pod.
         runs = [each for each in runs if each.pod_uid == runs[-1].pod_uid]
         last = {each.container: each for each in runs}
         if wanted.previous:
@@ -195,12 +192,12 @@ async def _pods(client: Client, wanted: Wanted) -> list[core_pb2.Pod]:
     return found
 
 
-def _sources(found: Sequence[core_pb2.Pod], wanted: Wanted) -> list[Source]:
-    return [
-        Source(pod.metadata.name, name)
-        for pod in found
-        for name in (_all_names(pod) if wanted.all_containers else [choose_container(pod, wanted.container)])
-    ]
+def _sources(existing: Sequence[core_pb2.Pod], wanted: Wanted) -> list[Source]:
+    sources = []
+    for pod in existing:
+        names = _all_names(pod) if wanted.all_containers else [choose_container(pod, wanted.container)]
+        sources += [Source(pod.metadata.name, name) for name in names]
+    return sources
 
 
 def _all_names(pod: core_pb2.Pod) -> list[str]:

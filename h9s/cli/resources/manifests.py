@@ -26,7 +26,8 @@ _REVIEWS = (
     *("TokenReview", "SelfSubjectReview", "SelfSubjectRulesReview"),
     *("SubjectAccessReview", "SelfSubjectAccessReview", "LocalSubjectAccessReview"),
 )
-#: Calls a pure function whose cost the files decide, and returns its result.
+#: Calls a pure function and returns its result. Large files make these functions slow, so a caller can choose
+#: to run them elsewhere.
 Compute = Callable[[Callable[[], Any]], Any]
 
 
@@ -50,9 +51,9 @@ class Manifest:
     message: ApiObject
     source: str
     document: dict[str, Any]
-    #: About values that were not read as they are written.
+    #: Warnings about values that were not read as they are written.
     warnings: tuple[str, ...] = ()
-    #: Of a custom object: its kind, with the definition.
+    #: The kind of a custom object, with its definition.
     custom_kind: Kind | None = None
 
     @property
@@ -86,13 +87,14 @@ def parse_manifests(
 ) -> list[Manifest]:
     """Do what `read_manifests` does, given the names and texts of the files. A file need not have any
     object."""
-    # It loads YAML, which most commands never need.
+    # Imported here because it loads YAML, which most commands never need.
     from h9s.api.manifests.pasted_text import is_compose_file
 
     if composed := [source for source, text in files if is_compose_file(text)]:
         raise ComposeFileError(composed)
     manifests: list[Manifest]
     manifests, unknown = compute(partial(_load, files, ()))
+    # The first pass knows only built-in kinds. If custom kinds occur, find their definitions and parse again.
     if any(is_custom_group(_group(each)) for each in unknown):
         if offline:
             session.kinds.try_cluster()
@@ -165,7 +167,7 @@ def _find_custom_kinds(
         and (each.message.spec.group, each.message.spec.names.kind) in named
     ]
     session.kinds.add(compute(lambda: [_valid_definition(*each) for each in defining]))
-    found: list[Kind] = []
+    kinds: list[Kind] = []
     for each in {each.title: each for each in reversed(unknown)}.values():
         versions = session.kinds.versions_of(_group(each), each.kind) or session.kinds.versions_of(
             _group(each), each.kind.removesuffix("List")
@@ -174,8 +176,8 @@ def _find_custom_kinds(
         if versions and not served and not session.skip_unknown:
             choices = " or ".join(repr(kind.api_version) for kind in versions)
             raise CommandError(f"{each.place}{each.api_version!r} has no kind {each.kind}: use {choices}")
-        found += served
-    return session.kinds.use(found)
+        kinds += served
+    return session.kinds.use(kinds)
 
 
 def _valid_definition(given: CustomResourceDefinition, source: str) -> CustomResourceDefinition:

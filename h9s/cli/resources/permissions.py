@@ -7,7 +7,7 @@ from typing import NamedTuple
 from h9s.cli.resources.discovery import Discovery
 
 URL_VERBS = ("*", "get", "post", "put", "delete", "patch", "head", "options")
-#: Resources that roles name, but that have no stored objects: their groups.
+#: The API group of each resource that roles can name, but that has no stored objects.
 _NOT_STORED = {
     **dict.fromkeys(
         ("backups", "clusterstatus", "containers", "history", "replicas", "secrethistory", "upgrades"),

@@ -63,7 +63,8 @@ def check_query(arguments: Sequence[ObjectArgument], query: Query) -> None:
 
 
 def split_fields(kind: Kind, field_selector: str) -> tuple[str, FieldSelector]:
-    """Return the part of a selector for the apiservers, and the part for objects as they are served."""
+    """Split a field selector into the part that the apiservers apply, and the part that howbectl applies
+    after converting custom objects to the requested version."""
     if not field_selector or not kind.is_custom:
         return field_selector, FieldSelector()
     from h9s.api.custom_resources.field_selection import split_selector
@@ -129,25 +130,27 @@ async def read_argument_or_error(
 
 
 async def watch_query(
-    client: Client, found: ReadResult, query: Query, changed: Callable[[ApiObject, str], None]
+    client: Client, initial: ReadResult, query: Query, changed: Callable[[ApiObject, str], None]
 ) -> None:
-    """Call `changed` with every change after `found` was read, without end: with the object, and ADDED,
+    """Call `changed` with every change after `initial` was read, without end: with the object, and ADDED,
     MODIFIED or DELETED. For a deleted object, pass its last state.
 
     If the history of the cluster no longer has the last revision, list the objects again and go on.
     """
-    argument = found.argument
+    argument = initial.argument
     cls = argument.kind
     namespace = query.namespace if argument.kind.namespaced else ""
     if argument.name:
         query = replace(query, field_selector=f"metadata.name={argument.name}")
     stored, served = split_fields(cls, query.field_selector)
-    seen = _by_identity(found.objects)
-    revision = found.revision
+    seen = _by_identity(initial.objects)
+    revision = initial.revision
     while True:
         if not revision:
             listed = await read_argument(client, ObjectArgument(cls), replace(query, revision=0))
-            revision, before, seen = listed.revision, seen, _by_identity(listed.objects)
+            revision = listed.revision
+            before = seen
+            seen = _by_identity(listed.objects)
             for message, event_type in _differences(before, seen):
                 changed(message, event_type)
         changes = client.watch(
@@ -162,11 +165,11 @@ async def watch_query(
                 async for batch in batches:
                     messages = await as_served(client, cls, [event.object for event in batch.events])
                     for event, message in zip(batch.events, messages, strict=True):
-                        was_in = seen.pop(_identity(message), None) is not None
+                        was_selected = seen.pop(_identity(message), None) is not None
                         if event.type.name != "DELETED" and (not served or served.matches(message)):
                             seen[_identity(message)] = message
-                            changed(message, "MODIFIED" if was_in else "ADDED")
-                        elif was_in or not served:
+                            changed(message, "MODIFIED" if was_selected else "ADDED")
+                        elif was_selected or not served:
                             changed(message, "DELETED")
         except (CompactedError, FutureRevisionError):
             revision = 0

@@ -66,7 +66,8 @@ def new_service(message: ApiObject, wanted: ServiceOptions) -> services_pb2.Serv
         )
     spec.type, spec.cluster_ip = wanted.kind, wanted.cluster_ip
     spec.external_ips.extend(wanted.external_ips)
-    spec.load_balancer_ip, spec.session_affinity = wanted.load_balancer_ip, wanted.session_affinity or ""
+    spec.load_balancer_ip = wanted.load_balancer_ip
+    spec.session_affinity = wanted.session_affinity or ""
     return service
 
 
@@ -86,14 +87,14 @@ def _service_ports(message: ApiObject, wanted: ServiceOptions) -> list[tuple[int
     """Return (port, protocol) pairs, each once."""
     declared = list(_declared_ports(message))
     if not wanted.port:
-        found = declared
+        ports = declared
     else:
         protocols: dict[int, list[str]] = {}
         for port, protocol in declared:
             protocols.setdefault(port, []).append(protocol)
         numbers = [port_number(text) for text in wanted.port.split(",")]
-        found = [(port, each) for port in numbers for each in protocols.get(port, ["TCP"])]
-    return list(dict.fromkeys((port, wanted.protocol or protocol) for port, protocol in found))
+        ports = [(port, each) for port in numbers for each in protocols.get(port, ["TCP"])]
+    return list(dict.fromkeys((port, wanted.protocol or protocol) for port, protocol in ports))
 
 
 def _declared_ports(message: ApiObject) -> list[tuple[int, str]]:
@@ -110,31 +111,31 @@ def _declared_ports(message: ApiObject) -> list[tuple[int, str]]:
 
 def _selector(message: Any) -> dict[str, str]:
     if isinstance(message, core_pb2.Pod):
-        found = dict(message.metadata.labels)
+        labels = dict(message.metadata.labels)
     elif isinstance(message.spec.selector, meta_pb2.LabelSelector):
         if message.spec.selector.match_expressions:
             raise CommandError(
                 f"{_kind_and_name(message)} has a selector with expressions, which Services do not support:"
                 " use --selector"
             )
-        found = dict(message.spec.selector.match_labels)
+        labels = dict(message.spec.selector.match_labels)
     else:
-        found = dict(message.spec.selector)
-    if not found:
+        labels = dict(message.spec.selector)
+    if not labels:
         raise CommandError(
             f"{_kind_and_name(message)} has no labels for the selector of a Service: use --selector"
         )
-    return found
+    return labels
 
 
 def _parse_equality_selector(text: str) -> dict[str, str]:
     """Parse a selector of the form `key=value,...`. Raises UsageError."""
-    found = {}
+    labels = {}
     for requirement in Selector.parse(text).requirements:
         if requirement.operator is not Operator.IN or len(requirement.values) != 1:
             raise UsageError(f"--selector={text}: a Service can only select by key=value,...")
-        (found[requirement.key],) = requirement.values
-    return found
+        (labels[requirement.key],) = requirement.values
+    return labels
 
 
 def _kind_and_name(message: ApiObject) -> str:

@@ -20,7 +20,7 @@ from h9s.settings.changes import Changes, path_in_document, refusal
 from h9s.settings.document import InForce
 from h9s.settings.table import MachineDefaults, Oidc
 
-#: In characters. It leaves room for a CA certificate on each of some hundred machines.
+#: The longest document, in characters. It has room for a CA certificate for each of several hundred machines.
 _MAX_LENGTH = 2 << 20
 
 
@@ -71,12 +71,13 @@ async def _try_provider(client: Client, values: Oidc) -> list[str]:
 
 
 async def _require_free(client: Client, values: MachineDefaults) -> None:
-    """Refuse a virtual address that is a machine's own. A server that runs no pods has no Node."""
+    """Refuse a virtual address that belongs to a machine. Replicas are checked as well as Nodes, because a
+    server that runs no pods has no Node."""
     owners = {
         each.api_address.rpartition(":")[0]: each.id for each in (await client.cluster_status()).replicas
     }
     for node in (await client.list(Node)).items:
-        # The external address of a server is the virtual one.
+        # Ignore ExternalIP addresses, because a server reports the virtual address there.
         own = (each.address for each in node.status.addresses if each.type == "InternalIP")
         owners |= dict.fromkeys(own, node.metadata.name)
     if owner := owners.get(values.vip):

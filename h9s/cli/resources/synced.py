@@ -25,8 +25,9 @@ from h9s.syntax.names import LAST_APPLIED
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-#: The cluster changes or deletes these by itself.
+#: The cluster changes or deletes objects of these kinds by itself, so they get no digest.
 _UNSTEADY = ("Job", "Namespace", "PersistentVolume", "PersistentVolumeClaim", "Pod")
+#: Annotations that tools and controllers write. They are left out of the digest.
 _BOOKKEEPING = (
     *(LAST_APPLIED, REVISION_ANNOTATION, ROLLBACK, ROLLBACK_LOG, syncs.ORIGIN),
     *(CONFIG_CHANGE, CONFIG_VERSIONS, NEW_IMAGE, "kubectl.kubernetes.io/restartedAt"),
@@ -45,11 +46,14 @@ def entry_of(obj: ApiObject, digest: str = "") -> SyncObject:
 def digest_of(obj: ApiObject, *, with_replicas: bool = True) -> str:
     """Return a hash of what a person can change in a stored object; "" if the cluster changes that too."""
     document = to_dict(obj)
-    is_filled = "aggregationRule" in document or document.get("type") == "kubernetes.io/service-account-token"
-    if is_filled or kind_of(obj).built_in_name in _UNSTEADY:
+    is_filled_by_cluster = (
+        "aggregationRule" in document or document.get("type") == "kubernetes.io/service-account-token"
+    )
+    if is_filled_by_cluster or kind_of(obj).built_in_name in _UNSTEADY:
         return ""
     metadata = document["metadata"]
-    # Whoever may not read a Secret does not know its uid, and cannot try passwords against the hash.
+    # A Secret's uid salts its hash. Whoever may not read the Secret does not know the uid, and so cannot test
+    # guessed passwords against the hash.
     kept = ("labels", "annotations", *(["uid"] if document["kind"] == "Secret" else []))
     document |= {"apiVersion": None, "status": None, "metadata": {key: metadata.get(key) for key in kept}}
     spec = document["spec"] if isinstance(document.get("spec"), dict) else {}
@@ -65,9 +69,12 @@ def digest_of(obj: ApiObject, *, with_replicas: bool = True) -> str:
 
 def has_changed(entry: SyncObject, obj: ApiObject | None) -> bool:
     """Return whether somebody has changed or deleted the object since the sync has deployed it."""
-    return bool(entry.digest) and (
-        obj is None or all(entry.digest != digest_of(obj, with_replicas=it) for it in (True, False))
-    )
+    if not entry.digest:
+        return False
+    if obj is None:
+        return True
+    # The entry does not say whether its digest covers the replicas, so either digest counts as a match.
+    return all(entry.digest != digest_of(obj, with_replicas=it) for it in (True, False))
 
 
 async def read_entries(client: Client, entries: Sequence[SyncObject]) -> list[ApiObject | H9sError | None]:

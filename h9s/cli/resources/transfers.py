@@ -1,7 +1,8 @@
-"""Moves files between this machine and a claim, through a pod that only mounts it.
+"""Moves files between this machine and a claim.
 
-So the scheduler finds a node for a new claim, any kind of volume works, and it takes no other right than to
-run a pod with that claim.
+A transfer creates a helper pod that does nothing but mount the claim, streams a tar archive to or from it,
+and deletes the pod. Using a pod has three benefits: the scheduler finds a node for a new claim, any kind of
+volume works, and the user only needs the permission to run a pod with that claim.
 
 An archive is unpacked inside a container's root, or into a new directory: never among the machine's files.
 """
@@ -50,10 +51,12 @@ PARENT = "/volume"
 _NAME = stack_volumes.TOP
 _NOBODY = 65534
 _POLL_SECONDS = 0.1
-#: For a pod that a killed howbectl has left.
+#: When a helper pod ends by itself, in case howbectl was killed and could not delete it.
 _DEADLINE_SECONDS = 7 * 24 * 3600
-#: How often progress is shown: on a terminal, and in a log.
-_SHOW_SECONDS, _LOG_SECONDS = 0.2, 10.0
+#: How often progress is shown on a terminal.
+_SHOW_SECONDS = 0.2
+#: How often progress is shown if stderr is not a terminal.
+_LOG_SECONDS = 10.0
 
 
 @dataclass(frozen=True)
@@ -70,24 +73,25 @@ class Transfer:
     placement: PodSpec = field(default_factory=PodSpec)
 
     async def push(self, path: Path, holes: Collection[Path] = (), *, replace: bool = False) -> None:
-        """Add a folder's content, or a single file, to the claim, and warn of what stays beside it.
+        """Add a folder's content, or a single file, to the claim, and warn of old files that remain.
 
-        Each of the `holes` gets only a mount point. With `replace`, nothing of the old content stays, unless
-        the push fails; then all of it does.
+        `holes` are paths in the folder that are mounted from other claims. Each gets only an empty mount
+        point. With `replace`, a successful push removes all old content, and a failed one keeps all of it.
         """
-        listing, shown = ClaimListing(path), files.shown(path)
+        listing = ClaimListing(path)
+        shown = files.shown(path)
         cure = f"`howbectl volume push --replace -n {self.namespace} {self.claim} {shlex.quote(shown)}`"
         total, entries, fingerprint = await asyncio.to_thread(_survey, path, holes)
-        async with self.pod() as far:
+        async with self.pod() as remote:
             await self._make_room(total, entries)
             with self._progress(f"pushing {shown} to {self.claim}", total) as count:
                 feed = packing(lambda archive: _add(archive, path, holes), count)
                 if replace:
-                    await self._replace(far, feed)
+                    await self._replace(remote, feed)
                 else:
                     await self._record(stack_volumes.PARTIAL)
-                    with _unless_whole(f"claim {self.claim}", f"push again, or run {cure}"):
-                        await far.send((ARCHIVE, UNPACK, PARENT), feed, listing.take)
+                    with _warn_if_incomplete(f"claim {self.claim}", f"push again, or run {cure}"):
+                        await remote.send((ARCHIVE, UNPACK, PARENT), feed, listing.take)
         if not replace and await asyncio.to_thread(files.disk().is_folder, path):
             if stay := str(listing.leftovers):
                 fact = f"claim {self.claim} still contains files that {shown} does not have: {stay}"
@@ -97,25 +101,27 @@ class Transfer:
                 print_warning(printable(f"{fact}: its node cannot list them"))
         await self._record(fingerprint)
 
-    async def _replace(self, far: RemoteContainer, feed: Feed) -> None:
-        is_known = asyncio.Event()
+    async def _replace(self, remote: RemoteContainer, feed: Feed) -> None:
+        has_answered = asyncio.Event()
 
         async def take(_: bytes) -> None:
-            is_known.set()
+            has_answered.set()
 
-        async def feed_when_known(call: Call) -> None:
-            # A refusal of the node would get lost while the files are sent.
-            await is_known.wait()
+        async def feed_after_answer(call: Call) -> None:
+            # Wait for the node's first output. If the node refuses the command, sending files would hide the
+            # reason.
+            await has_answered.wait()
             await feed(call)
 
-        await far.send((ARCHIVE, REPLACE), feed_when_known, take)
+        await remote.send((ARCHIVE, REPLACE), feed_after_answer, take)
 
     async def pull(self, path: Path, *, is_file: bool) -> None:
         """Write the claim's content into a folder, or its single file to `path`."""
         name = stack_volumes.FILE if is_file else _NAME
         source = posixpath.join(PARENT, _NAME, name) if is_file else posixpath.join(PARENT, name)
 
-        shown, was_empty = files.shown(path), await asyncio.to_thread(files.is_empty, path)
+        shown = files.shown(path)
+        was_empty = await asyncio.to_thread(files.is_empty, path)
         pulled: set[Path] = set()
 
         def extract(archive: tarfile.TarFile, member: tarfile.TarInfo) -> None:
@@ -123,12 +129,12 @@ class Transfer:
                 _restore_attributes(written, member)
                 pulled.update(() if was_empty else [written])
 
-        async with self.pod() as far:
+        async with self.pod() as remote:
             with (
-                _unless_whole(shown, "pull again, into an empty folder"),
+                _warn_if_incomplete(shown, "pull again, into an empty folder"),
                 self._progress(f"pulling {self.claim} to {shown}", 0) as count,
             ):
-                await far.receive((ARCHIVE, PACK, source), extract, count)
+                await remote.receive((ARCHIVE, PACK, source), extract, count)
         if pulled and (stay := str(await asyncio.to_thread(not_written, path, pulled))):
             fact = f"{shown} still contains files that did not come from claim {self.claim}: {stay}"
             print_warning(printable(f"{fact}. Old files can corrupt a database: pull into an empty folder"))
@@ -157,8 +163,9 @@ class Transfer:
         claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
         if conditions.get(claim.status.conditions, replication.CONDITION) is None:
             return
-        # Such a volume is at most half full.
-        size, obstacle = _capacity(claim), "increase its request"
+        # A volume that grows by itself is at most half full, so that much is assumed to be in use.
+        size = _capacity(claim)
+        obstacle = "increase its request"
         needed = size // 2 + storage.room_for(total, entries)
         if replication.grows_by_itself(claim) and needed > size:
             await self._ask_for(needed)
@@ -171,6 +178,8 @@ class Transfer:
             raise CommandError(printable(f"claim {self.claim} holds {sizes}: {obstacle}"))
 
     async def _ask_for(self, needed: int) -> None:
+        """Ask the cluster to grow the volume to `needed` bytes. 0 withdraws the request."""
+
         async def write(claim: PersistentVolumeClaim) -> None:
             claim.metadata.annotations[storage.NEEDED_BYTES] = str(needed)
             if not needed:
@@ -186,7 +195,8 @@ class Transfer:
         began = self.client.clock.monotonic()
         while True:
             claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
-            size, limit = _capacity(claim), claim.spec.resources.limits.get("storage")
+            size = _capacity(claim)
+            limit = claim.spec.resources.limits.get("storage")
             if size >= needed or (limit and size >= byte_count(limit)):
                 return size, "increase its limit"
             state = conditions.get(claim.status.conditions, replication.CONDITION) or Condition()
@@ -215,7 +225,7 @@ class Transfer:
         container.name, container.image = _NAME, stack_volumes.HELPER_IMAGE
         container.image_pull_policy = "Never"
         container.volume_mounts.add(name="volume-0", mount_path=f"{PARENT}/{name}", sub_path=sub_path)
-        # It meets every level of Pod Security.
+        # With these settings, the pod meets every level of Pod Security.
         security = container.security_context
         security.run_as_user, security.run_as_non_root = _NOBODY, True
         security.allow_privilege_escalation = False
@@ -233,7 +243,7 @@ class Transfer:
             if is_pulled and (pushed == stack_volumes.PENDING or stack_volumes.FOLDER not in annotations):
                 return
             if (pushed, fingerprint) == (stack_volumes.PENDING, stack_volumes.PARTIAL):
-                # The next deploy repeats a first push.
+                # Stay pending, so that the next deploy repeats an interrupted first push.
                 return
             annotations[stack_volumes.CONTENT] = f"{pushed},{fingerprint}" if is_pulled else fingerprint
             await self.client.update(claim)
@@ -266,12 +276,12 @@ class Transfer:
 
 
 @contextmanager
-def _unless_whole(place: str, cure: str) -> Iterator[None]:
+def _warn_if_incomplete(place: str, cure: str) -> Iterator[None]:
     """Warn if the block, which writes files one by one, fails or is interrupted."""
     try:
         yield
     except (RefusedError, ForbiddenError, NoProgramError):
-        # These come before the first file.
+        # These errors occur before the first file is written, so nothing is incomplete.
         raise
     except BaseException:
         print_warning(printable(f"{place} may now have only a part of the new files: {cure}"))
@@ -327,18 +337,20 @@ def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
                     archive.addfile(member, content)
             else:
                 archive.addfile(member)
-            # It would remember each member.
+            # tarfile keeps every member in memory, which is too much for a large folder.
             archive.members.clear()  # type: ignore[attr-defined]
         else:
             print_warning(printable(f"{files.shown(path)} is skipped: it is a socket, a pipe or a device"))
     for hole in holes:
         point = tarfile.TarInfo(posixpath.join(top, hole.relative_to(root)))
-        point.type, point.mode = tarfile.REGTYPE if files.disk().is_file(hole) else tarfile.DIRTYPE, 0o755
+        point.type = tarfile.REGTYPE if files.disk().is_file(hole) else tarfile.DIRTYPE
+        point.mode = 0o755
         archive.addfile(point)
 
 
 def _with_numbers(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    """Return the member with its owner as numbers only. A bind mount knows no names of users either."""
+    """Return the member with numeric owner ids only. That matches a bind mount, which does not map user names
+    either."""
     member.uname = member.gname = ""
     member.uid, member.gid = files.SOURCE.get().owner or (member.uid, member.gid)
     return member

@@ -17,8 +17,9 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-#: A coordinator renews its Lease more often.
+#: A coordinator that works renews its Lease within this time.
 _SILENCE_SECONDS = 15.0
+#: How long to wait for a server to take a Lease that has no holder.
 _ELECTION_SECONDS = 5.0
 
 

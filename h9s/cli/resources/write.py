@@ -185,7 +185,8 @@ async def update_objects(
             kind, name, namespace = session.kinds.of(each), each.metadata.name, each.metadata.namespace
         read = partial(get_object, client, kind, name, namespace)
         updated, changed = await read_merge_write(client, read, partial(write, kind))
-        reports.append((updated, done if changed else unchanged or done))
+        verb = unchanged if unchanged and not changed else done
+        reports.append((updated, verb))
     return reports
 
 
@@ -197,7 +198,8 @@ def has_changed(before: ApiObject, sent: ApiObject, answered: ApiObject) -> bool
         and sent.metadata.finalizers != before.metadata.finalizers
     ):
         return True
-    before, answered = copy.deepcopy(before), copy.deepcopy(answered)
-    # After a dry run, it is the version of no object.
+    before = copy.deepcopy(before)
+    answered = copy.deepcopy(answered)
+    # Ignore the resourceVersion, because the one in the answer to a dry run belongs to no stored object.
     before.metadata.resource_version = answered.metadata.resource_version = ""
     return before != answered

@@ -47,7 +47,8 @@ def build_arguments(build: Build) -> list[str]:
     if build.dockerfile_inline:
         arguments.append("--file=-")
     elif build.dockerfile:
-        # Docker looks for it in the current folder, unless the context is a URL.
+        # Docker resolves --file against the current folder, unless the context is a URL. Compose resolves it
+        # against the context.
         context = Path(build.context)
         arguments.append(
             f"--file={context / build.dockerfile if context.is_absolute() else build.dockerfile}"

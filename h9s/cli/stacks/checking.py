@@ -14,6 +14,12 @@ from h9s.stacks.installation.check import LOSES, REFUSED, RUNS, Checked
 _WORDS = {RUNS: "runs", LOSES: "loses a function", REFUSED: "refused"}
 
 
+#: The exit code if a stack is refused.
+_EXIT_REFUSED = 1
+#: The exit code if no stack is refused, but one loses a function.
+_EXIT_LOSES_FUNCTION = 3
+
+
 def print_check(stacks: Sequence[Checked], skipped: Sequence[str], output: str, *, notes: bool) -> int:
     """Print the result of the check, and return the exit code."""
     counts = {verdict: sum(each.verdict == verdict for each in stacks) for verdict in _WORDS}
@@ -29,28 +35,32 @@ def print_check(stacks: Sequence[Checked], skipped: Sequence[str], output: str, 
             {"stacks": [*map(_document, stacks)], "summary": counts, "notChecked": list(skipped)}, output
         )
     if counts[REFUSED]:
-        return 1
-    return 3 if counts[LOSES] else 0
+        return _EXIT_REFUSED
+    return _EXIT_LOSES_FUNCTION if counts[LOSES] else 0
 
 
 def _lines(stack: Checked, *, notes: bool) -> list[str]:
-    # Variables that are not set are no difference from Docker, but the verdict may not hold with their
-    # values.
-    about_input = stack.found.project.warnings if stack.found.project else []
+    source = stack.found
+    shown_notes = stack.notes
+    if not notes:
+        # Show warnings about unset variables even without --notes, because their values could change the
+        # verdict.
+        shown_notes = source.project.warnings if source.project else []
     return [
-        f"{stack.found.name}: {_WORDS[stack.verdict]}",
+        f"{source.name}: {_WORDS[stack.verdict]}",
         *(f"  error: {each}" for each in stack.refusals),
         *(f"  lost: {each}" for each in stack.losses),
-        *(f"  note: {each}" for each in (stack.notes if notes else about_input)),
+        *(f"  note: {each}" for each in shown_notes),
         *(f"  first: {each}" for each in stack.prerequisites),
         *([] if stack.refusals else [f"  {stack.command}"]),
     ]
 
 
 def _document(stack: Checked) -> dict[str, object]:
+    source = stack.found
     return {
-        "name": stack.found.name,
-        "files": [*map(shown, stack.found.files)],
+        "name": source.name,
+        "files": [*map(shown, source.files)],
         "verdict": stack.verdict,
         "command": stack.command,
         "prerequisites": stack.prerequisites,

@@ -1,4 +1,8 @@
-"""Deploys a stack: checks all, builds, hands out images, and then writes all objects in one transaction."""
+"""Deploys a stack.
+
+The steps are: check everything in a dry run, build the images, load them onto the nodes, fill new claims with
+their files, and write all objects in one transaction. Unused images are removed at the end.
+"""
 
 from __future__ import annotations
 
@@ -45,14 +49,14 @@ class StackDeployment:
     prune: bool
     quiet: bool
     volumes: StackVolumes
-    #: Services may lose volumes.
+    #: Whether services may lose volumes that were removed from the Compose file.
     unmounts: bool
-    #: Refuse if an object has changed since.
+    #: Refuse the deploy if one of its objects has changed since this revision.
     if_revision: int | None = None
-    #: The registries are asked what the tags mean now.
+    #: Whether to ask the registries which images the tags stand for now.
     pull: bool = False
     surroundings: FindProxiesResponse = field(default_factory=FindProxiesResponse)
-    #: Further annotations of its workloads. They replace no pod.
+    #: Further annotations for the stack's workloads. Changing them restarts no pod.
     annotations: Mapping[str, str] = field(default_factory=dict)
     #: The result of `read_externals`.
     externals: Collection[tuple[str, str]] = ()
@@ -60,7 +64,8 @@ class StackDeployment:
     converted: Conversion | None = None
 
     async def check(self, built: Mapping[str, str] | None = None) -> DeployPlan:
-        """Return what a deploy would do, with the cluster's consent. Changes and builds nothing."""
+        """Return what a deploy would do, after the cluster has accepted it in a dry run. Changes and builds
+        nothing."""
         if self.builds:
             await images.require_permission_to_load(self.client, self.builds[0].service)
         objects = self.conversion(built or {}).objects
@@ -69,7 +74,8 @@ class StackDeployment:
         return checked
 
     async def preview(self) -> list[Step]:
-        """Return the steps of `check` as the cluster would store them, if builds gave the images in use."""
+        """Return the steps of `check`, with the objects as the cluster would store them. Nothing is built:
+        each build is assumed to give the image that is in use."""
         members = await read_members(self.client, self.stack, WORKLOAD_KINDS) if self.builds else ()
         in_use = {
             service_of(each): image
@@ -96,22 +102,26 @@ class StackDeployment:
             await require_unchanged(self.client, others, self.if_revision)
 
     async def run(self) -> DeployPlan:
-        """Deploy the stack, and return what was done. If this raises, the stack is as it was, but
-        for new claims, and as `StackVolumes.carry` says."""
+        """Deploy the stack, and return what was done.
+
+        If this raises, the stack is unchanged, with two exceptions: new claims stay, and so do pods that
+        `StackVolumes.carry` has stopped.
+        """
         checked = await self.check()
         built = [await build_image(each, self.stack, quiet=self.quiet) for each in self.builds]
         missing = await images.missing_images(self.client, self.stack, built) if built else []
         conversion = self.conversion(self._images_of_services(built))
         manifests = conversion.objects
         carried = await self.volumes.to_carry(manifests, may_lose=self.unmounts)
-        if built:  # somebody may have taken a port meanwhile
+        if built:
+            # Builds take long, so check again: somebody may have taken a port meanwhile.
             await self._writer.write(manifests, dry_run=True, check=self._require_unchanged)
         try:
             await images.load_images(self.client, missing, quiet=self.quiet)
             for each in carried:
                 await self.volumes.carry(each)
             await self.volumes.push(conversion, checked.ties.nodes)
-            # This run has written claims by now, and the workloads whose volumes it carries.
+            # This deploy has itself changed objects of these kinds by now, so --if-revision must ignore them.
             own = (PersistentVolumeClaim, Namespace, *(WORKLOAD_KINDS if carried else ()))
             done = await self._writer.write(
                 manifests, dry_run=False, check=partial(self._require_unchanged, but=own)

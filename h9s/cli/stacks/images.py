@@ -1,5 +1,8 @@
-"""The built images of a stack in the cluster. Their tags follow their content, so a changed build changes the
-pods' template, and an unchanged one does not."""
+"""Loads the built images of a stack into the cluster.
+
+The tag of an image is a hash of its content. So a changed build changes the pod template, and an unchanged
+build does not.
+"""
 
 from __future__ import annotations
 

@@ -46,13 +46,13 @@ async def remove_stack(
 async def wait_until_removed(client: Client, stack: Stack, done: removal.Removal, *, timeout: float) -> None:
     """Wait until the deleted objects and the stack's pods are gone; not for those of lost nodes. Raises
     CommandError after `timeout` seconds (0: no limit)."""
-    left: list[str] = []
-    async with waiting_for(lambda: f"the deletion of {', '.join(left)}", timeout):
-        stranded = await _wait_for_pods(client, stack, lambda _: True, left)
+    remaining: list[str] = []
+    async with waiting_for(lambda: f"the deletion of {', '.join(remaining)}", timeout):
+        stranded = await _wait_for_pods(client, stack, lambda _: True, remaining)
         # Claims and the namespace stay as long as pods use them.
         if not stranded:
             for message in done.deleted:
-                left[:] = [object_name(message)]
+                remaining[:] = [object_name(message)]
                 await wait_until_deleted(client, [message], timeout=0)
 
 
@@ -61,23 +61,23 @@ async def wait_until_stopped(
 ) -> None:
     """Wait until no pod of these services runs; not for those of lost nodes. Raises CommandError after
     `timeout` seconds (0: no limit)."""
-    left: list[str] = []
-    async with waiting_for(lambda: f"the end of {', '.join(left)}", timeout):
+    remaining: list[str] = []
+    async with waiting_for(lambda: f"the end of {', '.join(remaining)}", timeout):
         await _wait_for_pods(
-            client, stack, lambda it: service_of(it) in services and not is_terminal(it), left
+            client, stack, lambda it: service_of(it) in services and not is_terminal(it), remaining
         )
 
 
 async def _wait_for_pods(
-    client: Client, stack: Stack, counts: Callable[[Pod], bool], left: list[str]
+    client: Client, stack: Stack, counts: Callable[[Pod], bool], remaining: list[str]
 ) -> bool:
-    """Wait until the stack's pods are gone, and keep the names of the remaining ones in `left`. Return
-    whether any stay on lost nodes."""
+    """Wait until the stack's pods for which `counts` is true are gone, and keep the names of those that still
+    exist in `remaining`. Return whether any stay on lost nodes."""
     async with aclosing(watch_selected(client, Pod, stack.namespace, stack.selector)) as states:
         async for pods in states:
             own = [pod for pod in pods if pod.metadata.owner_references and counts(pod)]
-            left[:] = [object_name(pod) for pod in own if not is_on_lost_node(pod)]
-            if not left:
+            remaining[:] = [object_name(pod) for pod in own if not is_on_lost_node(pod)]
+            if not remaining:
                 break
     for pod in own:
         print_warning(f"{object_name(pod)} ends when node {pod.spec.node_name} is back or deleted")

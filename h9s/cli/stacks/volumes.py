@@ -1,4 +1,8 @@
-"""Gives a stack's new claims their files, before any service can mount them."""
+"""Gives a stack's new claims their files, before any service can mount them.
+
+The files come from one of two places. To *push* is to upload a local folder of the project. To *carry* is to
+copy the unnamed volumes of a pod from an older release, which kept no claim for them.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +45,8 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Carry:
-    """The unnamed volumes that a pod has nowhere else, by container and path, and their claim."""
+    """The unnamed volumes to copy from a pod, as pairs of container and path, and the claim that gets
+    them."""
 
     pod: Pod
     claim: str
@@ -50,7 +55,8 @@ class Carry:
 
 @dataclass(frozen=True)
 class StackVolumes:
-    """The claims of one deploy, as it has found them."""
+    """The claims and workloads that a stack had when the deploy began. Claims that the deploy creates are
+    added."""
 
     client: Client
     stack: Stack
@@ -65,16 +71,13 @@ class StackVolumes:
         return cls(client, stack, *await read_deployed(client, stack), timeout, quiet)
 
     def to_push(self, conversion: Conversion) -> list[Folder]:
-        """Return the folders whose claims no service has had yet."""
-        return [
-            folder
-            for folder in conversion.folders
-            if self._content(folder) == PENDING
-            or (
-                folder.claim not in self.claims
-                and (folder.is_owned or folder.is_file or not files.is_empty(folder.path))
-            )
-        ]
+        """Return the folders whose claims still need their first content."""
+        return [folder for folder in conversion.folders if self._needs_push(folder)]
+
+    def _needs_push(self, folder: Folder) -> bool:
+        if folder.claim in self.claims:
+            return self._content(folder) == PENDING
+        return folder.is_owned or folder.is_file or not files.is_empty(folder.path)
 
     def changed_folders(self, conversion: Conversion) -> Iterator[tuple[Folder, str]]:
         """Yield the local folders that differ from what their claims got, each with a sentence that says
@@ -105,6 +108,7 @@ class StackVolumes:
         `nodes` has the node of each claim that must be beside a host folder."""
         folders = self.to_push(conversion)
         if folders:
+            # The namespace may exist already, even if the user may not create it.
             with suppress(AlreadyExistsError, ForbiddenError):
                 await self.client.create(self._applied(namespace_of(self.stack)))
         manifests = {c.metadata.name: c for c in conversion.objects if isinstance(c, PersistentVolumeClaim)}
@@ -123,8 +127,11 @@ class StackVolumes:
                 await self._transfer(folder.claim, placement).push(path, folder.holes)
 
     async def to_carry(self, objects: Sequence[ApiObject], *, may_lose: bool) -> list[Carry]:
-        """Ask the pods from before h9s kept unnamed volumes what they have. This changes nothing. With
-        `may_lose`, what cannot be carried gets a warning in place of a CommandError."""
+        """Return the unnamed volumes that pods of an older release have, and that must be copied into claims.
+        This changes nothing.
+
+        A volume that cannot be carried raises CommandError, or only gets a warning if `may_lose` is set.
+        """
 
         def lose(text: str) -> None:
             if not may_lose:
@@ -136,17 +143,17 @@ class StackVolumes:
         running = (
             await self.client.list(Pod, self.stack.namespace, label_selector=self.stack.selector)
         ).items
-        wanted = data.keepers(objects)
-        found = []
+        keepers = data.keepers(objects)
+        carries = []
         for pod in data.unkept_pods(self.workloads, objects, running):
-            workload = wanted[pod.spec.containers[0].name]
+            workload = keepers[pod.spec.containers[0].name]
             claim, spec = workload.metadata.annotations[IMAGE_VOLUMES], workload.spec.template.spec
-            own = stack_volumes.volume_of_claim(spec, claim)
-            others = {
+            own_volume = stack_volumes.volume_of_claim(spec, claim)
+            other_mounts = {
                 (container.name, posixpath.normpath(mount.mount_path))
                 for container in (*spec.init_containers, *spec.containers)
                 for mount in container.volume_mounts
-                if mount.name != own
+                if mount.name != own_volume
             }
             try:
                 volumes = await self._unnamed_volumes(pod)
@@ -154,18 +161,22 @@ class StackVolumes:
                 cause = "upgrade its node" if isinstance(error, NoProgramError) else error.message
                 lose(f"cannot ask pod {pod.metadata.name} for data in unnamed volumes ({cause})")
                 continue
-            # The pod that it joins may have its own data on another machine.
+            # This service moves into the pod of another service. That pod may have its data on another
+            # machine, so nothing can be carried.
             joins = service_of(workload) != service_of(pod)
-            lost = [each for each in volumes if joins or each in others]
+            lost = [each for each in volumes if joins or each in other_mounts]
             for name, path in lost:
                 lose(f"service {name} would lose its unnamed volume at {path}")
             if kept := [each for each in volumes if each not in lost]:
-                found.append(Carry(pod, claim, kept))
-        return found
+                carries.append(Carry(pod, claim, kept))
+        return carries
 
     async def carry(self, carry: Carry) -> None:
-        """Stop the pod, and copy its unnamed volumes into their claim. If this fails, the pod stays stopped
-        with its data, since a start would give it empty ones; the next deploy goes on."""
+        """Stop the pod, and copy its unnamed volumes into their claim.
+
+        If this fails, the pod stays stopped and keeps its data, because a restart would give it empty
+        volumes. The next deploy tries again.
+        """
         pod = await self._stop(carry.pod)
         folders = [stack_volumes.folder_in_claim(*each) for each in carry.volumes]
         if carry.claim not in self.claims:
@@ -227,20 +238,20 @@ class StackVolumes:
 
     async def _unnamed_volumes(self, pod: Pod) -> list[tuple[str, str]]:
         on_disk = {v.name for v in pod.spec.volumes if v.HasField("empty_dir") and not v.empty_dir.medium}
-        found = []
+        volumes = []
         for container in pod.spec.containers:
             listed = bytearray()
 
             async def take(piece: bytes, listed: bytearray = listed) -> None:
                 listed.extend(piece)
 
-            far = RemoteContainer(self.client, self.stack.namespace, pod.metadata.name, container.name)
-            await far.output((ARCHIVE, stack_volumes.LIST), take)
+            remote = RemoteContainer(self.client, self.stack.namespace, pod.metadata.name, container.name)
+            await remote.output((ARCHIVE, stack_volumes.LIST), take)
             paths = [m.mount_path for m in container.volume_mounts if m.name in on_disk and not m.read_only]
-            found += [
+            volumes += [
                 (container.name, posixpath.normpath(p)) for p in (*paths, *listed.decode().splitlines())
             ]
-        return found
+        return volumes
 
     async def _stop(self, pod: Pod) -> Pod:
         while pod.metadata.annotations.get(stack_volumes.TRANSFER) != stack_volumes.STOPPED:
@@ -271,12 +282,16 @@ class StackVolumes:
     def _placement(
         self, claim: str, objects: Sequence[ApiObject], manifests: dict[str, PersistentVolumeClaim]
     ) -> PodSpec:
-        """Return all claims that must meet this one on a machine, and what their services need of that
-        machine."""
+        """Return a pod spec that places a claim's volume where its services can run.
+
+        The spec has all claims that must be on the same machine because services share them. It also has the
+        node affinity and the devices of those services.
+        """
         local = self.claims.keys() | {name for name, each in manifests.items() if not each.spec.volume_name}
         waiting = [each for each in objects if isinstance(each, Workload)]
         running = {service_of(each) for each in self.workloads}
-        group, spec = {claim}, PodSpec()
+        group = {claim}
+        spec = PodSpec()
         resources = spec.containers.add().resources
         while joined := [each for each in waiting if _claims_of(each) & group]:
             waiting = [each for each in waiting if each not in joined]
@@ -286,7 +301,7 @@ class StackVolumes:
                 for term in _node_terms(own):
                     terms = _node_terms(spec)
                     (terms[0] if terms else terms.add()).match_expressions.extend(term.match_expressions)
-                # A service that runs has its devices itself.
+                # A running service already holds its devices, so the helper pod could not get them.
                 if service_of(workload) not in running:
                     for container in own.containers:
                         devices = {k: v for k, v in container.resources.limits.items() if "/" in k}

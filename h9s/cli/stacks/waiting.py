@@ -28,8 +28,8 @@ if TYPE_CHECKING:
 
 #: Seconds between two looks at the stack.
 INTERVAL = 0.5
-#: A container without a health check is ready when it starts. It must stay so for this many seconds, so
-#: that one which exits at once does not count as up.
+#: A container without a health check is ready as soon as it starts. It must stay ready for this many seconds,
+#: so that a container that exits at once does not count as up.
 SETTLE_SECONDS = 2.0
 
 
@@ -49,8 +49,8 @@ async def wait_for_services(
     began = steady_since = client.clock.monotonic()
     settle = SETTLE_SECONDS if has_changed else 0.0
     before: list[ServiceState] = []
-    said: dict[str, str] = {}
-    quoted: set[str] = set()
+    printed: dict[str, str] = {}
+    logs_printed: set[str] = set()
     deadline = began + timeout if timeout else math.inf
     while True:
         states = await _read_patiently(client, stack, services, deadline, rolled_back)
@@ -59,13 +59,13 @@ async def wait_for_services(
             before, steady_since = states, now
         for state in states:
             line = _line(state)
-            if not quiet and said.get(state.name) != line:
-                said[state.name] = line
+            if not quiet and printed.get(state.name) != line:
+                printed[state.name] = line
                 click.echo(printable(line))
                 if state.problem and state.problem.is_unwell and not state.has_failed:
-                    # Once is enough: a container that keeps crashing usually says the same each time.
-                    if state.problem.log and state.name not in quoted:
-                        quoted.add(state.name)
+                    # Print a log only once: a crashing container usually logs the same each time.
+                    if state.problem.log and state.name not in logs_printed:
+                        logs_printed.add(state.name)
                         for text in await _log_lines(client, stack, state):
                             click.echo(printable(text), err=True)
                     with _unless_busy("find the next step"):
@@ -111,6 +111,7 @@ async def _warn_of_ports_in_use(client: Client, stack: Stack) -> None:
 async def _read_patiently(
     client: Client, stack: Stack, services: Sequence[str], deadline: float, rolled_back: Collection[str]
 ) -> list[ServiceState]:
+    """Read the states, and retry after temporary errors until `deadline`."""
     while True:
         try:
             return await _read_states(client, stack, services, rolled_back)
@@ -129,8 +130,11 @@ async def _read_states(
     *,
     asks_scheduler: bool = False,
 ) -> list[ServiceState]:
-    """Return the state of each of these services. With `asks_scheduler`, the whole cluster is read for a pod
-    that finds no node, which is too much for every look."""
+    """Return the state of each of these services.
+
+    With `asks_scheduler`, the whole cluster is read to explain why a pod fits on no node. That is too
+    expensive to do at every poll.
+    """
     members = await read_members(client, stack, WORKLOAD_KINDS)
     workloads = {service_of(each): each for each in members if isinstance(each, Workload)}
     if gone := [name for name in services if name not in workloads]:

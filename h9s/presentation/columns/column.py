@@ -17,10 +17,10 @@ NONE = "<none>"
 UNKNOWN = "<unknown>"
 UNSET = "<unset>"
 
-#: A text that changes with time: called with the seconds since 1970. It holds numbers, never the object,
-#: and returns nothing that JSON would escape.
+#: A cell whose text changes with time. It is called with the seconds since 1970. The function must capture
+#: only numbers, not the object, and must return nothing that JSON would escape.
 TimedText = Callable[[float], str]
-#: None: a custom object has no such value.
+#: The value of a cell. None means that a custom object does not have the field.
 Cell = str | int | float | TimedText | None
 Program = Literal["howbectl", "kubectl"]
 
@@ -33,7 +33,7 @@ class Column:
     cell: Callable[[Any], Cell]
     wide: bool = False
     type: str = "string"
-    #: The one program that shows it, where they differ.
+    #: The only program that shows this column. None means that both do.
     only: Program | None = None
     #: Only the columns of custom kinds have these.
     description: str = ""

@@ -11,8 +11,8 @@ from h9s.syntax.durations import human_duration
 
 
 def used_of(quota: config_pb2.ResourceQuota, *, limits: bool) -> str:
-    """Return a quota's use, such as `pods: 2/10, requests.cpu: 1/4`: with `limits` only the limits, and else
-    all the rest."""
+    """Return a quota's use, such as `pods: 2/10, requests.cpu: 1/4`. With `limits`, return the resources that
+    begin with `limits.`; without it, all others."""
     hard, used = quota.spec.hard, quota.status.used
     return ", ".join(
         f"{name}: {used.get(name) or '?'}/{hard[name]}"
@@ -29,7 +29,7 @@ def _expires_in(token: cluster_pb2.JoinToken) -> Cell:
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     config_pb2.ConfigMap: (
         NAME,
-        Column("Data", lambda found: len(found.data) + len(found.binary_data)),
+        Column("Data", lambda obj: len(obj.data) + len(obj.binary_data)),
         AGE,
     ),
     config_pb2.Secret: (
@@ -53,7 +53,7 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         NAME,
         Column(
             "Types",
-            lambda found: ",".join(sorted({item.type for item in found.spec.limits})),
+            lambda obj: ",".join(sorted({item.type for item in obj.spec.limits})),
             only="howbectl",
         ),
         replace(AGE, only="howbectl"),

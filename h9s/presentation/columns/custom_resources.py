@@ -40,7 +40,7 @@ def _column(serialized: bytes) -> Column:
 
 
 def _cell_function(json_path: str, column_type: str) -> Callable[[CustomObject], Cell]:
-    # Tables of built-in kinds do without it.
+    # Imported here, because tables of built-in kinds do not need it.
     from h9s.presentation.jsonpath import Path, as_text
 
     try:

@@ -32,7 +32,9 @@ def event_order(event: core_pb2.Event) -> tuple[int, int, str]:
 
 def event_age(event: core_pb2.Event) -> Cell:
     """Return how long ago the event happened, and how often if it was repeated: `3s (x5 over 2m)`."""
-    first, last, count = since(event.first_timestamp), since(event_time(event)), event.count
+    first = since(event.first_timestamp)
+    last = since(event_time(event))
+    count = event.count
     if count > 1 and event.first_timestamp.seconds:
         return lambda now: f"{cell_text(last, now)} (x{count} over {cell_text(first, now)})"
     return last

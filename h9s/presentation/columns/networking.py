@@ -22,10 +22,10 @@ def external_address(service: services_pb2.Service) -> str:
     spec = service.spec
     if spec.type == "ExternalName":
         return spec.external_name
-    found = [each.ip or each.hostname for each in service.status.load_balancer.ingress]
-    if spec.type == "LoadBalancer" and not found and not spec.external_ips:
+    addresses = [each.ip or each.hostname for each in service.status.load_balancer.ingress]
+    if spec.type == "LoadBalancer" and not addresses and not spec.external_ips:
         return "<pending>"
-    return joined([*found, *spec.external_ips])
+    return joined([*addresses, *spec.external_ips])
 
 
 def port_text(port: services_pb2.ServicePort) -> str:
@@ -36,11 +36,11 @@ def port_text(port: services_pb2.ServicePort) -> str:
 
 def addresses_of(endpoints: services_pb2.Endpoints) -> str:
     """Return `10.0.0.1:80,10.0.0.2:80`, with at most three addresses and the number of the others."""
-    found = []
+    addresses = []
     for subset in endpoints.subsets:
         for address in subset.addresses:
-            found += [f"{address.ip}:{port.port}" for port in subset.ports] or [address.ip]
-    return shortened(found) or NONE
+            addresses += [f"{address.ip}:{port.port}" for port in subset.ports] or [address.ip]
+    return shortened(addresses) or NONE
 
 
 def shortened(texts: Sequence[str], *, most: int = 3) -> str:
@@ -83,11 +83,11 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     ),
     services_pb2.EndpointSlice: (
         NAME,
-        Column("AddressType", lambda found: found.address_type),
-        Column("Ports", lambda found: shortened([str(port.port) for port in found.ports]) or UNSET),
+        Column("AddressType", lambda obj: obj.address_type),
+        Column("Ports", lambda obj: shortened([str(port.port) for port in obj.ports]) or UNSET),
         Column(
             "Endpoints",
-            lambda found: shortened([a for each in found.endpoints for a in each.addresses]) or UNSET,
+            lambda obj: shortened([a for each in obj.endpoints for a in each.addresses]) or UNSET,
         ),
         AGE,
     ),
@@ -106,20 +106,20 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     ),
     network_pb2.ClusterNetwork: (
         NAME,
-        Column("Pod-CIDR", lambda found: found.spec.pod_cidr),
-        Column("Service-CIDR", lambda found: found.spec.service_cidr),
-        Column("DNS", lambda found: found.spec.dns_address),
-        Column("Domain", lambda found: found.spec.cluster_domain),
-        Column("Transport", lambda found: found.spec.transport or DIRECT, wide=True),
-        Column("Trusted", lambda found: joined([*map(str, trusted_networks(found.spec))]), wide=True),
-        Column("Node-Ports", lambda found: found.spec.node_port_range, wide=True),
-        Column("Load-Balancer", lambda found: joined(found.spec.load_balancer_addresses), wide=True),
-        Column("Upstream-DNS", lambda found: joined(found.spec.upstream_dns), wide=True),
+        Column("Pod-CIDR", lambda obj: obj.spec.pod_cidr),
+        Column("Service-CIDR", lambda obj: obj.spec.service_cidr),
+        Column("DNS", lambda obj: obj.spec.dns_address),
+        Column("Domain", lambda obj: obj.spec.cluster_domain),
+        Column("Transport", lambda obj: obj.spec.transport or DIRECT, wide=True),
+        Column("Trusted", lambda obj: joined([*map(str, trusted_networks(obj.spec))]), wide=True),
+        Column("Node-Ports", lambda obj: obj.spec.node_port_range, wide=True),
+        Column("Load-Balancer", lambda obj: joined(obj.spec.load_balancer_addresses), wide=True),
+        Column("Upstream-DNS", lambda obj: joined(obj.spec.upstream_dns), wide=True),
         AGE,
     ),
     network_pb2.Allocation: (
         NAME,
-        Column("Value", lambda found: found.spec.value),
+        Column("Value", lambda obj: obj.spec.value),
         Column("Owner", owner_text),
         AGE,
     ),

@@ -78,15 +78,16 @@ def _pods_on(node: core_pb2.Node, pods: Sequence[core_pb2.Pod]) -> list[core_pb2
 
 
 def _row(node: core_pb2.Node, pods: Sequence[core_pb2.Pod], now: float) -> list[str]:
-    asked, has = total_requests(pods), node_resources(node)
+    requested = total_requests(pods)
+    allocatable = node_resources(node)
     info = node.status.node_info
-    room = node.status.allocatable.get("pods") or "-"
+    max_pods = node.status.allocatable.get("pods") or "-"
     return [
         node.metadata.name,
         node_status(node),
-        f"{len(pods)}/{room}",
-        f"{_cores(asked)}/{_cores(has)}",
-        f"{_size(asked)}/{_size(has)}",
+        f"{len(pods)}/{max_pods}",
+        f"{_cores(requested)}/{_cores(allocatable)}",
+        f"{_size(requested)}/{_size(allocatable)}",
         info.container_runtime_version or UNKNOWN,
         _endpoint(node),
         info.kubelet_version or UNKNOWN,

@@ -74,9 +74,9 @@ def _is_running(container: core_pb2.ContainerStatus) -> bool:
 
 def pod_ready(pod: core_pb2.Pod) -> str:
     """Return the READY column: how many containers are ready, of all that run at the same time."""
-    # A lost node cannot take back what it has said of its containers.
-    together = [] if pods.is_on_lost_node(pod) else _running_statuses(pod)
-    ready = sum(_is_running(container) for container in together)
+    # A lost node cannot update its pods, so their containers count as not ready whatever the status says.
+    statuses = [] if pods.is_on_lost_node(pod) else _running_statuses(pod)
+    ready = sum(_is_running(container) for container in statuses)
     return f"{ready}/{len(pod.spec.containers) + len(pods.sidecar_names(pod))}"
 
 
@@ -131,13 +131,13 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     core_pb2.PodTemplate: (
         NAME,
         *container_columns("template", wide=False),
-        Column("Pod Labels", lambda found: label_text(found.template.metadata.labels)),
+        Column("Pod Labels", lambda obj: label_text(obj.template.metadata.labels)),
     ),
     pod_classes_pb2.PriorityClass: (
         NAME,
-        Column("Value", lambda found: found.value, type="integer"),
-        Column("Global-Default", lambda found: found.global_default, type="boolean"),
+        Column("Value", lambda obj: obj.value, type="integer"),
+        Column("Global-Default", lambda obj: obj.global_default, type="boolean"),
         AGE,
-        Column("PreemptionPolicy", lambda found: found.preemption_policy),
+        Column("PreemptionPolicy", lambda obj: obj.preemption_policy),
     ),
 }

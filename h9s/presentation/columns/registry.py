@@ -27,7 +27,7 @@ from h9s.presentation.columns import (
 )
 from h9s.presentation.columns.column import AGE, NAME, NONE, Cell, Column, Program, joined
 
-#: The columns of the kinds whose cells are computed. The others name their columns in their descriptions.
+#: The columns of the kinds whose cells are computed. All other kinds list plain fields in `Kind.columns`.
 _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     **pods.COLUMNS,
     **nodes.COLUMNS,
@@ -63,7 +63,8 @@ def _built_in_columns(kind: Kind, program: Program) -> tuple[Column, ...]:
 
 
 def _field_column(title: str, path: str) -> Column:
-    """Return a column of a kind's description. It shows a text, a number, a truth value or a list of them."""
+    """Return a column of `Kind.columns`. It shows the field at `path`: a text, a number, a boolean or a
+    list."""
     value_of = attrgetter(path)
 
     def cell(message: object) -> Cell:

@@ -25,9 +25,9 @@ def _source(restore: ClaimRestore) -> str:
     }[snapshots.mode_of(restore)]
 
 
-_CLAIM = Column("Claim", lambda found: found.spec.claim_name)
-_STATUS = Column("Status", lambda found: found.status.phase or "Pending")
-_MESSAGE = Column("Message", lambda found: found.status.message or NONE, wide=True)
+_CLAIM = Column("Claim", lambda obj: obj.spec.claim_name)
+_STATUS = Column("Status", lambda obj: obj.status.phase or "Pending")
+_MESSAGE = Column("Message", lambda obj: obj.status.message or NONE, wide=True)
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {
     ClaimSnapshot: (

@@ -26,7 +26,9 @@ def access_modes(modes: Iterable[str]) -> str:
 
 def status_of(obj: volumes_pb2.PersistentVolume | volumes_pb2.PersistentVolumeClaim) -> str:
     """Return the STATUS column: the phase, or `Terminating`."""
-    return "Terminating" if obj.metadata.HasField("deletion_timestamp") else obj.status.phase or "Pending"
+    if obj.metadata.HasField("deletion_timestamp"):
+        return "Terminating"
+    return obj.status.phase or "Pending"
 
 
 def claim_of(volume: volumes_pb2.PersistentVolume) -> str:
@@ -52,7 +54,7 @@ def _class_name(storage_class: volumes_pb2.StorageClass) -> str:
 
 
 _ATTRIBUTES_CLASS = Column(
-    "VolumeAttributesClass", lambda found: found.spec.volume_attributes_class_name or UNSET, only="kubectl"
+    "VolumeAttributesClass", lambda obj: obj.spec.volume_attributes_class_name or UNSET, only="kubectl"
 )
 
 COLUMNS: dict[type[Any], tuple[Column, ...]] = {

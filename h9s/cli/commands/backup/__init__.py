@@ -60,10 +60,12 @@ def create(session: Session, name: str | None, target: str) -> None:
         names = [each.metadata.name for each in (await client.list(BackupTarget)).items]
         if not names:
             raise CommandError("there is no backup target yet: see `howbectl backup target add --help`")
-        if target not in names and (target or len(names) > 1):
+        must_choose = bool(target) or len(names) > 1
+        if must_choose and target not in names:
             raise UsageError(f"--target must be one of {', '.join(names)}")
         old, _ = await client.look_up(ClusterBackup, name)
         if old is not None and old.status.phase == backups.FAILED:
+            # A failed backup gives up its name, so that the same command can be repeated.
             await client.commit([operations.delete_unchanged(old)])
         backup = ClusterBackup(
             metadata=ObjectMeta(name=name), spec=ClusterBackupSpec(target_name=target or names[0])
@@ -86,7 +88,8 @@ def list_backups(session: Session) -> None:
     """
 
     async def read(client: Client) -> Iterable[str]:
-        targets, found = await client.list(BackupTarget), await client.list(ClusterBackup)
+        targets = await client.list(BackupTarget)
+        found = await client.list(ClusterBackup)
         return views.listing(
             targets.items, found.items, (await client.list(BackupRestore)).items, session.now
         )
@@ -188,10 +191,13 @@ def remove(session: Session, name: str, force: bool) -> None:
 
 
 async def _ask(
-    client: Client, name: str, wish: Callable[[ClusterBackupSpec], ClusterBackupSpec]
+    client: Client, name: str, make_fields: Callable[[ClusterBackupSpec], ClusterBackupSpec]
 ) -> ClusterBackup:
+    """Ask the coordinator for something: merge the fields that `make_fields` returns into the backup's
+    spec."""
+
     async def write(backup: ClusterBackup) -> ClusterBackup:
-        backup.spec.MergeFrom(wish(backup.spec))
+        backup.spec.MergeFrom(make_fields(backup.spec))
         return await client.update(backup)
 
     return await read_merge_write(client, partial(client.get, ClusterBackup, name), write)

@@ -1,4 +1,9 @@
-"""`howbectl backup restore`: shows the coordinator's plan, and confirms it."""
+"""`howbectl backup restore`.
+
+The command creates an unconfirmed BackupRestore. The coordinator, which is the server that runs backups,
+writes its plan into the status. The command prints that plan, confirms the restore, waits for its end, and
+deletes the object.
+"""
 
 from __future__ import annotations
 
@@ -74,19 +79,7 @@ def restore_command(
     CronJobs are suspended. A network policy isolates it from the original and from everything else. A copied
     stack keeps its name.
     """
-    if "" in fields.values():
-        raise UsageError("a name is empty")
-    spec = BackupRestoreSpec(**fields, existing=backups.REPLACE * replace or backups.KEEP * keep_existing)
-    spec.namespace = (
-        session.explicit_namespace or plain_name(spec.stack) or (spec.claim_name and session.namespace)
-    )
-    if lost == bool(spec.namespace) or (lost and (spec.copy_to or spec.existing)):
-        raise UsageError("choose what to restore with --namespace, --stack or --claim, or use --lost alone")
-    if replace and keep_existing:
-        raise UsageError("--replace and --keep-existing exclude each other")
-    has_pods = bool(spec.copy_to) and not spec.claim_name
-    if spec.reach and not has_pods:
-        raise UsageError("--reach is for the copy of a namespace or a stack: it needs --as")
+    spec = _restore_spec(session, fields, lost=lost, replace=replace, keep_existing=keep_existing)
     runner = click.get_current_context().with_resource(asyncio.Runner())
     proposed = session.run(lambda client: _propose_restore(client, spec, joins=lost and not dry_run), runner)
     steps = restore_steps.steps_of(proposed.status)
@@ -108,6 +101,33 @@ def restore_command(
     click.echo(f"restored from {spec.backup_name}" if goes_on else "nothing was changed")
 
 
+def _restore_spec(
+    session: Session, fields: dict[str, Any], *, lost: bool, replace: bool, keep_existing: bool
+) -> BackupRestoreSpec:
+    """Return the spec that the options describe. Raises UsageError if they do not go together."""
+    if "" in fields.values():
+        raise UsageError("a name is empty")
+    spec = BackupRestoreSpec(**fields)
+    if replace:
+        spec.existing = backups.REPLACE
+    elif keep_existing:
+        spec.existing = backups.KEEP
+    spec.namespace = session.explicit_namespace or plain_name(spec.stack)
+    if spec.claim_name and not spec.namespace:
+        spec.namespace = session.namespace
+    has_selection = bool(spec.namespace)
+    is_lost_alone = not (has_selection or spec.copy_to or spec.existing)
+    is_valid = is_lost_alone if lost else has_selection
+    if not is_valid:
+        raise UsageError("choose what to restore with --namespace, --stack or --claim, or use --lost alone")
+    if replace and keep_existing:
+        raise UsageError("--replace and --keep-existing exclude each other")
+    has_pods = bool(spec.copy_to) and not spec.claim_name
+    if spec.reach and not has_pods:
+        raise UsageError("--reach is for the copy of a namespace or a stack: it needs --as")
+    return spec
+
+
 def _objection(proposed: BackupRestore) -> str:
     """Return why the plan of an older server must not be confirmed, or ""."""
     if not restore_steps.may_hide_claims(proposed):
@@ -126,8 +146,11 @@ def _question(steps: Sequence[RestoreStep]) -> str:
 
 
 async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins: bool) -> BackupRestore:
-    """Create an unconfirmed restore, and return it once the coordinator has answered. With `joins`, return
-    the restore with which the cluster began instead, if that is under way."""
+    """Create an unconfirmed restore, and return it once the coordinator has answered.
+
+    A restored cluster begins with a confirmed restore of all namespaces. With `joins`, return that restore
+    instead if it is still under way, and delete it if it has ended.
+    """
     await require_supported_server(client)
     if (await client.look_up(ClusterBackup, spec.backup_name))[0] is None:
         raise CommandError(
@@ -156,6 +179,8 @@ async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins: bo
 
 
 async def _finish(client: Client, restore: BackupRestore, *, goes_on: bool) -> BackupRestore:
+    """Confirm the restore and wait for its end if `goes_on` is set. Then delete the object, and return its
+    last state."""
     if goes_on:
         if not restore.spec.confirmed:
             restore.spec.confirmed = True

@@ -67,7 +67,7 @@ def add(session: Session, /, name: str, url: str, **options: Any) -> None:
     async def create(client: Client) -> tuple[BackupTarget, int]:
         for other in (await client.list(BackupTarget)).items:
             if other.metadata.name == name and not other.status.server:
-                # An earlier attempt was interrupted.
+                # No server has ever reached this target, so it is left over from an interrupted `target add`.
                 await _delete(client, name)
             elif other.metadata.name == name:
                 raise CommandError(
@@ -104,12 +104,13 @@ def change(session: Session, /, name: str, **options: Any) -> None:
     data = read_files(options)
 
     async def update(client: Client) -> BackupTarget:
-        target, before = await client.get(BackupTarget, name), await keys_of(client, name)
+        target = await client.get(BackupTarget, name)
+        old_keys = await keys_of(client, name)
         target.spec.MergeFrom(BackupTargetSpec(**options))
-        tried = await _write_and_try(client, target, before | data)
+        tried = await _write_and_try(client, target, old_keys | data)
         if tried.status.phase != backups.READY:
             if data:
-                await _write_and_try(client, target, before)
+                await _write_and_try(client, target, old_keys)
             saved = "The settings are saved, but not the keys" if data else "The settings are saved"
             raise CommandError(f"{printable(tried.status.message)}. {saved}")
 
@@ -150,6 +151,8 @@ async def keys_of(client: Client, name: str) -> dict[str, bytes]:
 
 
 async def _write_and_try(client: Client, target: BackupTarget, data: dict[str, bytes]) -> BackupTarget:
+    """Store the target and its Secret, wait until the coordinator has tried the target, and return the
+    result."""
     name = target.metadata.name
     secret = Secret(
         metadata=ObjectMeta(name=backups.secret_name(name), namespace=backups.NAMESPACE), data=data
@@ -158,7 +161,7 @@ async def _write_and_try(client: Client, target: BackupTarget, data: dict[str, b
     async def write(current: tuple[BackupTarget | None, int]) -> None:
         wanted = copy.deepcopy(current[0] or target)
         wanted.spec.CopyFrom(target.spec)
-        # This asks the coordinator to try it.
+        # An empty phase asks the coordinator to try the target.
         wanted.status.phase = wanted.status.message = ""
         writes = [write_operation(wanted, exists=bool(target.metadata.uid)), operations.update_status(wanted)]
         await client.commit([*writes, write_operation(secret, exists=bool(await keys_of(client, name)))])

@@ -14,30 +14,30 @@ from h9s.syntax.durations import human_duration
 
 def listing(
     targets: Sequence[BackupTarget],
-    found: Sequence[ClusterBackup],
+    cluster_backups: Sequence[ClusterBackup],
     restores: Sequence[BackupRestore],
     now: float,
 ) -> Iterator[str]:
     """Yield the lines of `howbectl backup ls`."""
-    own = {"", *(each.status.owner for each in targets)}
+    own_marks = {"", *(each.status.owner for each in targets)}
     rows = [("NAME", "TARGET", "STATUS", "AGE", "SIZE", "TRIAL", "CLUSTER")]
     for each in sorted(
-        found, key=lambda each: (-(each.status.start_time.seconds or now), -each.status.revision)
+        cluster_backups, key=lambda each: (-(each.status.start_time.seconds or now), -each.status.revision)
     ):
         status = each.status
-        phase = "Removing" if each.spec.remove else status.phase or "Pending"
-        age, size = (
-            _age(status.start_time.seconds or now, now),
-            size_text(sum(part.size_bytes for part in status.parts)),
-        )
-        maker = "this" if status.owner in own else status.owner
+        phase = status.phase or "Pending"
+        if each.spec.remove:
+            phase = "Removing"
+        age = _age(status.start_time.seconds or now, now)
+        size = size_text(sum(part.size_bytes for part in status.parts))
+        maker = "this" if status.owner in own_marks else status.owner
         rows.append((each.metadata.name, each.spec.target_name, phase, age, size, _trial(each, now), maker))
-    yield align(rows) if found else "No backups yet."
+    yield align(rows) if cluster_backups else "No backups yet."
     yield from backup_status.lines(targets, now)
     for target in targets:
         suspects = [
             each.metadata.name
-            for each in found
+            for each in cluster_backups
             if each.spec.target_name == target.metadata.name and each.status.phase == backups.COMPLETE
             if backups.is_suspect(each, target)
         ]
@@ -72,6 +72,7 @@ def description(backup: ClusterBackup, now: float) -> Iterator[str]:
             f"cluster {status.snapshot}",
         ),
     ]
+    # Each problem is printed once. Later parts with the same problem refer to the first part that has it.
     first_with: dict[str, str] = {}
     for part in status.parts:
         is_frozen = part.snapshot and part.type == backups.CLAIM and not part.live
@@ -100,11 +101,10 @@ def schedule_text(target: BackupTarget) -> str:
 
 def _trial(backup: ClusterBackup, now: float) -> str:
     trial = backup.status.trial
-    return (
-        f"{'FAILED' if trial.problem else 'passed'} {_age(trial.time.seconds, now)} ago"
-        if trial.time.seconds
-        else "none"
-    )
+    if not trial.time.seconds:
+        return "none"
+    result = "FAILED" if trial.problem else "passed"
+    return f"{result} {_age(trial.time.seconds, now)} ago"
 
 
 def _age(moment: float, now: float) -> str:

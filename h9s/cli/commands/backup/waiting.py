@@ -27,7 +27,8 @@ R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
 async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
     """Wait until `is_over` holds for the object, and return the object. The cluster's work goes on if this is
     interrupted. Raises NotFoundError."""
-    hint, shown = asyncio.create_task(warn_of_silence(client, backups.LEASE)), ""
+    silence_warning = asyncio.create_task(warn_of_silence(client, backups.LEASE))
+    shown = ""
     try:
         async with aclosing(watch_object(client, type(obj), obj.metadata.name, "")) as states:
             async for current in states:
@@ -40,5 +41,5 @@ async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
                     shown = status.message
                     click.echo(f"  {printable(shown)}", err=True)
     finally:
-        await cancel_and_wait(hint)
+        await cancel_and_wait(silence_warning)
     raise NotFoundError(f"{object_name(obj)} was deleted meanwhile")

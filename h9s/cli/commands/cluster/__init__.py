@@ -81,19 +81,20 @@ def _status(session: Session, output: str | None) -> None:
         if not answering:
             return view, [], None, None
         certificates = await read_certificates(client, answering, timeout=_REPLICA_TIMEOUT)
-        found, targets = await asyncio.gather(list_components(client), _list_backup_targets(client))
-        # A replica that has started without the others may have no objects yet.
-        return view, found, certificates, targets if targets or view.is_healthy else None
+        components, targets = await asyncio.gather(list_components(client), _list_backup_targets(client))
+        # A replica that has started without the others may have no objects yet. So an empty list of targets
+        # counts as unknown unless the cluster is healthy.
+        return view, components, certificates, targets if targets or view.is_healthy else None
 
-    view, found, certificates, targets = session.run(work)
+    view, components, certificates, targets = session.run(work)
     if not any(view.answers.values()):
         raise CommandError(f"no replica responds (tried {', '.join(view.answers)}); is the cluster running?")
     if output in ("yaml", "json"):
         backups = None if targets is None else [backup_status.document(one, session.now) for one in targets]
-        click.echo(format_status(view, found, output, backups=backups), nl=False)
+        click.echo(format_status(view, components, output, backups=backups), nl=False)
     else:
         click.echo(align(view.rows()), nl=False)
-        rows = component_rows(found, everything=output == "wide")
+        rows = component_rows(components, everything=output == "wide")
         if len(rows) > 1:
             click.echo("\n" + align(rows), nl=False)
     if output == "wide":

@@ -1,4 +1,5 @@
-"""`howbectl cluster settings`. The other `cluster` commands load this module too, so it imports late."""
+"""`howbectl cluster settings`. Its imports are inside the functions, because every `cluster` command loads
+this module and must start quickly."""
 
 from __future__ import annotations
 
@@ -91,12 +92,12 @@ def _document(session: Session, *, keeps_comments: bool = True) -> str:
     from h9s.client.cluster.settings import read_settings
     from h9s.settings.document import as_yaml
 
-    found = session.run(read_settings)
-    if keeps_comments and len(found.problems) > 1:
+    settings = session.run(read_settings)
+    if keeps_comments and len(settings.problems) > 1:
         print_warning(
-            f"these sections are not shown, and their comments say why: {', '.join(found.problems)}"
+            f"these sections are not shown, and their comments say why: {', '.join(settings.problems)}"
         )
     else:
-        for section, problem in found.problems.items():
+        for section, problem in settings.problems.items():
             print_warning(f"{section} is not shown: {problem}")
-    return as_yaml(found)
+    return as_yaml(settings)

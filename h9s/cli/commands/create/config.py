@@ -197,8 +197,10 @@ def _docker_config(server: str, username: str, password: str, email: str) -> byt
 
 def read_key_values(literals: Iterable[str], files: Iterable[str], env_files: Iterable[str]) -> KeyValues:
     """Read all entries. Raises UsageError, also if a key is given twice."""
-    found: KeyValues = {}
-    literals, files, env_files = tuple(literals), tuple(files), tuple(env_files)
+    entries: KeyValues = {}
+    literals = tuple(literals)
+    files = tuple(files)
+    env_files = tuple(env_files)
     if env_files and (literals or files):
         raise UsageError("--from-env-file cannot be used with --from-file or --from-literal")
     sources = (
@@ -207,10 +209,10 @@ def read_key_values(literals: Iterable[str], files: Iterable[str], env_files: It
         *(entry for file in env_files for entry in _variables(Path(file))),
     )
     for key, value in sources:
-        if key in found:
+        if key in entries:
             raise UsageError(f"the key {key!r} is given twice")
-        found[key] = value
-    return found
+        entries[key] = value
+    return entries
 
 
 def read_file(path: Path) -> bytes:

@@ -154,7 +154,7 @@ def _resource_rules(
             plural, _, group = kind.partition(".")
             if not plural or not is_custom_group(group):
                 raise
-            # An APIService may serve it, or its definition may come later.
+            # An unknown kind is only a warning: an APIService may serve it, or its definition may come later.
             print_warning(f"the cluster has no definition of {kind}")
             found = Resource(group, plural, True)
         by_group.setdefault(found.group, []).append(found.plural + slash + subresource)

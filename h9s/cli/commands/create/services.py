@@ -162,7 +162,8 @@ def add_rule(spec: networking_pb2.IngressSpec, text: str) -> None:
     rule, comma, tls = text.partition(",")
     where, equals, backend = rule.partition("=")
     host, slash, path = where.partition("/")
-    if not (equals and slash) or (comma and tls.partition("=")[0] != "tls"):
+    has_unknown_option = comma and tls.partition("=")[0] != "tls"
+    if not equals or not slash or has_unknown_option:
         raise UsageError(f"--rule={text}: use HOST/PATH=SERVICE:PORT[,tls[=SECRET]]")
     of_host = next((each for each in spec.rules if each.host == host), None)
     if of_host is None:

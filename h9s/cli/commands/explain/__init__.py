@@ -81,19 +81,21 @@ def _may_be_field(kind: Kind, rest: Sequence[str]) -> bool:
     return len(rest) == 1 or rest[0] in kind.message.DESCRIPTOR.fields_by_camelcase_name
 
 
-def _print(kind: Kind, found: Help) -> None:
+def _print(kind: Kind, explanation: Help) -> None:
     head = [["KIND:", kind.kind], ["VERSION:", kind.api_version]]
-    if found.path:
-        head.append(["FIELD:", f"{'.'.join(found.path)} <{found.type}>"])
-    if found.remark:
-        head.append(["NOTE:", f"it has no effect: {found.remark}"])
-    head += ([f"{name}:", value] for name, value in found.limits)
+    if explanation.path:
+        head.append(["FIELD:", f"{'.'.join(explanation.path)} <{explanation.type}>"])
+    if explanation.remark:
+        head.append(["NOTE:", f"it has no effect: {explanation.remark}"])
+    head += ([f"{name}:", value] for name, value in explanation.limits)
     click.echo(align(head), nl=False)
-    if found.description:
-        click.echo(f"\nDESCRIPTION:\n{_wrapped(found.description, _INDENT)}")
-    if found.fields:
+    if explanation.description:
+        click.echo(f"\nDESCRIPTION:\n{_wrapped(explanation.description, _INDENT)}")
+    if explanation.fields:
         click.echo("\nFIELDS:")
-    for field, line in zip(found.fields, ColumnWidths().align(map(_row, found.fields)), strict=True):
+    for field, line in zip(
+        explanation.fields, ColumnWidths().align(map(_row, explanation.fields)), strict=True
+    ):
         click.echo(line)
         if field.enum:
             click.echo(_wrapped(f"enum: {', '.join(field.enum)}", _INDENT * (field.depth + 3)))

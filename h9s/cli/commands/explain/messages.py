@@ -44,7 +44,8 @@ def explain_message(kind: Kind, path: Sequence[str], *, recursive: bool = False)
         if here is None or name not in fields:
             raise no_such_field(kind, walked, name, fields)
         field = fields[name]
-        type_text, remark = _type(field), _remark(here, field)
+        type_text = _type(field)
+        remark = _remark(here, field)
         walked.append(name)
         here = _message_type(field)
     found = () if here is None else tuple(_fields(here, recursive=recursive, seen=(here.full_name,)))

@@ -88,7 +88,8 @@ def notify_command(
         session.run(saved.show if show else saved.remove)
         return
     if file or url:
-        setting = Notifications((file.read() if file else url or "").strip(), after, name)
+        given_url = file.read() if file else str(url)
+        setting = Notifications(given_url.strip(), after, name)
     else:
         setting = Notifications.of(session.run(saved.read))
     webhook = Webhook(setting.url)
@@ -126,5 +127,9 @@ def _check_options(ctx: click.Context, namespace: str) -> None:
     if given & {"show", "remove"}:
         if len(given) > 1:
             raise UsageError("--show and --remove cannot be used with other options")
-    elif given >= {"url", "file"} or not (ctx.params["url"] or ctx.params["file"] or given == {"is_test"}):
+        return
+    has_both = given >= {"url", "file"}
+    # --test alone needs no URL, because it tests the saved webhook.
+    has_enough = ctx.params["url"] or ctx.params["file"] or given == {"is_test"}
+    if has_both or not has_enough:
         raise click.UsageError("specify the URL with one of --webhook, --webhook-file or $H9S_WEBHOOK", ctx)

@@ -20,8 +20,10 @@ from h9s.notifier.webhook import Webhook
 from h9s.settings.table import Notifications
 from h9s.syntax.durations import human_duration
 
-#: How often, and at which interval in seconds, to look whether all servers have taken up a new setting.
-_LOOKS, _INTERVAL = 60, 0.25
+#: How many times to check whether all servers use a new setting.
+_MAX_POLLS = 60
+#: The seconds between two of these checks.
+_INTERVAL = 0.25
 _UNSET = "no setting is saved; use `howbectl notify --save` to save one"
 _CURE = "start or upgrade servers that are down or older, and see `journalctl -u h9s` on the others"
 
@@ -32,7 +34,7 @@ async def save(client: Client, setting: Notifications) -> None:
         secret = await client.update(setting.as_object())
     except NotFoundError:
         secret = await client.create(setting.as_object())
-    await _describe(client, secret, looks=_LOOKS)
+    await _describe(client, secret, polls_left=_MAX_POLLS)
 
 
 async def read(client: Client) -> Secret:
@@ -45,7 +47,7 @@ async def read(client: Client) -> Secret:
 
 async def show(client: Client) -> None:
     """Print the saved setting. Raises CommandError unless there is one that a server follows."""
-    await _describe(client, await read(client), looks=0)
+    await _describe(client, await read(client), polls_left=0)
 
 
 async def remove(client: Client) -> None:
@@ -58,14 +60,16 @@ async def remove(client: Client) -> None:
         click.echo("removed: the servers no longer send messages")
 
 
-async def _describe(client: Client, secret: Secret, *, looks: int) -> None:
+async def _describe(client: Client, secret: Secret, *, polls_left: int) -> None:
+    """Print the setting and the servers that use it. Waits for all servers, for at most `polls_left`
+    intervals."""
     setting = Notifications.of(secret)
     options = f"--name {setting.cluster}, --after {human_duration(setting.after)}"
     click.echo(printable(f"saved: messages go to {Webhook(setting.url).host} ({options})"))
-    # The replicas of `h9s up` are on one machine, which has one notifier.
+    # Count machines, not replicas: the replicas of `h9s up` share one machine, which has one notifier.
     servers = len({each.api_address.rpartition(":")[0] for each in (await client.cluster_status()).replicas})
-    while len(senders := await _senders(client, secret)) < max(servers, 1) and looks:
-        looks -= 1
+    while len(senders := await _senders(client, secret)) < max(servers, 1) and polls_left:
+        polls_left -= 1
         await asyncio.sleep(_INTERVAL)
     if not senders:
         raise CommandError(f"no server is using the setting, so no message is sent: {_CURE}")

@@ -69,10 +69,10 @@ def port_forward_command(
     wanted = parse_pod_argument(argument)
 
     async def work(client: Client) -> None:
-        found: Any = (await read_argument(client, wanted, Query(session.namespace))).objects[0]
+        target: Any = (await read_argument(client, wanted, Query(session.namespace))).objects[0]
         async with waiting_for(lambda: f"a running pod of {wanted}", timeout):
-            pod = await _running_pod(client, found)
-        service = found if isinstance(found, services_pb2.Service) else None
+            pod = await _running_pod(client, target)
+        service = target if isinstance(target, services_pb2.Service) else None
         listeners = listen(parse_ports(ports, pod, service), addresses.split(","))
         forwarder = PortForwarder(client, namespace=session.namespace, pod=pod.metadata.name)
         async with forwarder.serving(listeners), _interruptible() as interrupted:
@@ -90,18 +90,18 @@ def port_forward_command(
     session.run(work)
 
 
-async def _running_pod(client: Client, found: Any) -> core_pb2.Pod:
+async def _running_pod(client: Client, target: Any) -> core_pb2.Pod:
     """Wait for a running pod: the pod itself, or one that the object selects, preferably a ready one.
     Raises CommandError if the pod is gone or has ended."""
-    metadata = found.metadata
-    if isinstance(found, core_pb2.Pod):
+    metadata = target.metadata
+    if isinstance(target, core_pb2.Pod):
         states = watch_object(client, core_pb2.Pod, metadata.name, metadata.namespace)
         pod = await first(states, lambda pod: pod is None or is_terminal(pod) or _is_running(pod))
         if pod is None or is_terminal(pod):
             what = "is gone" if pod is None else f"is not running: its status is {pod_status(pod)}"
             raise CommandError(f'pod "{metadata.name}" {what}')
         return pod
-    selected = watch_selected(client, core_pb2.Pod, metadata.namespace, pod_selector(found))
+    selected = watch_selected(client, core_pb2.Pod, metadata.namespace, pod_selector(target))
     pods = await first(selected, lambda pods: any(map(_is_running, pods)))
     return min(filter(_is_running, pods), key=lambda pod: (not is_ready(pod), pod.metadata.name))
 
@@ -131,7 +131,8 @@ async def _wait_for_pod_end(client: Client, pod: core_pb2.Pod) -> str:
 @contextlib.asynccontextmanager
 async def _interruptible() -> AsyncIterator[asyncio.Event]:
     """Yield an event that Ctrl-C and SIGTERM set."""
-    loop, interrupted = asyncio.get_running_loop(), asyncio.Event()
+    loop = asyncio.get_running_loop()
+    interrupted = asyncio.Event()
     # Windows' event loop handles no signals. There, Ctrl-C ends this command like any other.
     numbers = () if sys.platform == "win32" else (signal.SIGINT, signal.SIGTERM)
     for number in numbers:

@@ -49,45 +49,45 @@ def listen(
     Raises CommandError if a port cannot be used on an address; then no socket stays open.
     """
     with contextlib.ExitStack() as stack:
-        found = [
+        listeners = [
             (stack.enter_context(each), ForwardedPort(each.getsockname()[1], pair.remote))
             for pair in pairs
             for each in _listen_on(pair.local, addresses)
         ]
         stack.pop_all()
-        return found
+        return listeners
 
 
 def _listen_on(port: int, addresses: Sequence[str]) -> list[socket.socket]:
     """Listen on the same port of every address; for `localhost` on at least one of its addresses."""
-    found: dict[str, socket.socket] = {}
+    listeners: dict[str, socket.socket] = {}
     try:
         for address in addresses:
             if not address:
                 raise UsageError("an address to listen on must not be empty: use 0.0.0.0 for all addresses")
-            meant = _LOOPBACK if address == LOCALHOST else (address,)
+            candidates = _LOOPBACK if address == LOCALHOST else (address,)
             refused: dict[str, OSError] = {}
-            for each in meant:
-                if each in found:
+            for each in candidates:
+                if each in listeners:
                     continue
                 try:
-                    found[each] = _listener(each, port)
+                    listeners[each] = _listener(each, port)
                 except OSError as error:
                     refused[each] = error
                 else:
-                    port = found[each].getsockname()[1]
-            if len(refused) == len(meant):
-                raise CommandError(f"cannot listen on {address}:{port}: {_reason(refused[meant[0]])}")
+                    port = listeners[each].getsockname()[1]
+            if len(refused) == len(candidates):
+                raise CommandError(f"cannot listen on {address}:{port}: {_reason(refused[candidates[0]])}")
             for each, refusal in refused.items():
                 # Clients that connect to this address reach another program.
                 if refusal.errno == errno.EADDRINUSE:
                     place = format_address(each, port)
                     click.echo(f"warning: another program already uses {place}", err=True)
     except BaseException:
-        for made in found.values():
+        for made in listeners.values():
             made.close()
         raise
-    return list(found.values())
+    return list(listeners.values())
 
 
 def _reason(error: OSError) -> str:
@@ -99,7 +99,7 @@ def _listener(address: str, port: int) -> socket.socket:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     made = socket.socket(family, socket.SOCK_STREAM)
     try:
-        # On Windows, it would take a port that is in use.
+        # On Windows, SO_REUSEADDR would let this socket take a port that another program uses.
         made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, sys.platform != "win32")
         if family == socket.AF_INET6:
             made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
@@ -156,7 +156,8 @@ class PortForwarder:
         try:
             call = await self._client.port_forward(start)
             try:
-                # Send nothing before the first response: the message of a refusal would be lost.
+                # Wait for the first response before sending. If the call is refused, an early write would
+                # hide the reason.
                 if await call.read() is None:
                     raise UnavailableError("the connection to the pod was lost")
                 await _copy_both_ways(call, reader, writer)
@@ -253,11 +254,11 @@ def _parse_port(argument: str, pod: core_pb2.Pod, service: services_pb2.Service 
     if not remote or ":" in local:
         raise UsageError(f"{argument!r} is not a port: use REMOTE, LOCAL:REMOTE or :REMOTE")
     if service is not None:
-        own, pod_port = _service_port(remote, service, pod)
+        default_local, pod_port = _service_port(remote, service, pod)
     else:
-        own = pod_port = _pod_port(remote, pod)
+        default_local = pod_port = _pod_port(remote, pod)
     if not colon:
-        return ForwardedPort(own, pod_port)
+        return ForwardedPort(default_local, pod_port)
     return ForwardedPort(0 if local in ("", "0") else port_number(local), pod_port)
 
 

@@ -52,7 +52,8 @@ def change_and_report(
     """Change each object and print the result: `deployment.apps/web image updated`. Raises CommandError if
     there are no objects."""
     objects = read_existing(session, workloads, selector)
-    done, unchanged = f"{subject} updated", f"{subject} unchanged"
+    done = f"{subject} updated"
+    unchanged = f"{subject} unchanged"
     reports = session.run(
         lambda client: update_objects(
             client,

@@ -126,13 +126,15 @@ def _variables_from(session: Session, source: str, keys: str, prefix: str) -> li
     if cls not in (config_pb2.ConfigMap, config_pb2.Secret):
         raise UsageError(f"--from={source}: use configmap/NAME or secret/NAME")
     found: Any = session.run(lambda client: get_object(client, cls, name, session.namespace))
-    there = sorted(found.data)
+    existing_keys = sorted(found.data)
     wanted = [key for key in keys.split(",") if key]
     for key in wanted:
-        if key not in there:
-            raise CommandError(f"{source} has no key {key!r}; its keys are: {', '.join(there) or 'none'}")
+        if key not in existing_keys:
+            raise CommandError(
+                f"{source} has no key {key!r}; its keys are: {', '.join(existing_keys) or 'none'}"
+            )
     variables = []
-    for key in wanted or there:
+    for key in wanted or existing_keys:
         variable = core_pb2.EnvVar(name=prefix + re.sub(r"[^A-Za-z0-9_]", "_", key).upper())
         origin = variable.value_from
         selector = origin.secret_key_ref if cls is config_pb2.Secret else origin.config_map_key_ref

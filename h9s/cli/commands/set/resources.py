@@ -49,7 +49,8 @@ def resources_command(
     howbectl set resources deploy/web -c app --limits=cpu=0
     """
     workloads = parse_workload_arguments(arguments)
-    wanted_requests, wanted_limits = _amounts("--requests", requests), _amounts("--limits", limits)
+    wanted_requests = _amounts("--requests", requests)
+    wanted_limits = _amounts("--limits", limits)
     if not (wanted_requests or wanted_limits):
         raise UsageError("specify what to set with --requests or --limits")
     are_pods = {workload.kind.kind == "Pod" for workload in workloads}

@@ -101,10 +101,13 @@ def _control(
     timeout: float,
     yes: bool = False,
 ) -> None:
+    """Stop, start, restart or pull services. A dry run comes first, so that the user can be asked before
+    unnamed volumes are lost."""
     from h9s.cli.stacks.removal import wait_until_stopped
     from h9s.stacks.controls import Control, control_services
 
-    control, warn_once = Control(action), cache(print_warning)
+    control = Control(action)
+    warn_once = cache(print_warning)
 
     async def preview(client: Client) -> tuple[Stack, bool]:
         stack = await existing_stack(session, client, name)
@@ -119,6 +122,7 @@ def _control(
         if control is Control.STOP and not detach:
             await wait_until_stopped(client, stack, [each.service for each in outcomes], timeout=timeout)
         elif running and not detach:
+            # Rollbacks that happened before this command must not count as its failure.
             earlier = [service for service, workload in running.items() if rolled_back(workload)]
             await wait_for_services(
                 client,

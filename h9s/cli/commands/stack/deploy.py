@@ -27,8 +27,10 @@ from h9s.stacks.members import (
 )
 
 if TYPE_CHECKING:
+    from h9s._pb.docker_view_pb2 import StackOptions
     from h9s.client.client import Client
-    from h9s.compose import Conversion, Project
+    from h9s.compose import Build, Conversion, Project
+    from h9s.stacks.members import Stack
 
 
 @command("deploy")
@@ -163,14 +165,12 @@ def deploy_command(
     from h9s._pb.docker_view_pb2 import StackOptions
     from h9s.cli.stacks.deployment import StackDeployment
     from h9s.cli.stacks.volumes import StackVolumes
-    from h9s.compose.files import is_empty, shown
     from h9s.stacks.deploy_plan import verb_of
     from h9s.stacks.deployed import read_externals
-    from h9s.stacks.host_folders import written_paths
-    from h9s.stacks.proxies import assumed_surroundings, read_surroundings
-    from h9s.stacks.writing import namespace_of
+    from h9s.stacks.proxies import read_surroundings
 
-    if only_print and (plan or if_revision or pull):
+    needs_cluster = plan or if_revision or pull
+    if only_print and needs_cluster:
         raise UsageError("--print asks no cluster: leave out --plan, --if-revision and --pull")
     question = Question() if plan else question
     project = _read_project(name, files, profiles, env_files)
@@ -183,32 +183,7 @@ def deploy_command(
         harmless_middlewares=harmless_middlewares,
     )
     if only_print:
-        from h9s.api.manifests.codec import to_yaml
-
-        conversion = compose.convert(
-            project,
-            stack=stack.name,
-            namespace=stack.namespace,
-            deployed=compose.Deployed(surroundings=assumed_surroundings(options)),
-        )
-        _print_warnings(conversion)
-        if filled := [each for each in conversion.folders if not is_empty(each.path)]:
-            pairs = ", ".join(f"{each.claim} {shown(each.path)}" for each in filled)
-            print_warning(f"--print moves no files: first run `howbectl volume push` for {pairs}")
-        if paths := written_paths(conversion.objects):
-            print_warning(
-                f"--print ties no service to the machine that has {', '.join(paths)}: only a deploy does"
-            )
-        for each in builds:
-            print_warning(f"--print builds nothing: service {each.service} needs the image {each.image}")
-        workloads = (each for each in conversion.objects if isinstance(each, Workload))
-        if gated := [service_of(each) for each in workloads if each.spec.template.spec.scheduling_gates]:
-            print_warning(
-                f"only h9s acts on depends_on. On Kubernetes, the pods of {', '.join(gated)} would stay"
-                " Pending: remove depends_on before you print manifests for it"
-            )
-        own = [] if session.explicit_namespace else [namespace_of(stack)]
-        click.echo("---\n".join(to_yaml(each) for each in (*own, *conversion.objects)), nl=False)
+        _print_manifests(project, stack, builds, options, with_namespace=not session.explicit_namespace)
         return
 
     async def work(client: Client) -> int:
@@ -233,11 +208,12 @@ def deploy_command(
         volumes.warn_of_changes(conversion)
         if question is not None:
             return await question.answer(client, deployment.preview)
-        found = set(volumes.claims)
+        claims_before = set(volumes.claims)
         done = await (deployment.check() if dry_run else deployment.run())
         if not quiet:
-            # Claims that get files are created before the plan is made.
-            early = [(PersistentVolumeClaim, each) for each in volumes.claims.keys() - found]
+            # Claims that get files are created before the final plan is made. The plan sees them as existing,
+            # but the user must see them as created.
+            early = [(PersistentVolumeClaim, each) for each in volumes.claims.keys() - claims_before]
             reports = [
                 (s.message, "created" if (type(s.message), s.message.metadata.name) in early else verb_of(s))
                 for s in done.steps
@@ -259,6 +235,43 @@ def deploy_command(
         return 0
 
     click.get_current_context().exit(session.run(work))
+
+
+def _print_manifests(
+    project: Project, stack: Stack, builds: Sequence[Build], options: StackOptions, *, with_namespace: bool
+) -> None:
+    """Print the stack's manifests for --print, and warn of everything that only a deploy would do."""
+    from h9s import compose
+    from h9s.api.manifests.codec import to_yaml
+    from h9s.compose.files import is_empty, shown
+    from h9s.stacks.host_folders import written_paths
+    from h9s.stacks.proxies import assumed_surroundings
+    from h9s.stacks.writing import namespace_of
+
+    conversion = compose.convert(
+        project,
+        stack=stack.name,
+        namespace=stack.namespace,
+        deployed=compose.Deployed(surroundings=assumed_surroundings(options)),
+    )
+    _print_warnings(conversion)
+    if filled := [each for each in conversion.folders if not is_empty(each.path)]:
+        pairs = ", ".join(f"{each.claim} {shown(each.path)}" for each in filled)
+        print_warning(f"--print moves no files: first run `howbectl volume push` for {pairs}")
+    if paths := written_paths(conversion.objects):
+        print_warning(
+            f"--print ties no service to the machine that has {', '.join(paths)}: only a deploy does"
+        )
+    for each in builds:
+        print_warning(f"--print builds nothing: service {each.service} needs the image {each.image}")
+    workloads = (each for each in conversion.objects if isinstance(each, Workload))
+    if gated := [service_of(each) for each in workloads if each.spec.template.spec.scheduling_gates]:
+        print_warning(
+            f"only h9s acts on depends_on. On Kubernetes, the pods of {', '.join(gated)} would stay"
+            " Pending: remove depends_on before you print manifests for it"
+        )
+    namespaces = [namespace_of(stack)] if with_namespace else []
+    click.echo("---\n".join(to_yaml(each) for each in (*namespaces, *conversion.objects)), nl=False)
 
 
 def _print_warnings(conversion: Conversion) -> None:

@@ -1,4 +1,8 @@
-"""`howbectl sync add|ls|now|pause|resume|set|rm`."""
+"""`howbectl sync add|ls|now|pause|resume|set|rm`.
+
+These commands only write the Sync object. A server does the run, and the commands wait for its result in the
+status. `add` first creates the sync with `plan_only`, shows the plan, and then activates or deletes it.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ import click
 
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.meta_pb2 import ObjectMeta
-from h9s._pb.sync_pb2 import Sync, SyncSpec
+from h9s._pb.sync_pb2 import Sync, SyncSpec, SyncStatus
 from h9s.api import defaults, validation
 from h9s.api.objects import from_object
 from h9s.api.stacks import syncs
@@ -130,7 +134,9 @@ def _add(
     _configure(sync, options)
     secret = access.secret_of(sync, access.complete_keys(sync.spec.url, given, {}))
     click.echo(access.powers(sync, is_created=not service_account))
-    if not (service_account or creates or (not yes and confirm("Create this account?"))):
+    has_account = service_account or creates
+    # --yes alone does not agree to a new account with these powers.
+    if not has_account and (yes or not confirm("Create this account?")):
         raise UsageError(
             "a sync needs an account: add --create-service-account, or specify one with --service-account"
         )
@@ -139,27 +145,20 @@ def _add(
         if earlier := (await client.look_up(Sync, name))[0]:
             if not earlier.spec.plan_only:
                 raise CommandError(f"sync {name} already exists: use `howbectl sync set` to change it")
-            # An earlier attempt was killed.
+            # A sync that only has a plan is left over from a `sync add` that was killed.
             await _delete(name, client)
         objects = [*(() if service_account else access.account_objects(sync)), secret, sync]
         await client.commit([operations.create(each) for each in objects])
         return await client.get(Sync, name)
 
     with asyncio.Runner() as runner:
-        created, agrees = session.run(create, runner), False
+        created = session.run(create, runner)
+        agrees = False
         try:
             status = session.run(partial(_await_run, created, timeout), runner).status
             if status.error:
                 raise CommandError(f"{status.error}. The sync was not added")
-            click.echo(f"\nThe plan for commit {syncs.short(status.commit)}:")
-            views.print_folders(status.folders)
-            for warning in views.general_warnings(Sync(metadata=sync.metadata, status=status)):
-                print_warning(warning)
-            if fails := any(each.state == syncs.FAILED for each in status.folders):
-                click.echo(
-                    "A folder that depends on another one can fail in the plan, and succeed after that one "
-                    "is deployed."
-                )
+            fails = _print_plan(sync, status)
             agrees = not plan and (yes or confirm("Follow this repository?"))
         finally:
             if not agrees:
@@ -169,6 +168,21 @@ def _add(
             session.run(partial(_run_after, name, _activate, timeout, with_warnings=False), runner)
         elif plan and fails:
             click.get_current_context().exit(1)
+
+
+def _print_plan(sync: Sync, status: SyncStatus) -> bool:
+    """Print the plan of a new sync, and return whether a folder fails in it."""
+    click.echo(f"\nThe plan for commit {syncs.short(status.commit)}:")
+    views.print_folders(status.folders)
+    for warning in views.general_warnings(Sync(metadata=sync.metadata, status=status)):
+        print_warning(warning)
+    fails = any(each.state == syncs.FAILED for each in status.folders)
+    if fails:
+        click.echo(
+            "A folder that depends on another one can fail in the plan, and succeed after that one "
+            "is deployed."
+        )
+    return fails
 
 
 @sync_command.command("ls")
@@ -285,15 +299,18 @@ def _remove(session: Session, name: str) -> None:
 
 
 def _whole_seconds(seconds: float) -> int:
-    """Round a duration up for the API. 0 becomes -1, because to the API 0 would mean the default."""
+    """Round a duration up for the API. The API would read 0 as the default, so 0 becomes -1, which fails
+    validation."""
     if seconds == 0:
         return -1
     return min(math.ceil(seconds), 2**30)
 
 
 def _configure(sync: Sync, options: Mapping[str, Any]) -> None:
-    """Set the given options in the sync's spec, and validate it. The cluster would do that too, but a URL
-    with a password must be sent nowhere. Raises UsageError."""
+    """Set the given options in the sync's spec, and validate it. Raises UsageError.
+
+    The cluster validates too, but a URL that contains a password must be refused before it is sent.
+    """
     for field, value in options.items():
         if value is not None:
             setattr(sync.spec, field, _whole_seconds(value) if field.endswith("_seconds") else value)
@@ -301,7 +318,8 @@ def _configure(sync: Sync, options: Mapping[str, Any]) -> None:
     if problems := validation.validate_create(
         Sync(metadata=ObjectMeta(name=sync.metadata.name), spec=sync.spec)
     ):
-        # The account's name may be made of the sync's.
+        # An invalid name of the sync also spoils the account name that is derived from it. Report only the
+        # cause.
         problems = [each for each in problems if each.path == "metadata.name"] or problems
         raise UsageError("; ".join(_OPTION_ERRORS.get(it.path, str(it).partition(".")[2]) for it in problems))
 
@@ -311,7 +329,8 @@ def _activate(sync: Sync) -> None:
 
 
 async def _change(name: str, edit: Callable[[Sync], None], keys: Mapping[str, bytes], client: Client) -> Sync:
-    """Write the edited sync with a new request, which takes over one that is not answered yet."""
+    """Write the edited sync and its keys, with a request for a new run. If an earlier request is not answered
+    yet, the new one includes what it asked for."""
 
     async def write(current: Sync) -> Sync:
         sync, number = copy.deepcopy(current), current.spec.request.number
@@ -325,7 +344,8 @@ async def _change(name: str, edit: Callable[[Sync], None], keys: Mapping[str, by
             secret = stored or access.secret_of(sync, {})
             kept = dict(secret.data)
             if syncs.remote_of(sync.spec.url).host != syncs.remote_of(current.spec.url).host:
-                # A token is not sent to another host unasked.
+                # The host changes, so drop the credentials of the old host. A token must not be sent to
+                # another host unless the user gives it again.
                 kept = {key: value for key, value in kept.items() if key in (syncs.SSH_KEY, syncs.AGE_KEY)}
             data = access.complete_keys(sync.spec.url, keys, kept)
             secret.data.clear()
@@ -347,26 +367,32 @@ async def _run_after(
     done: str = "",
     with_warnings: bool = True,
 ) -> None:
+    """Change the sync, wait for the run that follows, and print the folders that it has changed. Raises
+    CommandError if the run or a folder fails.
+
+    `done` is the verb to print after the change. Without `with_warnings`, only new warnings are printed.
+    """
     before = await _change(name, edit, keys or {}, client)
     if done:
         click.echo(f"sync {name} {done}")
     if syncs.is_paused(before):
         return
     after = await _await_run(before, timeout, client)
-    status, known = after.status, {each.path: each for each in before.status.folders}
+    status = after.status
+    old_folders = {each.path: each for each in before.status.folders}
     if status.error:
         raise CommandError(status.error)
     failed = [each.path for each in status.folders if each.state == syncs.FAILED]
-    news = []
+    to_print = []
     for each in status.folders:
-        old = known.get(each.path)
-        is_old = old is not None and (each == old or old.state == each.state == syncs.SKIPPED)
-        if not is_old or each.path in (*failed, *before.spec.request.redeploy):
+        old = old_folders.get(each.path)
+        is_unchanged = old is not None and (each == old or old.state == each.state == syncs.SKIPPED)
+        if not is_unchanged or each.path in (*failed, *before.spec.request.redeploy):
             each.warnings[:] = [
                 it for it in each.warnings if with_warnings or old is None or it not in old.warnings
             ]
-            news.append(each)
-    views.print_folders(news)
+            to_print.append(each)
+    views.print_folders(to_print)
     for what in syncs.newly_pruned(before.status, status):
         click.echo(printable(f"{what} was pruned"))
     for warning in views.general_warnings(after):
@@ -380,21 +406,22 @@ async def _run_after(
 
 async def _await_run(sync: Sync, timeout: float, client: Client) -> Sync:
     name, generation = sync.metadata.name, sync.metadata.generation
-    hint = asyncio.create_task(warn_of_silence(client, syncs.LEASE))
+    silence_warning = asyncio.create_task(warn_of_silence(client, syncs.LEASE))
     try:
         async with waiting_for(lambda: f"howbe-backups on a server to run sync {name}", timeout):
-            found = await first(
+            latest = await first(
                 watch_object(client, Sync, name, ""),
                 lambda it: it is None or it.spec.paused or it.status.observed_generation >= generation,
             )
     finally:
-        await cancel_and_wait(hint)
-    if found is None or found.spec.paused:
-        raise CommandError(f"sync {name} was {'paused' if found else 'removed'} meanwhile")
-    return found
+        await cancel_and_wait(silence_warning)
+    if latest is None or latest.spec.paused:
+        raise CommandError(f"sync {name} was {'paused' if latest else 'removed'} meanwhile")
+    return latest
 
 
 async def _delete(name: str, client: Client) -> None:
+    """Delete the sync, its Secret, and the account that was created for it unless another sync uses that."""
     sync = await client.get(Sync, name)
     others = {
         each.spec.service_account for each in (await client.list(Sync)).items if each.metadata.name != name

@@ -37,8 +37,9 @@ _FILES = {
         "the private age key for sops, as age-keygen writes it",
     ),
 }
-_SSH_KEYS, _HTTPS_KEYS = {syncs.SSH_KEY, syncs.KNOWN_HOSTS}, {syncs.USERNAME, syncs.TOKEN, syncs.CA}
-#: The beginning of OpenSSH's format, with the cipher `none`.
+_SSH_KEYS = {syncs.SSH_KEY, syncs.KNOWN_HOSTS}
+_HTTPS_KEYS = {syncs.USERNAME, syncs.TOKEN, syncs.CA}
+#: How an OpenSSH private key without a passphrase begins, in base64. It names the cipher `none`.
 _UNENCRYPTED = "b3BlbnNzaC1rZXktdjEAAAAABG5vbmU"
 
 key_options = combined(
@@ -53,24 +54,28 @@ key_options = combined(
 def read_keys(options: dict[str, Any]) -> dict[str, bytes]:
     """Return the data for the sync's Secret from the options that are given, and remove these from `options`.
     Raises H9sError."""
-    found = {}
+    keys = {}
     if user := options.pop("username"):
-        found[syncs.USERNAME] = user.encode()
+        keys[syncs.USERNAME] = user.encode()
     for name, (key, pattern, what) in _FILES.items():
         if (path := options.pop(name)) is not None:
             text = read_key_file(path).strip()
-            is_locked = key == syncs.SSH_KEY and (
-                "ENCRYPTED" in text or ("OPENSSH" in text and _UNENCRYPTED not in text)
-            )
+            is_locked = key == syncs.SSH_KEY and _has_passphrase(text)
             if is_locked or not re.search(pattern, text):
                 raise UsageError(f"{path} must have {what}")
-            found[key] = f"{text}\n".encode()
-    return found
+            keys[key] = f"{text}\n".encode()
+    return keys
+
+
+def _has_passphrase(private_key: str) -> bool:
+    if "ENCRYPTED" in private_key:
+        return True
+    return "OPENSSH" in private_key and _UNENCRYPTED not in private_key
 
 
 def complete_keys(url: str, given: Mapping[str, bytes], stored: Mapping[str, bytes]) -> dict[str, bytes]:
-    """Return the keys for this URL, with the host key that the user's ssh trusts if there is no other. Raises
-    H9sError."""
+    """Merge the given keys into the stored ones, and return those that this URL needs. If an SSH URL has no
+    host key, take the one that the user's ssh trusts. Raises H9sError."""
     remote = syncs.remote_of(url)
     useless = _HTTPS_KEYS if remote.is_ssh else _SSH_KEYS
     if useless & given.keys():
@@ -114,14 +119,16 @@ def account_objects(sync: Sync) -> list[ApiObject]:
     """Return an account and its binding: for the whole cluster, or for the namespace that the account is
     in."""
     namespace = syncs.account_of(sync)[0]
-    is_whole = namespace == syncs.NAMESPACE
+    is_cluster_wide = namespace == syncs.NAMESPACE
     binding = (
         ClusterRoleBinding(metadata=_metadata(sync, ""))
-        if is_whole
+        if is_cluster_wide
         else RoleBinding(metadata=_metadata(sync, namespace))
     )
     role = binding.role_ref
-    role.api_group, role.kind, role.name = RBAC_GROUP, "ClusterRole", "cluster-admin" if is_whole else "admin"
+    role.api_group = RBAC_GROUP
+    role.kind = "ClusterRole"
+    role.name = "cluster-admin" if is_cluster_wide else "admin"
     binding.subjects.add(kind="ServiceAccount", namespace=namespace, name=syncs.own_name(sync))
     return [ServiceAccount(metadata=_metadata(sync, namespace)), binding]
 

@@ -1,5 +1,8 @@
-"""Shows a sync's folders. Their health and changes by hand are read from the cluster each time, so no poll
-has to store them."""
+"""Shows a sync's folders.
+
+The health of their workloads, and changes that people have made to their objects, are not in the sync's
+status. They are read from the cluster for each command, so that the sync need not store them at each poll.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +29,7 @@ from h9s.stacks.members import Stack, read_members
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
+#: How many changed objects of a folder are listed, with their authors.
 _NAMED_CHANGES = 3
 
 
@@ -95,10 +99,8 @@ async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
 
 
 def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict]) -> dict[str, Any]:
-    state, trouble = (
-        folder.state,
-        worst(sorted(troubles, key=lambda it: it.is_dependent)) if troubles else None,
-    )
+    state = folder.state
+    trouble = worst(sorted(troubles, key=lambda it: it.is_dependent)) if troubles else None
     if state == syncs.SYNCED and edits:
         state = "Changed"
     elif state == syncs.SYNCED and trouble:
@@ -132,16 +134,21 @@ def _joined(parts: Iterable[str]) -> str:
 
 
 async def _edit(client: Client, entry: SyncObject, is_deleted: bool, *, with_author: bool) -> str:
+    """Describe a change that somebody has made to a deployed object. With `with_author`, look for the author
+    in the history."""
     text = f"{syncs.title(entry)} was {'deleted' if is_deleted else 'changed'}"
     key = ObjectKey(group=entry.group, kind=entry.kind, namespace=entry.namespace, name=entry.name)
     if not with_author:
         return text
-    # The history may be forbidden or over, and a custom kind may be gone.
+    # The author is optional. The user may not be allowed to read the history, the history may be compacted,
+    # or a custom kind may be gone.
     with suppress(ForbiddenError, CompactedError, InvalidError):
         for change in (await client.history.revisions(key, limit=100)).changes:
-            if change.author and (
-                change.after is None if is_deleted else not has_changed(entry, change.before)
-            ):
+            if not change.author:
+                continue
+            # The author made the newest change that deleted the object, or that left its deployed state.
+            is_cause = change.after is None if is_deleted else not has_changed(entry, change.before)
+            if is_cause:
                 return f"{text} by {change.author}"
     return text
 

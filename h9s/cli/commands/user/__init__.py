@@ -179,9 +179,9 @@ class _WantedFiles:
     name: str
     namespace: str
     files: UserFiles
-    #: 0: the cluster's default.
+    #: How long the certificate is valid. 0 means the cluster's default.
     seconds: int
-    #: Of the gateways; "": ask the cluster.
+    #: The address of the gateways. If it is empty, the cluster is asked.
     address: str
 
     @classmethod
@@ -211,7 +211,7 @@ class _Addresses:
     """The addresses of apiservers and gateways that go into a user's files."""
 
     servers: Sequence[str]
-    #: By the name of their context.
+    #: The addresses of the gateways, by the name of their context in the kubeconfig.
     gateways: dict[str, str]
 
 
@@ -247,7 +247,8 @@ async def _issue_files(client: Client, wanted: _WantedFiles, addresses: _Address
         key=key,
         namespace=wanted.namespace,
     )
-    # The gateways' certificates do not have the host of --address.
+    # The gateways' certificates may not name the host of --address, so kubectl checks the name that all of
+    # them have.
     wanted.files.write(config, addresses.gateways, server_name=GATEWAY_NAME if wanted.address else "")
     return answer.expires_at.seconds
 

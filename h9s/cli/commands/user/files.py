@@ -58,7 +58,8 @@ class UserFiles:
         except OSError as error:
             raise CommandError(f"cannot write the files in {self.folder}: {error.strerror}") from error
         finally:
-            # After a success there is nothing to remove; after a failure, its own error is the one to tell.
+            # Errors of the cleanup are ignored. After a success, the folder is not empty and must stay. After
+            # a failure, the user needs the first error.
             with suppress(OSError):
                 for temporary in staged.values():
                     temporary.unlink(missing_ok=True)

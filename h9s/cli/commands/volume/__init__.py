@@ -1,7 +1,7 @@
 """`howbectl volume`: snapshots, restores and copies of volumes, and their files.
 
-Each change but `push` and `pull` is an object that is written. The cluster then does the work, also
-if howbectl is gone.
+`push` and `pull` transfer the files themselves. All other changes only write an object, and the cluster does
+the work even if howbectl exits.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _RESOURCE = "claimsnapshots.h9s.io"
-#: Leaves room in a name for what is appended.
+#: How much of a claim's name goes into a snapshot's default name. The rest is room for the timestamp.
 _LONGEST_PREFIX = 200
 
 
@@ -95,13 +95,13 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str) -> No
         )
         spec = ClaimRestoreSpec(snapshot_name=snapshot, claim_name=_claim_name(destination), node_name=node)
         try:
-            users = filter(pods.is_active, (await client.list(Pod, session.namespace)).items)
+            active_pods = filter(pods.is_active, (await client.list(Pod, session.namespace)).items)
         except ForbiddenError:
             print_warning(
                 "you may not list pods, so other data that they use is not named; it stays as it is"
             )
         else:
-            if kept := restored_data.beside(users, [restored_data.claim_place(spec.claim_name)]):
+            if kept := restored_data.beside(active_pods, [restored_data.claim_place(spec.claim_name)]):
                 print_warning(printable(restored_data.mixture(kept)))
         return await carry_out(client, _restore_request(session, spec))
 
@@ -189,7 +189,9 @@ def push(
     from h9s.cli.resources.transfers import Transfer
     from h9s.cli.stacks.volumes import on_node
 
-    name, namespace, is_file = _claim_name(claim), session.namespace, folder.is_file()
+    name = _claim_name(claim)
+    namespace = session.namespace
+    is_file = folder.is_file()
 
     async def work(client: Client) -> None:
         claims = {
@@ -243,15 +245,15 @@ def pull(session: Session, claim: str, folder: Path, overwrite: bool, timeout: f
         raise CommandError(f"{folder} is not empty: add --overwrite to replace files of the same names")
 
     async def work(client: Client) -> None:
-        found = await get_object(client, PersistentVolumeClaim, name, namespace)
+        stored_claim = await get_object(client, PersistentVolumeClaim, name, namespace)
         running = (
             each for each in (await client.list(Pod, namespace)).items if each.status.phase == "Running"
         )
-        if users := [each.metadata.name for each in running if name in storage.claim_names(each)]:
+        if using_pods := [each.metadata.name for each in running if name in storage.claim_names(each)]:
             advice = "for the files of a database, pull a `howbectl volume copy`"
-            print_warning(f"{', '.join(users)} may change files while they are read: {advice}")
+            print_warning(f"{', '.join(using_pods)} may change files while they are read: {advice}")
         transfer = Transfer(client, namespace, name, timeout, quiet)
-        await transfer.pull(folder, is_file=stack_volumes.IS_FILE in found.metadata.annotations)
+        await transfer.pull(folder, is_file=stack_volumes.IS_FILE in stored_claim.metadata.annotations)
 
     session.run(work)
 
@@ -333,10 +335,8 @@ def promote(
     if not claim:
         replication_commit.promote_all(session, lost_node, yes=yes, timeout=timeout)
         return
-    claim, make_change = (
-        _claim_name(claim),
-        partial(replication_changes.promotion, node=node, now=now_timestamp(session.clock)),
-    )
+    claim = _claim_name(claim)
+    make_change = partial(replication_changes.promotion, node=node, now=now_timestamp(session.clock))
     promoted = replication_commit.change(session, claim, make_change, "" if yes else "Promote it?")
     replication_commit.wait_until_mounted(session, promoted, timeout)
     click.echo(f"persistentvolumeclaim/{claim} promoted on {promoted.status.primary}")
@@ -371,10 +371,8 @@ def discard(session: Session, claim: str, node: str, yes: bool) -> None:
     """Discard one of two copies that differ. A new copy is made from the other one."""
     from h9s.cli.commands.volume import replication_changes, replication_commit
 
-    claim, make_change = (
-        _claim_name(claim),
-        partial(replication_changes.discarding, node=node, now=now_timestamp(session.clock)),
-    )
+    claim = _claim_name(claim)
+    make_change = partial(replication_changes.discarding, node=node, now=now_timestamp(session.clock))
     replication_commit.change(session, claim, make_change, "" if yes else "Discard it?")
     click.echo(f"persistentvolumeclaim/{claim}: the copy on {node} is discarded")
 

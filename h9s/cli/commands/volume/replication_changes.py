@@ -1,6 +1,8 @@
-"""What a person may do to the record of a replicated volume, and must know before. Pure.
+"""The changes that a person can make to the record of a replicated volume: promoting, discarding and
+comparing copies. Pure.
 
-Each function takes the nodes that are ready, and raises RefusedError with the cause.
+Each function returns the new record, and the consequences that the person must agree to. `ready` has the
+names of the nodes that are ready. A change that is not possible raises RefusedError with the cause.
 """
 
 from __future__ import annotations
@@ -48,6 +50,7 @@ def promotions(
     if lost in ready:
         raise RefusedError(f"node {lost!r} is ready, so its volumes start by themselves")
     changed, left_out, lines = [], [], []
+    # Claims with the same consequences are listed together.
     alike: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
     for record in sorted(stored, key=claim_of):
         known = records.newest_memory(record).copies
@@ -99,6 +102,7 @@ def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, no
 
 
 def _why_needless(record: ReplicatedVolume, ready: Collection[str]) -> str:
+    """Return why the volume needs no promotion by a person, or "" if it does need one."""
     status = record.status
     if status.restored:
         return (
@@ -116,17 +120,16 @@ def _why_needless(record: ReplicatedVolume, ready: Collection[str]) -> str:
             continue
         if name == status.successor and replication.is_proven(each) and report.disk == UP_TO_DATE:
             return f"{name} is about to take over automatically"
-        is_whole = status.forced or report.disk not in (INCONSISTENT, replication.OUTDATED)
-        if (
-            name == status.primary
-            and is_whole
-            and (replication.is_proven(each) or status.link == replication.CLOSED)
-        ):
+        is_usable = status.forced or report.disk not in (INCONSISTENT, replication.OUTDATED)
+        if name != status.primary or not is_usable:
+            continue
+        if replication.is_proven(each) or status.link == replication.CLOSED:
             return f"{name} is about to mount the volume automatically"
     return ""
 
 
 def _only_choice(nodes: Sequence[str], ready: Collection[str]) -> str:
+    """Return the one ready node among `nodes`. Raises RefusedError if there are none or several."""
     possible = [name for name in nodes if name in ready]
     if not possible:
         raise RefusedError(
@@ -163,16 +166,17 @@ def discarding(
     record: ReplicatedVolume, ready: Collection[str], *, node: str, now: Timestamp
 ) -> RecordChange:
     """Return the change that gives up one of two copies that differ."""
-    own, other = copy_on(record, node), peer_of(record, node)
+    own = copy_on(record, node)
+    other = peer_of(record, node)
     if own is None or own.failure:
         raise RefusedError(f"node {node!r} has no copy that is in use")
     if other is None:
         raise RefusedError(f"the copy on {node} is the only one")
     if not record.status.comparison.differing_bytes:
         raise RefusedError("no comparison has found a difference: see `howbectl volume compare`")
-    is_level = other.report.connection in replication.ESTABLISHED and other.report.disk == UP_TO_DATE
-    is_well = is_level and replication.is_proven(other) and not other.report.problem
-    if record.status.restored or other.node_name not in ready or not is_well:
+    is_in_sync = other.report.connection in replication.ESTABLISHED and other.report.disk == UP_TO_DATE
+    is_healthy = is_in_sync and replication.is_proven(other) and not other.report.problem
+    if record.status.restored or other.node_name not in ready or not is_healthy:
         raise RefusedError(f"the other copy, on {other.node_name}, must be current, connected and ready")
     lines = [
         f"The copy on {node} will be deleted. Where the two differ, the one on {other.node_name} counts.",

@@ -1,4 +1,5 @@
-"""Stores a person's change of a replicated volume's record, and waits for what the nodes make of it."""
+"""Stores a person's change to the record of a replicated volume, and waits until the nodes have carried it
+out."""
 
 from __future__ import annotations
 
@@ -70,6 +71,7 @@ def change_all(
 
     def decide(state: _State) -> tuple[RecordChanges, object]:
         changes = make_changes(state[0].values(), state[1])
+        # The second value is what the person agrees to. It must still be the same at the time of the write.
         return changes, (
             changes.consequences,
             [_version(state[0][each.metadata.name]) for each in changes.records],
@@ -109,10 +111,11 @@ def promote_all(session: Session, lost: str, *, yes: bool, timeout: float) -> No
     failures = [f"{claim} was left out: see `howbectl volume promote` for it" for claim in done.left_out]
     began = session.now
     for record in done.records:
-        # They all start at once, so they share the time.
-        left = timeout and max(timeout - (session.now - began), min(timeout, 1.0))
+        # All volumes start at once, so they share one timeout. Each gets up to a second even if that is used
+        # up. 0 stays 0, which means no limit.
+        seconds_left = timeout and max(timeout - (session.now - began), min(timeout, 1.0))
         try:
-            wait_until_mounted(session, record, left)
+            wait_until_mounted(session, record, seconds_left)
         except CommandError as error:
             failures.append(f"{claim_of(record)}: {error.message}")
         else:
@@ -132,7 +135,8 @@ def wait_until_mounted(session: Session, promoted: ReplicatedVolume, timeout: fl
             raise CommandError(
                 f"the copy on {node} is given up again: {own.failure if own else 'it is retired'}"
             )
-        # A former primary's last report says "mounted" too.
+        # "mounted" alone is not enough, because an old report from the node's earlier time as primary says
+        # that too.
         return is_proven(own) and own.report.mounted
 
     _wait(session, promoted, is_mounted, f"{node} to mount the promoted copy", timeout)

@@ -18,8 +18,11 @@ if TYPE_CHECKING:
 async def carry_out(
     client: Client, request: snapshots.S, show: Callable[[snapshots.S], None] = lambda _: None
 ) -> snapshots.S:
-    """Create the object and return it as it ends. Only a snapshot that is ready stays. Raises CommandError
-    if it has failed. `show` gets each state before the end."""
+    """Create the object, wait until its work is over, and return its last state. Raises CommandError if it
+    has failed.
+
+    The object is then deleted, unless it is a snapshot that is ready. `show` gets each state before the end.
+    """
     try:
         created = await client.create(request)
     except AlreadyExistsError as error:

@@ -1,4 +1,8 @@
-"""What `howbectl volume ls` and `describe` show. Roles in a namespace give only what a claim itself says."""
+"""What `howbectl volume ls` and `describe` show.
+
+Volumes, their records and nodes are cluster-wide. A user who may only read a namespace sees what the claims
+themselves say.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Storage:
-    """The objects about volumes that the user may read. `forbidden` has the plurals of the other kinds."""
+    """The objects about volumes that the user may read.
+
+    `ready` has the names of the ready nodes, or is None if the user may not list nodes. `forbidden` has the
+    plurals of all kinds that the user may not list.
+    """
 
     claims: Sequence[PersistentVolumeClaim]
     snapshots: Sequence[ClaimSnapshot]
@@ -70,8 +78,8 @@ async def read_storage(client: Client, namespace: str) -> Storage:
 
 
 def bound_volume(claim: PersistentVolumeClaim) -> str:
-    """Return the name of the claim's volume, or "" if the claim is not bound. Such a claim may name the
-    volume of another."""
+    """Return the name of the claim's volume, or "" if the claim is not bound. The spec of an unbound claim is
+    not trusted, because it can name the volume of another claim."""
     return claim.spec.volume_name if claim.status.phase == "Bound" else ""
 
 
@@ -79,15 +87,20 @@ def table(seen: Storage, now: float, *, namespaces: bool, wide: bool) -> str:
     """Return the table of `volume ls`, with one line for each claim."""
     rows = [["NAMESPACE", "CLAIM", "CLASS", "SIZE", "STATUS", "AGE", "COPIES", "MESSAGE"]]
     for claim in seen.claims:
-        metadata, (status, copies, message) = claim.metadata, _summary(seen, claim)
+        metadata = claim.metadata
+        (status, copies, message) = _summary(seen, claim)
         about = [metadata.namespace, metadata.name, storage.class_of(claim) or NONE, _size(claim)]
         rows.append([*about, status, age(metadata.creation_timestamp, now), copies, message or NONE])
-    return align(row[0 if namespaces else 1 : None if wide else -1] for row in rows)
+    # NAMESPACE is the first column, and MESSAGE the last.
+    start = 0 if namespaces else 1
+    end = None if wide else -1
+    return align(row[start:end] for row in rows)
 
 
 def description(seen: Storage, claim: PersistentVolumeClaim, now: float) -> str:
     """Describe a claim with its copies and snapshots."""
-    section, summary = Section(), _summary(seen, claim)
+    section = Section()
+    summary = _summary(seen, claim)
     section.add("Claim", claim.metadata.name)
     section.add("Namespace", claim.metadata.namespace)
     section.add("Class", storage.class_of(claim) or NONE)
@@ -121,25 +134,29 @@ def _size(claim: PersistentVolumeClaim) -> str:
 
 
 def _summary(seen: Storage, claim: PersistentVolumeClaim) -> _Summary:
-    name, status = bound_volume(claim), status_of(claim)
-    record, volume = seen.records.get(name), seen.volumes.get(name)
+    """Summarize a claim from the best source that the user may read: the record, the volume, or the claim's
+    condition."""
+    name = bound_volume(claim)
+    status = status_of(claim)
+    record = seen.records.get(name)
+    volume = seen.volumes.get(name)
     condition = conditions.get(claim.status.conditions, replication.CONDITION)
     if not name:
         hint = "it gets its volume with its first pod: if there is one, `howbectl describe pod` says why not"
         return _Summary(status, NONE, hint if status == "Pending" else "")
     if record is not None:
         phase = record.status.phase or replication.CREATING
-        found = _Summary(phase, copies_of(record, seen.ready), record.status.message)
+        summary = _Summary(phase, copies_of(record, seen.ready), record.status.message)
     elif volume is not None and not replication.is_replicated(volume):
-        found = _Summary(status, _single_copy(volume, seen.ready))
+        summary = _Summary(status, _single_copy(volume, seen.ready))
     elif volume is not None and "replicatedvolumes" not in seen.forbidden:
-        found = _Summary(replication.UNAVAILABLE, UNKNOWN, "the cluster has no record of its copies")
+        summary = _Summary(replication.UNAVAILABLE, UNKNOWN, "the cluster has no record of its copies")
     elif condition is not None:
         counts = {replication.REPLICATED: "two are current", replication.DEGRADED: "one is current"}
-        found = _Summary(condition.reason, counts.get(condition.reason, UNKNOWN), condition.message)
+        summary = _Summary(condition.reason, counts.get(condition.reason, UNKNOWN), condition.message)
     else:
-        found = _Summary(status, "not replicated")
-    return found if status == "Bound" else found._replace(status=status)
+        summary = _Summary(status, "not replicated")
+    return summary if status == "Bound" else summary._replace(status=status)
 
 
 def _single_copy(volume: PersistentVolume, ready: set[str] | None) -> str:
@@ -151,23 +168,27 @@ def _single_copy(volume: PersistentVolume, ready: set[str] | None) -> str:
 
 
 def _add_copies(section: Section, record: ReplicatedVolume, ready: set[str] | None) -> None:
-    status, rows = record.status, []
+    status = record.status
+    rows = []
     for each in (*status.copies, *status.retired):
-        is_retired, report = each in status.retired, each.report
-        is_heard = each.node_name in (ready or ()) and not (is_retired or status.restored)
-        rows.append(
-            [
-                each.node_name,
-                "Retired" if is_retired else state_of(record, each, ready),
-                format_time(each.stale_since) if each.HasField("stale_since") else "",
-                *(text or NONE if is_heard else UNKNOWN for text in (report.connection, report.disk)),
-                each.failure or (report.problem if is_heard else ""),
-            ]
-        )
+        is_retired = each in status.retired
+        report = each.report
+        # The last report is shown only if it still describes the copy.
+        is_node_ready = ready is not None and each.node_name in ready
+        if is_node_ready and not is_retired and not status.restored:
+            connection = report.connection or NONE
+            disk = report.disk or NONE
+            problem = each.failure or report.problem
+        else:
+            connection = disk = UNKNOWN
+            problem = each.failure
+        state = "Retired" if is_retired else state_of(record, each, ready)
+        stale_since = format_time(each.stale_since) if each.HasField("stale_since") else ""
+        rows.append([each.node_name, state, stale_since, connection, disk, problem])
     section.add_table("Copies", ["Node", "State", "Stale Since", "Connection", "Disk", "Problem"], rows)
     section.add_if_set("Moving To", record.spec.node_name or status.successor)
     last = status.comparison
-    # A difference is forgotten when one of the copies is replaced.
+    # The record forgets a difference when a copy is replaced, so it cannot say that the copies were the same.
     result = outcome(last) if last.differing_bytes else "no difference is known"
     text = f"{format_time(last.time)}: {result}" if last.time.seconds else "never"
     section.add("Compared", text + ("; a comparison is requested" if last.requested else ""))
