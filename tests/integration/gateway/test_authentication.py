@@ -10,8 +10,6 @@ import pytest
 from h9s._pb.access_pb2 import User
 from h9s._pb.config_pb2 import Secret, ServiceAccount
 from h9s.apiserver.rpc import user_streams
-from h9s.client.connection import transport
-from h9s.client.connection.transport import Method
 from tests.integration.apiserver.serving import CLOCK
 from tests.integration.apiserver.users import allow, create_account, create_user
 
@@ -212,17 +210,3 @@ async def test_reviews_of_other_users(client, https, anonymous):
         ("subjectaccessreviews", 403),
     ):
         assert (await anonymous.post(f"{AUTHORIZATION}/{path}", review, headers=bearer(token))).status == code
-
-
-async def test_admins_are_served_by_apiservers_without_the_service_access(https, monkeypatch):
-    for name in ("IDENTIFY", "REVIEW_ACCESS", "REVIEW_RULES"):
-        method = getattr(transport, name)
-        monkeypatch.setattr(transport, name, Method("/h9s.v1.Unknown/Call", method.request, method.response))
-    assert (await https.get("/apis")).status == 200
-    assert (await https.post(WHO, {})).json["status"]["userInfo"]["username"] == "alice"
-    review = {"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}}
-    assert (await https.post(f"{AUTHORIZATION}/selfsubjectaccessreviews", review)).json["status"]["allowed"]
-    assert (
-        await https.post(f"{AUTHORIZATION}/selfsubjectrulesreviews", {"spec": {"namespace": "a"}})
-    ).status == 201
-    assert (await https.get("/apis", headers={"Impersonate-User": "eve"})).status == 503

@@ -168,10 +168,9 @@ def test_components_that_share_a_process_keep_their_names_logs_and_metrics(start
         subprocess.check_output(["ps", "-o", "args=", str(pid)], text=True).strip()
         == "h9s: scheduler notifier"
     )
-    # This is the file that an earlier version reads while it carries out the upgrade.
-    assert [each["name"] for each in json.loads(supervised.state_file.read_text())["components"]] == [
-        "scheduler"
-    ]
+    # The previous release reads this file while it carries out an upgrade, and knows both components.
+    components = json.loads(supervised.state_file.read_text())["components"]
+    assert [each["name"] for each in components] == ["scheduler", "notifier"]
 
     os.kill(pid, signal.SIGKILL)
     block_until(lambda: supervised.component("notifier").restarts)
