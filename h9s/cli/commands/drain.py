@@ -253,10 +253,11 @@ async def evict_pods(
         on_evicted(pod)
         if not draining.dry_run:
             await wait_until_deleted(client, [pod], timeout=0)
-            remaining.discard(pod.metadata.name)
+            remaining.remove(pod.metadata.name)
 
     members = list(pods_to_evict)
-    remaining = {pod.metadata.name for pod in members}
+    # This is a list, because pods in different namespaces can have the same name.
+    remaining = [pod.metadata.name for pod in members]
     async with waiting_for(lambda: f"the deletion of pods {', '.join(sorted(remaining))}", draining.timeout):
         # All at once: a pod that has to wait must not hold up the eviction of others.
         await asyncio.gather(*map(remove, members))

@@ -151,13 +151,14 @@ async def _wait_for_condition(
         states = watch_object(client, kind, metadata.name, metadata.namespace)
         if await first(states, lambda current: current is None or is_met(current)) is None:
             raise NotFoundError(f"{object_name(message)} was deleted before it met the condition")
+        del waiting[kind, metadata.name]
         click.echo(f"{object_name(message)} condition met")
 
     async with waiting_for(
         lambda: f"the condition on {', '.join(map(object_name, waiting.values()))}", timeout
     ):
         await gather_bounded(
-            (wait(kind, message) for (kind, _), message in waiting.items()), limit=MAX_WATCHES
+            (wait(kind, message) for (kind, _), message in waiting.copy().items()), limit=MAX_WATCHES
         )
 
 

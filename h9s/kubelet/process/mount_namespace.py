@@ -144,19 +144,26 @@ def cover(directory: str, work: str) -> None:
         os.close(descriptor)
 
 
-def mounts_below(directory: str) -> list[str]:
+def mounts_below(directory: str, mount_table: str = "/proc/self/mountinfo") -> list[str]:
     """Return the mounts directly below a directory, without nested ones."""
-    with open("/proc/self/mountinfo", encoding="utf-8", errors="surrogateescape") as file:
-        paths = sorted({line.split(" ")[4] for line in file})
+    with open(mount_table, encoding="utf-8", errors="surrogateescape") as file:
+        paths = sorted({_unescaped(line.split(" ")[4]) for line in file})
     found: list[str] = []
     for path in paths:
         is_below = path.startswith(f"{directory}/")
         is_nested = any(path.startswith(f"{one}/") for one in found)
-        # mountinfo escapes blanks in names, so such paths do not exist as written, and `is_there` leaves them
-        # out.
+        # The table also lists mounts that a later mount has covered, whose paths may not exist.
         if is_below and not is_nested and is_there(path):
             found.append(path)
     return found
+
+
+def _unescaped(path: str) -> str:
+    """Return a path of the mount table, in which the kernel writes four characters as octal numbers."""
+    # The backslash comes last, so that it cannot begin another escape.
+    for character in " \t\n\\":
+        path = path.replace(f"\\{ord(character):03o}", character)
+    return path
 
 
 def is_there(path: str) -> bool:

@@ -21,6 +21,7 @@ from tests.builders.pods import reported_pod
 from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl, remember_members
 from tests.unit.cli.fake_cluster import FakeCluster, interrupt
+from tests.waiting import scaled
 
 
 def test_status_lists_all_replicas(cluster: FakeCluster, howbectl: Howbectl) -> None:
@@ -261,6 +262,14 @@ def test_waiting_for_selected_objects(cluster: FakeCluster, howbectl: Howbectl) 
         "pod/b condition met",
     ]
     assert "there are no such objects" in howbectl("wait --for=condition=Ready pods -l app=y").stderr
+
+
+def test_a_timeout_names_only_the_objects_that_have_not_met_the_condition(cluster, howbectl):
+    cluster.put(reported_pod("a"))
+    cluster.put(reported_pod("b", ready=False))
+    result = howbectl(f"wait --for=condition=Ready pod/a pod/b --timeout={scaled(2)}s")
+    assert result.stdout == "pod/a condition met\n"
+    assert result.stderr == "error: timed out waiting for the condition on pod/b\n"
 
 
 def test_waiting_for_a_deletion(cluster: FakeCluster, howbectl: Howbectl) -> None:

@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 
 import pytest
@@ -13,6 +14,7 @@ from tests.builders.pods import reported_pod
 from tests.builders.replicated_volumes import current_record
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
+from tests.waiting import scaled
 
 
 def owned(name: str, kind: str = "ReplicaSet", *, on: str = "n1") -> core_pb2.Pod:
@@ -103,6 +105,21 @@ def test_drain_times_out_if_a_budget_always_refuses(
     result = howbectl("drain n1 --timeout 200ms")
     assert result.exit_code == 1
     assert "timed out waiting for the deletion of pods a" in result.stderr
+
+
+def test_a_timeout_names_a_remaining_pod_whose_namesake_is_gone(cluster, howbectl, monkeypatch):
+    async def wait_until_deleted(_client, pods, *, timeout):
+        if pods[0].metadata.namespace == "slow":
+            await asyncio.Event().wait()
+
+    monkeypatch.setattr("h9s.cli.commands.drain.wait_until_deleted", wait_until_deleted)
+    cluster.put(reported_node("n1"))
+    for namespace in ("quick", "slow"):
+        namesake = owned("db-0")
+        namesake.metadata.namespace = namespace
+        cluster.put(namesake)
+    result = howbectl(f"drain n1 --timeout {scaled(2)}s")
+    assert result.stderr.endswith("timed out waiting for the deletion of pods db-0\n")
 
 
 def test_a_dry_run_changes_nothing(cluster: FakeCluster, howbectl: Howbectl) -> None:
