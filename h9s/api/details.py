@@ -145,7 +145,7 @@ class Details(NamedTuple):
         """Return the fields that are set, each cut to a limited length."""
         return {prefix + name: value[:_LONGEST_FIELD] for name, value in self._asdict().items() if value}
 
-    def on(self, error: E) -> E:
+    def attach_to(self, error: E) -> E:
         """Attach the details to an error, and return the error."""
         return error.with_details(**self.written())
 

@@ -78,7 +78,7 @@ def invalid(kind: Kind, name: str, field_errors: Sequence[FieldError]) -> Invali
 def not_found(kind: Kind, namespace: str, name: str) -> NotFoundError:
     """Return the error for an object that does not exist."""
     error = NotFoundError(f"{_describe(kind, namespace, name)} not found")
-    return Details(kind=kind.kind, name=name).on(error)
+    return Details(kind=kind.kind, name=name).attach_to(error)
 
 
 def forbidden(subject: str, reason: str) -> ForbiddenError:

@@ -56,7 +56,7 @@ async def check_namespace_plan(client: Client, spec: BackupRestoreSpec, plan: Re
             "Choose whether to replace what exists (--replace), keep it (--keep-existing), or restore a copy "
             "(--as NAMESPACE)"
         )
-        raise Details(Fault.WOULD_REPLACE, text=cause).on(RefusedError(f"{cause}. {advice}"))
+        raise Details(Fault.WOULD_REPLACE, text=cause).attach_to(RefusedError(f"{cause}. {advice}"))
     await _try_writes(client, plan, [] if plan.namespace is None else [operations.create(plan.namespace)])
 
 

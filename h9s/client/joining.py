@@ -255,7 +255,7 @@ async def fetch_certificate(server: str, *, timeout: float) -> bytes:
     except OSError as error:
         reason = _reason(error)
         failure = NotConnectedError(f"{server}: {reason}")
-        raise Details(connection_faults.classify(reason)).on(failure) from error
+        raise Details(connection_faults.classify(reason)).attach_to(failure) from error
     certificate: bytes = writer.get_extra_info("ssl_object").getpeercert(binary_form=True)
     writer.transport.abort()
     return ssl.DER_cert_to_PEM_cert(certificate).encode()

@@ -112,14 +112,14 @@ def known_cause(complaints: Sequence[str]) -> H9sError | None:
     for pattern, error, cause, details in _CAUSES:
         for complaint in complaints:
             if re.search(pattern, complaint, re.IGNORECASE):
-                return details.on(error(f"{cause} ({_short(complaint)})"))
+                return details.attach_to(error(f"{cause} ({_short(complaint)})"))
     return None
 
 
 def failure(complaints: Sequence[str], otherwise: str, details: Details = NO_DETAILS) -> H9sError:
     """Return the error for a restic that has failed."""
     detail = f" ({_short(complaints[0])})" if complaints else ""
-    return known_cause(complaints) or details.on(RefusedError(otherwise + detail))
+    return known_cause(complaints) or details.attach_to(RefusedError(otherwise + detail))
 
 
 def unreadable(complaint: str) -> H9sError:

@@ -131,7 +131,7 @@ def kind_by_message_name(full_name: str) -> Kind:
         return _BY_MESSAGE_NAME[full_name]
     except KeyError:
         details = Details(Fault.UNKNOWN_MESSAGE, value=full_name)
-        raise details.on(InvalidError(f"{full_name!r} is not a kind of object")) from None
+        raise details.attach_to(InvalidError(f"{full_name!r} is not a kind of object")) from None
 
 
 def find_kind(name: str) -> Kind:
@@ -164,7 +164,7 @@ def unknown_kind(name: str) -> str:
 
 def unknown_kind_error(name: str, message: str = "") -> InvalidError:
     """Return the error for a kind that does not exist. Without a message, it gets the usual one."""
-    return Details(Fault.UNKNOWN_KIND, kind=name).on(InvalidError(message or unknown_kind(name)))
+    return Details(Fault.UNKNOWN_KIND, kind=name).attach_to(InvalidError(message or unknown_kind(name)))
 
 
 def is_unknown_kind(error: H9sError) -> bool:

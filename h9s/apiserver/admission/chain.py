@@ -83,10 +83,10 @@ class Admission:
                 # They are never deleted: the cluster is so new that its leader has not created them yet.
                 raise UnavailableError(f'namespace "{name}" is not created yet: try again')
             details = Details(Fault.NAMESPACE_NOT_FOUND, "Namespace", name)
-            raise details.on(NotFoundError(f'namespace "{name}" not found: create it first'))
+            raise details.attach_to(NotFoundError(f'namespace "{name}" not found: create it first'))
         if _is_terminating(value):
             details = Details(Fault.NAMESPACE_TERMINATING, "Namespace", name)
-            raise details.on(
+            raise details.attach_to(
                 ForbiddenError(f'namespace "{name}" is being deleted: nothing can be created in it')
             )
 
@@ -236,7 +236,7 @@ class Admission:
                         raise
                     refusal = _forbidden(changed, error.message)
                     named = quotas.QuotaExceededError(refusal.message).with_details(**refusal.details)
-                    raise Details.of_error(error).on(named) from None
+                    raise Details.of_error(error).attach_to(named) from None
 
     def _charge(self, key: TrackedKey, change: ResourceList, *, enforce: bool) -> None:
         quota = cast("config_pb2.ResourceQuota", key.decode(RESOURCE_QUOTA))

@@ -98,7 +98,7 @@ def require_not_exceeded(quota: config_pb2.ResourceQuota, change: ResourceList) 
         f"requested {_listed(over, quotas.texts(change))}; "
         f"used {_listed(over, quotas.texts(before))}; limited to {limits}"
     )
-    raise Details(Fault.QUOTA_EXCEEDED, "ResourceQuota", quota.metadata.name, limits).on(error)
+    raise Details(Fault.QUOTA_EXCEEDED, "ResourceQuota", quota.metadata.name, limits).attach_to(error)
 
 
 def require_requests(quota: config_pb2.ResourceQuota, message: ApiObject) -> None:
@@ -108,7 +108,7 @@ def require_requests(quota: config_pb2.ResourceQuota, message: ApiObject) -> Non
             f'resource quota "{quota.metadata.name}" needs {"; ".join(lacking)}: set it in the '
             "containers' resources, or as a default in a LimitRange"
         )
-        raise Details(Fault.NOT_ADMITTED, "ResourceQuota", quota.metadata.name).on(error)
+        raise Details(Fault.NOT_ADMITTED, "ResourceQuota", quota.metadata.name).attach_to(error)
 
 
 def drop_unlimited(quota: config_pb2.ResourceQuota) -> None:

@@ -48,7 +48,7 @@ class FailedSignIns:
         if not is_logged:
             logger.warning("too many failed sign-ins from %s: %s", key[0], error.message)
         refusal = TooManyFailuresError(f"{TooManyFailuresError.PREFIX}{error.message}")
-        return Details(Fault.TOO_MANY_FAILED_SIGN_INS).on(refusal)
+        return Details(Fault.TOO_MANY_FAILED_SIGN_INS).attach_to(refusal)
 
 
 def network_of(source: str) -> str:

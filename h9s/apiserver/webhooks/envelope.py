@@ -95,4 +95,4 @@ def printable(text: str, limit: int) -> str:
 def internal_error(cause: str) -> AdmissionError:
     """Return the error of a request that fails because a webhook has failed."""
     error = AdmissionError(f"Internal error occurred: {cause}", code=500, status_reason="InternalError")
-    return Details(Fault.WEBHOOK_FAILED).on(error)
+    return Details(Fault.WEBHOOK_FAILED).attach_to(error)

@@ -207,7 +207,7 @@ def _request(source: Source, pod: core_pb2.Pod) -> int:
                 f"missing request for {source.resource} in container {container.name}"
                 f" of Pod {pod.metadata.name}"
             )
-            raise Details(Fault.REQUEST_MISSING).on(error)
+            raise Details(Fault.REQUEST_MISSING).attach_to(error)
         total += _amount(source.resource, text)
     if not found:
         raise InvalidError(f"pod {pod.metadata.name} has no container {source.container}")

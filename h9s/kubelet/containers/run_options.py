@@ -30,7 +30,9 @@ def missing_reference(
 ) -> RuntimeFailureError:
     """Return the error about an object that a pod refers to, if it does not exist or lacks `key`."""
     error = cls(f"{kind} {name!r} has no key {key!r}" if key else f"{kind} {name!r} not found")
-    return Details(Fault.KEY_NOT_FOUND if key else Fault.NOT_FOUND, find_kind(kind).kind, name, key).on(error)
+    return Details(
+        Fault.KEY_NOT_FOUND if key else Fault.NOT_FOUND, find_kind(kind).kind, name, key
+    ).attach_to(error)
 
 
 class DeviceError(RuntimeFailureError):

@@ -254,4 +254,4 @@ def start_error(message: str) -> StartContainerError:
     """Return the error for the engine's reason why a container cannot start."""
     error = StartContainerError(with_advice(message))
     missing = re.search(r'exec: \\?"([^"\\]+)\\?": .*(?:not found|no such file)', message[:2000])
-    return Details(Fault.COMMAND_NOT_FOUND, value=missing[1]).on(error) if missing else error
+    return Details(Fault.COMMAND_NOT_FOUND, value=missing[1]).attach_to(error) if missing else error

@@ -145,7 +145,7 @@ class StandbyImages:
             image = await self._images.find(wanted.image)
             if image is None:
                 if not wanted.image.loaded and not await self._make_room(wanted.image.size_bytes):
-                    raise Details(Fault.NO_ROOM).on(RefusedError(image_pins.NO_ROOM))
+                    raise Details(Fault.NO_ROOM).attach_to(RefusedError(image_pins.NO_ROOM))
                 image = await self._images.provide(wanted.image, await self._logins(wanted))
         except H9sError as error:
             if not entry.problem:

@@ -55,7 +55,9 @@ class HttpAnswer:
 
 def connection_error(message: str, port: int, *, is_refused: bool) -> ProbeError:
     """Return the error of a probe that got no answer. Its details say plainly if the port is closed."""
-    return Details(text=f"nothing listens on port {port}" if is_refused else "").on(ProbeError(message))
+    return Details(text=f"nothing listens on port {port}" if is_refused else "").attach_to(
+        ProbeError(message)
+    )
 
 
 async def get(request: HttpRequest) -> HttpAnswer:

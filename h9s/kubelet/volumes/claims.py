@@ -72,7 +72,7 @@ async def claimed_path(
         raise VolumeError(f"persistentvolumeclaim {name!r} was not made for this pod")
     if claim.status.phase != "Bound" or not claim.spec.volume_name:
         unbound = VolumeError(f"persistentvolumeclaim {name!r} is not bound yet")
-        raise Details(Fault.NOT_BOUND, "PersistentVolumeClaim", name).on(unbound)
+        raise Details(Fault.NOT_BOUND, "PersistentVolumeClaim", name).attach_to(unbound)
     bound_volume = await _read(objects, volumes_pb2.PersistentVolume, "", claim.spec.volume_name, pod)
     if bound_volume.spec.claim_ref.uid != claim.metadata.uid:
         raise VolumeError(
@@ -80,7 +80,7 @@ async def claimed_path(
         )
     if snapshots.CLOSED_BY in bound_volume.metadata.annotations:
         closed = VolumeError(f"persistentvolumeclaim {name!r} is getting a new volume")
-        raise Details(Fault.GETTING_VOLUME, "PersistentVolumeClaim", name).on(closed)
+        raise Details(Fault.GETTING_VOLUME, "PersistentVolumeClaim", name).attach_to(closed)
     if replicated is not None and replication.is_replicated(bound_volume):
         folder = await replicated.acquire(bound_volume.metadata.name, pod.metadata.uid)
         return ClaimedPath(str(folder), may_change_owner=True, is_provisioned=True)

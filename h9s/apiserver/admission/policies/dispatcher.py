@@ -259,4 +259,4 @@ def _refusal(policy: Policy, binding: Binding, request: AdmissionRequest, failur
         status_reason=reason,
         field_errors=[FieldError("", cause)],
     )
-    return Details(Fault.NOT_ADMITTED, type(policy).__name__, policy.metadata.name).on(error)
+    return Details(Fault.NOT_ADMITTED, type(policy).__name__, policy.metadata.name).attach_to(error)

@@ -332,4 +332,4 @@ def _listed(problems: Iterable[str]) -> str:
 
 def _forbidden(obj: ApiObject, what: str) -> ForbiddenError:
     error = errors.forbidden(f'{kind_of(obj).resource} "{obj.metadata.name}"', f"violates {what}")
-    return Details(Fault.NOT_ADMITTED, "Namespace", obj.metadata.namespace).on(error)
+    return Details(Fault.NOT_ADMITTED, "Namespace", obj.metadata.namespace).attach_to(error)
