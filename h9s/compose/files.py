@@ -17,7 +17,7 @@ from h9s.api.manifests import text_encoding
 from h9s.compose.disk import Disk
 from h9s.errors import InvalidError
 
-#: For each Compose file and file of variables. It is also the most that a ConfigMap or Secret holds.
+#: The largest Compose file or env file that is read. It is also the most that a ConfigMap or Secret holds.
 MAX_BYTES = 1024 * 1024
 _MAX_COPIED_FILES = 500
 
@@ -66,7 +66,7 @@ class Source:
         return content
 
 
-#: Not a parameter, so that no reader of files can forget to pass it on.
+#: The source of the project that is being read. It is not a parameter, so no caller can forget to pass it.
 SOURCE = ContextVar("source", default=Source())  # noqa: B039 - it has no state
 
 
@@ -142,7 +142,8 @@ def or_empty_file(path: Path) -> Iterator[Path]:
     with tempfile.TemporaryDirectory() as folder:
         empty = Path(folder, path.name)
         empty.touch()
-        # The image's user is not known. Traefik refuses certificates that others can read.
+        # The image's user is not known, so everybody may write. But Traefik refuses an acme.json that
+        # others can read.
         empty.chmod(0o600 if "acme" in path.name else 0o666)
         # A source that confines the project would refuse this file, which is ours.
         own = Source()
@@ -185,7 +186,7 @@ def fingerprint(root: Path, holes: Collection[Path] = ()) -> str:
 
     For a file above 1 MiB, its size and time stand for its content. Raises InvalidError.
     """
-    found = hashlib.sha256()
+    checksum = hashlib.sha256()
     for name, path, status in walk(root, holes):
         facts: object = stat.S_IFMT(status.st_mode)
         if stat.S_ISLNK(status.st_mode):
@@ -194,12 +195,16 @@ def fingerprint(root: Path, holes: Collection[Path] = ()) -> str:
             is_large = status.st_size > MAX_BYTES
             content = int(status.st_mtime) if is_large else hashlib.sha256(_stored_bytes(path)).hexdigest()
             facts = status.st_size, status.st_mode & 0o111, content
-        found.update(ascii((name, facts)).encode())
-    return "" if is_empty(root) else found.hexdigest()[:16]
+        checksum.update(ascii((name, facts)).encode())
+    return "" if is_empty(root) else checksum.hexdigest()[:16]
 
 
 def read_tree(root: Path, holes: Collection[Path] = ()) -> Tree | None:
-    """Return what `walk` finds; None if that does not fit into one object. Raises InvalidError."""
+    """Return the files and empty folders that `walk` finds. Raises InvalidError.
+
+    Returns None if a Secret cannot hold them: they are too large or too many, or include a link or special
+    file.
+    """
     found: dict[str, File] = {}
     empty: set[str] = set()
     size = 0
@@ -207,7 +212,10 @@ def read_tree(root: Path, holes: Collection[Path] = ()) -> Tree | None:
         empty.discard(posixpath.dirname(name))
         if stat.S_ISDIR(status.st_mode):
             empty.add(name)
-        elif stat.S_ISREG(status.st_mode) and (size := size + status.st_size) <= MAX_BYTES:
+        elif stat.S_ISREG(status.st_mode):
+            size += status.st_size
+            if size > MAX_BYTES:
+                return None
             found[name] = File(read_bytes(path), status.st_mode & 0o777)
         else:
             return None

@@ -1,6 +1,10 @@
-"""What a server spends on somebody's files. howbectl has no such budget: it runs on its user's computer."""
+"""Limits the CPU time that a server spends on a user's Compose files.
 
-#: For reading a project, and again for converting it. The largest stacks need about a fifth of it.
+howbectl has no such limit, because it runs on the user's own computer.
+"""
+
+#: The limit for reading a project, and again for converting it. The largest stacks need about a fifth of
+#: it.
 CPU_SECONDS = 20
 
 

@@ -1,7 +1,8 @@
-"""Which volumes a service has: its own, and those that it borrows with `volumes_from`.
+"""Works out which volumes a service has: its own, and those that it borrows with `volumes_from`.
 
-A service borrows all that its lenders have, also what these have borrowed. Many services can reach one lender
-on many ways, so the answer for each service is worked out once.
+A *lender* is a service that `volumes_from` names. The borrower gets all volumes of its lenders, including
+those that they have borrowed themselves. Many chains of services can lead to the same lender, so the
+result for each service is cached.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from h9s.compose.conversion import volumes
 from h9s.compose.conversion.context import Stack
 from h9s.compose.conversion.keys import Keys
 
-#: In a chain of services, the number of borrowed volumes grows with the square of its length.
+#: Limits the work, because in a chain of services the number of borrowed volumes grows quadratically.
 _MAX_BORROWED = 50_000
 
 
@@ -40,6 +41,7 @@ class Holdings:
 
     #: The mounts by their paths in the container.
     mounts: dict[str, Mount] = field(default_factory=dict)
+    #: The loans, as an ordered set.
     loans: dict[Loan, None] = field(default_factory=dict)
 
 
@@ -49,7 +51,7 @@ class BorrowedVolumes:
     def __init__(self, stack: Stack) -> None:
         self._stack = stack
         self._held: dict[str, Holdings] = {}
-        #: By lender, and by whether the borrower may only read.
+        #: A cache of what borrowers get, by the lender and by whether the borrower may only read.
         self._offered: dict[tuple[str, bool], Holdings] = {}
         self._borrowed = 0
 
@@ -60,7 +62,8 @@ class BorrowedVolumes:
         """
         if name in self._held:
             return self._held[name]
-        keys, found = self._stack.entry("services", name), Holdings()
+        keys = self._stack.entry("services", name)
+        holdings = Holdings()
         for text in keys.take("volumes_from", ()):
             lender, _, mode = text.partition(":")
             if lender == "container":
@@ -68,12 +71,12 @@ class BorrowedVolumes:
                 keys.lose("volumes_from", advice, about=text)
                 continue
             offer = self._offer(lender, self.of(lender), is_read_only=mode == "ro")
-            found.mounts |= offer.mounts
-            found.loans |= offer.loans
+            holdings.mounts |= offer.mounts
+            holdings.loans |= offer.loans
             if not volumes.unnamed_claim(self._stack, lender):
                 advice = "its anonymous volumes are not shared, only the others: give them names"
                 keys.lose("volumes_from", advice, about=lender)
-        self._borrowed += len(found.mounts) + len(found.loans)
+        self._borrowed += len(holdings.mounts) + len(holdings.loans)
         if self._borrowed > _MAX_BORROWED:
             raise keys.error(
                 "volumes_from",
@@ -81,9 +84,9 @@ class BorrowedVolumes:
             )
         for entry in keys.entries("volumes"):
             target = posixpath.normpath(entry.peek("target"))
-            found.mounts[target] = Mount(entry, name, entry.boolean("read_only"))
-        self._held[name] = found
-        return found
+            holdings.mounts[target] = Mount(entry, name, entry.boolean("read_only"))
+        self._held[name] = holdings
+        return holdings
 
     def _offer(self, lender: str, held: Holdings, *, is_read_only: bool) -> Holdings:
         """Return what a borrower gets of the volumes that the lender holds."""

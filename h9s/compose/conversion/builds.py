@@ -17,7 +17,7 @@ class Build:
     image: str
     #: An absolute path or a URL.
     context: str
-    #: Relative to the context; "": the default.
+    #: The path of the Dockerfile relative to the context, or "" for Docker's default.
     dockerfile: str
     dockerfile_inline: str
     args: dict[str, str]

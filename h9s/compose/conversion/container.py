@@ -13,7 +13,7 @@ from h9s.compose.project import Model, Reference
 from h9s.syntax.durations import DAY
 
 _PULL_POLICIES = {"always": "Always", "never": "Never"}
-#: By their numbers on Linux, which need not be those of this machine.
+#: The names of signals by their numbers on Linux. This machine may number them differently.
 _SIGNALS = {
     str(number): name
     for number, name in enumerate(
@@ -58,7 +58,8 @@ def _literal(text: str) -> str:
 
 def _command(service: Service) -> None:
     keys = service.keys
-    entrypoint, command = keys.take("entrypoint"), keys.take("command")
+    entrypoint = keys.take("entrypoint")
+    command = keys.take("command")
     if entrypoint in ([], [""]):
         if not command:
             keys.lose("entrypoint", "ignored: an empty entrypoint needs a command")
@@ -73,7 +74,7 @@ def _environment(service: Service) -> None:
     keys = service.keys
     given = keys.take("environment", {})
     from_files = {name: value for name, value in keys.take("file_variables", {}).items() if name not in given}
-    # Such files are where people keep passwords.
+    # People keep passwords in env files, so these variables go into a Secret.
     if hidden := {name: value.encode() for name, value in from_files.items() if _SECRET_KEY.fullmatch(name)}:
         secret = service.stack.add_files("Secret", f"{service.object_name}-env", hidden, keys)
         service.container["envFrom"] = [{"secretRef": {"name": secret}}]
@@ -82,6 +83,7 @@ def _environment(service: Service) -> None:
         for name, value in (from_files | given).items()
         if name not in hidden and value is not None
     }
+    # The pattern matches the printable ASCII characters except `=`.
     for name in [name for name in plain if not re.fullmatch(r"[ -<>-~]+", name)]:
         keys.lose(
             "environment",
@@ -151,15 +153,16 @@ def _privileges(service: Service) -> None:
     keys.accept("pid", "host")
     keys.accept("ipc", "host", "private", "shareable")
     pod |= {"hostPID": keys.peek("pid") == "host", "hostIPC": keys.peek("ipc") == "host"}
-    # The sandbox is then process 1, and reaps orphans.
+    # With a shared process namespace, the pod's sandbox is process 1 and reaps orphans, as Docker's init
+    # does.
     if keys.boolean("init") and not pod["hostPID"]:
         pod["shareProcessNamespace"] = True
 
 
 def _may_escalate(security: Model) -> bool:
-    """Return whether the container can gain privileges anyway.
+    """Return whether the container is privileged or has SYS_ADMIN.
 
-    The API refuses to forbid that for such containers.
+    The API refuses `allowPrivilegeEscalation: false` for such a container.
     """
     return "privileged" in security or "SYS_ADMIN" in security.get("capabilities", {}).get("add", ())
 
@@ -179,7 +182,9 @@ def _lifecycle(service: Service) -> None:
         lifecycle["stopSignal"] = "SIG" + _SIGNALS.get(signal, signal).removeprefix("SIG")
         service.pod["os"] = {"name": "linux"}
     service.container["lifecycle"] = lifecycle
-    if is_endless := keys.take("stop_grace_period", "").startswith("-"):
+    # In Docker, a negative grace period means no limit.
+    is_endless = keys.take("stop_grace_period", "").startswith("-")
+    if is_endless:
         keys.note("stop_grace_period", "the container gets one day to stop, not unlimited time")
     service.pod["terminationGracePeriodSeconds"] = (
         DAY if is_endless else keys.seconds("stop_grace_period", 10)
@@ -188,13 +193,19 @@ def _lifecycle(service: Service) -> None:
 
 def _resources(service: Service) -> None:
     keys, resources = service.keys, service.deploy.section("resources")
-    limited, reserved = resources.section("limits"), resources.section("reservations")
-    old_limit, old_reservation = keys.size("mem_limit"), keys.size("mem_reservation")
-    most, least = limited.number("cpus", keys.number("cpus")), reserved.number("cpus")
-    limits = {"cpu": _cpu(most), "memory": limited.size("memory") or old_limit}
+    limited = resources.section("limits")
+    reserved = resources.section("reservations")
+    mem_limit = keys.size("mem_limit")
+    mem_reservation = keys.size("mem_reservation")
+    cpu_limit = limited.number("cpus", keys.number("cpus"))
+    cpu_reservation = reserved.number("cpus")
+    limits = {"cpu": _cpu(cpu_limit), "memory": limited.size("memory") or mem_limit}
     # Docker lets a service reserve more processor time than it may use.
-    requests = {"cpu": _cpu(min(least, most or least)), "memory": reserved.size("memory") or old_reservation}
-    # Without a request, the limit would be reserved; Docker reserves nothing then.
+    requests = {
+        "cpu": _cpu(min(cpu_reservation, cpu_limit or cpu_reservation)),
+        "memory": reserved.size("memory") or mem_reservation,
+    }
+    # A missing request would default to the limit. Docker reserves nothing in that case, so request 0.
     requests = {name: value or "0" for name, value in requests.items() if value or limits[name]}
     limits = {name: value for name, value in limits.items() if value}
     gpus = sum(map(_gpus, (*keys.entries("gpus"), *reserved.entries("devices"))))
@@ -203,7 +214,8 @@ def _resources(service: Service) -> None:
         gpus = gpus or 1
     for entry in reserved.entries("generic_resources"):
         wanted = entry.section("discrete_resource_spec")
-        kind, count = wanted.take("kind", ""), wanted.integer("value", 1)
+        kind = wanted.take("kind", "")
+        count = wanted.integer("value", 1)
         if kind.lower() in ("gpu", "nvidia-gpu"):
             gpus += count
         else:
@@ -219,9 +231,13 @@ def _cpu(cores: float) -> str:
 
 
 def _gpus(keys: Keys) -> int:
-    driver, capabilities = keys.take("driver", ""), keys.take("capabilities") or ["gpu"]
-    count, ids = keys.take("count", "all"), keys.take("device_ids")
-    if driver != "nvidia" and (driver or "gpu" not in capabilities):
+    """Return how many GPUs an entry of `gpus` or of the reserved `devices` asks for."""
+    driver = keys.take("driver", "")
+    capabilities = keys.take("capabilities") or ["gpu"]
+    count = keys.take("count", "all")
+    ids = keys.take("device_ids")
+    is_nvidia_gpu = driver == "nvidia" or (not driver and "gpu" in capabilities)
+    if not is_nvidia_gpu:
         keys.lose("", "ignored: only NVIDIA GPUs can be requested here; list others under devices")
         return 0
     if ids:

@@ -33,21 +33,22 @@ def label_value(name: str) -> str:
 def metadata_of(keys: Keys, key: str = "labels", *, is_described: bool = False) -> Model:
     """Return Docker's labels as labels and, where a label cannot hold the value, as annotations.
 
-    `is_described` says that the cluster's view of Docker has them all, so that none is lost.
+    A name that suits neither is left out, with a warning. There is no warning if `is_described`: programs
+    then find all of the service's labels in the cluster's view of Docker.
     """
-    found: Model = {"labels": {}, "annotations": {}}
+    metadata: Model = {"labels": {}, "annotations": {}}
     given = keys.take(key, {})
     for name, value in given.items():
         if PASSWORD_LABELS.fullmatch(name):
-            # They go into a Secret: whoever may see pods sees their annotations.
+            # Password hashes go only into a Secret, because whoever may see pods sees their annotations.
             continue
         if names.label_key_problem(name):
             if not is_described:
                 keys.note(key, "ignored: no label or annotation can have this name", about=repr(name))
         else:
             is_label = key == "labels" and not names.label_value_problem(value or "")
-            found["labels" if is_label else "annotations"][name] = value or ""
-    return found
+            metadata["labels" if is_label else "annotations"][name] = value or ""
+    return metadata
 
 
 @dataclass
@@ -63,9 +64,10 @@ class Stack:
     externals: frozenset[tuple[str, str]] = frozenset()
     #: The manifests so far by kind and name, each with what it was made from.
     manifests: dict[tuple[str, str], tuple[Model, Keys]] = field(default_factory=dict)
-    #: The shares in whose place services keep the volume that an earlier version made.
+    #: The names of SMB shares that are not mounted, because services keep using the ordinary volume that
+    #: an earlier version of h9s created in their place.
     stand_ins: set[str] = field(default_factory=set)
-    #: Such claims that have given way to their shares.
+    #: The claims that an earlier version created in place of a share, and that the share now replaces.
     replaced_claims: set[str] = field(default_factory=set)
 
     def entry(self, section: str, name: str) -> Keys:
@@ -79,10 +81,12 @@ class Stack:
     def add(self, kind: str, name: str, body: Model, origin: Keys, metadata: Model | None = None) -> None:
         """Add an object of a kind such as `apps/v1/Deployment`.
 
-        Raises InvalidError if another one has its name.
+        `origin` is the part of the project that the object is made from. Raises InvalidError if another
+        service, volume or other entry has already made an object of this kind and name.
         """
         api_version, _, kind = kind.rpartition("/")
-        first = self.manifests.get((kind, name), (None, origin))[1]
+        _, first = self.manifests.get((kind, name), (None, origin))
+        # The first two keys of a path name the entry, such as `services.web`.
         if first.path[:2] != origin.path[:2]:
             other = ".".join(map(str, first.path[:2]))
             raise origin.error("", f"it would be the {kind} {name!r}, and so would {other}: rename one")
@@ -126,21 +130,22 @@ class Service:
     annotations: dict[str, str] = field(default_factory=dict)
     pod: Model = field(default_factory=dict)
     container: Model = field(default_factory=dict)
-    #: The names of its pod's volumes, by their sources as JSON.
+    #: The names of the pod's volumes, by their sources as JSON.
     volume_names: dict[str, str] = field(default_factory=dict)
     #: Where the entries of its own `volumes` are mounted.
     own_targets: set[str] = field(default_factory=set)
-    #: What it may write to and what outlives its pod: names of claims, and paths of its machine.
+    #: The data that the service may write to and that outlives its pod: names of claims, and host paths.
     written: set[str] = field(default_factory=set)
     #: The named volumes that it mounts and that are on one machine.
     local_volumes: set[str] = field(default_factory=set)
-    #: The ports that its Ingresses name, and whether requests get there.
+    #: The ports that the service's Ingresses name. The value is False if all routes to the port are
+    #: closed.
     routed_ports: dict[int, bool] = field(default_factory=dict)
     #: Whether the service has labels for a Traefik that runs.
     is_proxied: bool = False
     #: Whether that Traefik runs in the service's pod.
     has_traefik: bool = False
-    #: Clients reach a proxy at its published ports.
+    #: Whether clients reach a proxy, such as Traefik, at the service's published ports.
     has_proxy_ports: bool = False
     #: The service's `ports` and `expose`.
     described_ports: list[DescribedPort] = field(default_factory=list)
@@ -166,9 +171,11 @@ class Service:
 
     @property
     def is_for_swarm(self) -> bool:
-        """Whether the service has Swarm's own keys.
+        """Whether the service is taken to be written for Swarm, because its `deploy` has one of
+        `_SWARM_KEYS`.
 
-        Where Swarm and Compose differ, other services act as under Compose.
+        One such key is enough, even `replicas`, which Compose knows too. Where Swarm and Compose differ,
+        as in restarts and health checks, such a service acts as in Swarm, and any other as in Compose.
         """
         return any(key in self.deploy for key in _SWARM_KEYS)
 

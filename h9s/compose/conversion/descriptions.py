@@ -1,4 +1,7 @@
-"""What a service needs in the cluster's view of Docker, and behind a Traefik that reads it."""
+"""Describes services for the cluster's view of Docker, and prepares them for a Traefik that reads it.
+
+The *view* is a read-only imitation of Docker's API that lists the services of all stacks.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ import base64
 
 from h9s._pb.docker_view_pb2 import ServiceDescription
 from h9s.api.stacks import docker_view
-from h9s.compose.conversion.context import Service
+from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.networks import docker_name
 from h9s.compose.conversion.proxies import proxy_networks
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
@@ -16,35 +19,34 @@ from h9s.compose.conversion.traefik.proxy import Proxy
 def add_description(service: Service, host: Service) -> None:
     """Add the Secret with a service's labels. `host` is the service whose network it uses.
 
-    Pods do not name the Secret, so all replicas have the same labels during an update. Traefik drops a router
-    that two containers define differently.
+    Traefik drops a router that two containers define differently. So the labels belong to the service and
+    not to a pod, and old and new replicas show the same labels during an update.
     """
     stack, keys = service.stack, service.keys
-    networks = list(host.keys.peek("networks") or ())
-    mode = host.keys.peek("network_mode")
     description = ServiceDescription(
         namespace=stack.namespace,
         name=service.name,
         container_name=keys.peek("container_name") or "",
         labels={name: value or "" for name, value in (keys.peek("labels") or {}).items()},
         service_labels={name: value or "" for name, value in (service.deploy.peek("labels") or {}).items()},
-        networks=[docker_name(stack, each) for each in networks]
-        or {"host": ["host"], "none": []}.get(mode, ["bridge"]),
+        networks=_docker_networks(stack, host),
         ports=service.described_ports,
         for_swarm=service.is_for_swarm,
     )
+    traefik_networks = {
+        *proxy_networks(stack),
+        *(name for each in stack.routing.running for name in each.networks),
+    }
+    shares_network = not traefik_networks.isdisjoint(description.networks)
+    asks_for_traefik = is_enabled(labels_of({key: keys.peek(key) or {} for key in ("labels", "deploy")}))
+    is_cut_off = ("NetworkPolicy", host.object_name) in stack.manifests and not shares_network
+    if service.is_proxied and traefik_networks and is_cut_off:
+        listed = ", ".join(sorted(traefik_networks))
+        keys.note("networks", f"Traefik is on none of its networks, only on {listed}")
     # Traefik exposes every container by default. In Docker it reaches only those on its own networks, but
-    # here it could reach more.
-    reached = {*proxy_networks(stack), *(name for each in stack.routing.running for name in each.networks)}
-    is_meant = is_enabled(
-        labels_of({key: keys.peek(key) or {} for key in ("labels", "deploy")})
-    ) or not reached.isdisjoint(description.networks)
-    is_cut_off = ("NetworkPolicy", host.object_name) in stack.manifests and reached.isdisjoint(
-        description.networks
-    )
-    if service.is_proxied and reached and is_cut_off:
-        keys.note("networks", f"Traefik is on none of its networks, only on {', '.join(sorted(reached))}")
-    if not (stack.routing.by_proxy and is_meant):
+    # here it could reach more. So services that are not meant for it are hidden from it.
+    is_meant_for_traefik = stack.routing.by_proxy and (asks_for_traefik or shares_network)
+    if not is_meant_for_traefik:
         docker_view.hide_from_traefik(description)
     text = docker_view.to_text(description).encode()
     if len(text) > docker_view.MAX_BYTES:
@@ -58,12 +60,23 @@ def add_description(service: Service, host: Service) -> None:
     stack.add("v1/Secret", docker_view.description_name(service.object_name), body, keys)
 
 
+def _docker_networks(stack: Stack, host: Service) -> list[str]:
+    """Return the names of the networks that Docker would list for a service."""
+    if networks := host.keys.peek("networks"):
+        return [docker_name(stack, each) for each in networks]
+    return {"host": ["host"], "none": []}.get(host.keys.peek("network_mode"), ["bridge"])
+
+
 def outlast_proxies(service: Service) -> None:
-    """Let a deleted pod answer until Traefik has dropped it, unless its successor has to wait for its end."""
+    """Delay the stop of a deleted pod until Traefik has stopped sending it requests.
+
+    There is no delay if the new pod cannot start before the old one has ended.
+    """
     routing, lifecycle = service.stack.routing, service.container["lifecycle"]
     blocks_successor = service.writes_alone or service.container.get("ports") or "hostNetwork" in service.pod
     if not service.is_proxied or service.name in routing.proxy_services or blocks_successor:
         return
+    # Traefik learns of labels under `deploy` by polling, which takes longer.
     is_polled = any(map(docker_view.is_for_traefik, service.deploy.peek("labels") or ()))
     seconds = max(
         it.task_lag_seconds if is_polled else it.container_lag_seconds

@@ -1,4 +1,8 @@
-"""Services that use Docker's socket: which one they get, and what they cannot do with it."""
+"""Handles services that mount Docker's socket, and warns of what they cannot do with it.
+
+Such a service gets either the Docker of its own machine, or the cluster's *view*: a read-only imitation of
+Docker's API that lists the services of all stacks. `--docker-socket` chooses which.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +14,13 @@ from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.traefik.proxy import has_socket
 from h9s.compose.project import Model
 
-#: Names of images whose programs need no more than the view, or pass it on.
+#: Names of images whose programs need no more than the view, or only forward requests to it.
 _LABEL_READERS = re.compile(r"traefik|prometheus|vmagent|victoria-metrics|(docker-)?socket-proxy")
 #: Programs that are there to read labels, but may ask for more, such as statistics.
 _DASHBOARDS = re.compile(r"glance|homepage|flame|autokuma|tinyauth")
 #: Programs that start containers of their own, for which any Docker will do.
 _RUNNERS = re.compile(r"(.*[-_])?runner(-docker)?|woodpecker-agent|jenkins")
-#: Programs that need more, and what does their work in h9s.
+#: Programs that need more than either socket offers, and what does their work in h9s.
 _REPLACEMENTS = {
     r"watchtower|ouroboros|shepherd|diun|wud|whats-up-docker|cup": (
         "`howbectl stack deploy --pull` updates images"
@@ -58,11 +62,8 @@ def convert_socket(service: Service, entry: Keys, target: str) -> bool:
     elif is_reader and _RUNNERS.fullmatch(program):
         entry.lose("", f"{_OF_THE_VIEW}; name only the other services in --docker-socket cluster=SERVICE,...")
     elif not is_reader:
-        warn = (
-            entry.note
-            if service.deploy.peek("mode") == "global" or _RUNNERS.fullmatch(program)
-            else entry.lose
-        )
+        is_one_machine_enough = service.deploy.peek("mode") == "global" or _RUNNERS.fullmatch(program)
+        warn = entry.note if is_one_machine_enough else entry.lose
         warn(
             "",
             f"{_OF_ONE_MACHINE}; a program that only reads labels sees all stacks with --docker-socket"
@@ -82,6 +83,7 @@ def note_remote_engine(service: Service) -> None:
     folders = {str(each.get("source")).rstrip("/") for each in keys.peek("volumes") or ()}
     if folders & {"/run", "/var/run"} and (replacement := _replacement(program)):
         keys.lose("volumes", f"{_OF_ONE_MACHINE}; {replacement}")
+    # 2375 is the TCP port of Docker's API, which socket proxies offer.
     if not any(":2375" in str(each) for each in given):
         return
     if replacement := _replacement(program):
@@ -107,8 +109,10 @@ def add_grant(stack: Stack, origin: Keys) -> None:
 
 
 def _program(image: str | None) -> str:
+    """Return the name of an image without its registry, path, tag and digest."""
     return re.split("[:@]", (image or "").rpartition("/")[2])[0]
 
 
 def _replacement(program: str) -> str:
+    """Return the advice on what does the program's work in h9s, or "" if there is none."""
     return next((text for pattern, text in _REPLACEMENTS.items() if re.fullmatch(pattern, program)), "")

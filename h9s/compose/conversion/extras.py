@@ -48,10 +48,10 @@ def convert_devices(service: Service) -> None:
 def convert_name_servers(service: Service) -> None:
     """Convert the key `dns`.
 
-    A server that pods cannot reach is left out, or they could resolve no outside names.
+    A server that pods cannot reach is left out, because they could not resolve outside names with it.
     """
     keys, stack = service.keys, service.stack
-    fixed = {
+    service_at_address = {
         network.get("ipv4_address"): name
         for name in stack.top.section("services")
         for network in (stack.entry("services", name).peek("networks") or {}).values()
@@ -69,11 +69,11 @@ def convert_name_servers(service: Service) -> None:
             # As in Docker, where such a container does not know the names of services.
             service.pod["dnsPolicy"] = "None"
             service.pod["dnsConfig"].setdefault("nameservers", []).append(text)
-        elif text in fixed:
+        elif text in service_at_address:
             keys.lose(
                 "dns",
-                f"{text} is ignored: the service {fixed[text]} has another address here; publish its port "
-                "53, and use a node's address",
+                f"{text} is ignored: the service {service_at_address[text]} has another address here; "
+                "publish its port 53, and use a node's address",
             )
         elif is_cut_off:
             keys.note("dns", "ignored: the service cannot reach anything outside its networks")

@@ -10,6 +10,7 @@ from h9s.compose.conversion.keys import Keys
 
 #: How often a starting container is checked unless the file says otherwise, in seconds.
 _START_INTERVAL = 2
+#: The largest `failureThreshold`, for a probe that never gives up.
 _NO_LIMIT = 2**31 - 1
 
 
@@ -34,12 +35,14 @@ def convert_health_check(service: Service) -> None:
     keys, container = service.keys.section("healthcheck"), service.container
     test = keys.take("test")
     if is_unchecked(service.keys):
+        # The other settings have no effect in Docker either, so they need no warning.
         for key in keys:
             keys.take(key)
         return
     if not service.is_for_swarm:
         service.annotations[stack_labels.REACH_UNREADY] = "true"
     if not test:
+        # The test comes from the image, so the howbelet gets only the settings, in an annotation.
         settings = {key: keys.seconds(key) for key in ("interval", "timeout", "start_period")}
         settings |= {"retries": keys.integer("retries"), "restart": int(service.is_for_swarm)}
         given = (f"{key}={value}" for key, value in settings.items() if value)
@@ -51,18 +54,20 @@ def convert_health_check(service: Service) -> None:
         keys.note("test", "it has no command, so it always fails")
         test = ["CMD", "false"]
     command = test[1:] if test[0] == "CMD" else ["/bin/sh", "-c", *test[1:]]
-    interval, retries = keys.seconds("interval") or 30, keys.integer("retries") or 3
+    interval = keys.seconds("interval") or 30
+    retries = keys.integer("retries") or 3
     probe = {"exec": {"command": command}, "timeoutSeconds": keys.seconds("timeout") or 30}
-    early = keys.seconds("start_interval") or min(interval, _START_INTERVAL)
-    later = probe | {"periodSeconds": interval, "failureThreshold": retries}
-    # Read also where a start may take any time: that honours it, so it needs no warning.
-    timeout = keys.seconds("start_period") + interval * retries
+    start_interval = keys.seconds("start_interval") or min(interval, _START_INTERVAL)
+    regular_probe = probe | {"periodSeconds": interval, "failureThreshold": retries}
+    # Only a Swarm service uses this. Under Compose a start may take any time, which satisfies
+    # `start_period` too, so the key is taken in both cases and causes no warning.
+    start_timeout = keys.seconds("start_period") + interval * retries
     if not service.is_for_swarm:
-        container["startupProbe"] = probe | {"periodSeconds": early, "failureThreshold": _NO_LIMIT}
-        container["readinessProbe"] = later
+        container["startupProbe"] = probe | {"periodSeconds": start_interval, "failureThreshold": _NO_LIMIT}
+        container["readinessProbe"] = regular_probe
         return
     container["startupProbe"] = probe | {
-        "periodSeconds": early,
-        "failureThreshold": math.ceil(timeout / early) + 1,
+        "periodSeconds": start_interval,
+        "failureThreshold": math.ceil(start_timeout / start_interval) + 1,
     }
-    container["livenessProbe"] = later
+    container["livenessProbe"] = regular_probe

@@ -1,7 +1,8 @@
-"""Which claims stand for the folders and files that a project mounts from its own machine.
+"""Decides which claims stand for the folders and files that a project mounts from the user's machine.
 
-Each writable one is a claim, unless it lies in another. A claim that exists stays what it is, whatever has
-become of the local folder, so the layout depends on the cluster as well as on the file.
+Each writable folder or file gets a claim, unless it lies in a folder that has one. A claim that already
+exists is kept, whatever has become of the local folder. So the result depends on the cluster as well as on
+the Compose file.
 """
 
 from __future__ import annotations
@@ -40,10 +41,10 @@ class Deployed:
 
     claims: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     host_paths: Collection[str] = ()
-    #: The claims that the stack runs without.
+    #: The claims that exist, but that the deployed stack does not mount.
     unused_claims: Collection[str] = ()
     has_workloads: bool = False
-    #: The user lets services lose volumes.
+    #: Whether the user allows this deploy to take volumes away from services (`--unmount-volumes`).
     unmounts: bool = False
     #: The proxies of the cluster, and the options of this deploy on top of those that were remembered.
     surroundings: FindProxiesResponse = field(default_factory=FindProxiesResponse)
@@ -64,9 +65,9 @@ class Folder:
     is_file: bool = False
     #: Whether this is a read-only folder, whose claim has another name for each content.
     is_copy: bool = False
-    #: What lies in it but is mounted from another claim.
+    #: The paths inside the folder that are mounted from other claims.
     holes: tuple[Path, ...] = ()
-    #: A service runs as its owner, and may need to own the volume too.
+    #: Whether a service runs as the user who owns the folder, and so may need to own the volume too.
     is_owned: bool = False
 
 
@@ -77,11 +78,13 @@ class Folders:
         self._project = project
         self._deployed = deployed
         self._by_path: dict[Path, Folder] = {}
-        #: The same folders, for other questions: their paths by claim, and by each folder around them.
+        #: Two indexes of `_by_path`: the paths by their claim, and by each of their parent folders.
         self._paths_of_claim: dict[str, set[Path]] = defaultdict(set)
         self._paths_below: dict[Path, set[Path]] = defaultdict(set)
         self._trees: dict[Path, files.Tree | None] = {}
-        self._named = {object_name((v or {}).get("name") or n) for n, v in project.model["volumes"].items()}
+        self._named_volumes = {
+            object_name((v or {}).get("name") or n) for n, v in project.model["volumes"].items()
+        }
         #: The folders that a service mounts, by claim.
         self.used: dict[str, Folder] = {}
         disk = files.disk()
@@ -91,6 +94,7 @@ class Folders:
             for entry in service.get("volumes", ())
             if entry.get("local")
         ]
+        # First keep the claims that exist, also those of parent folders.
         for path, entry, _ in binds:
             candidates = [self._folder(each, entry) for each in (path, *path.parents)]
             for folder in (*candidates, self._folder(path, entry, is_file=True)):
@@ -103,6 +107,7 @@ class Folders:
             if not disk.exists(path, follow_link=False)
             and shared_ending(str(path), entry["target"]) in _FILE_ENDINGS
         } - {parent for path, _, _ in binds for parent in path.parents}
+        # Then add new claims, outer folders first, so that a path inside one needs no claim of its own.
         for path, entry, service in sorted(binds, key=lambda bind: len(bind[0].parts)):
             if self.holding(path) is None and self._needs_claim(path, entry, service):
                 user = str(service.get("user", "")).partition(":")[0]
@@ -119,7 +124,9 @@ class Folders:
         return [self._by_path[each] for each in sorted(self._paths_below[path])]
 
     def is_new(self, path: Path) -> bool:
-        """Return whether nothing but the local file system can have this path."""
+        """Return whether the cluster has no content for this path yet, so that it must come from local
+        files.
+        """
         outer = self.holding(path)
         claim = self._deployed.claims.get(outer.claim) if outer else None
         is_filled = claim is not None and claim.get(stack_volumes.CONTENT) != stack_volumes.PENDING
@@ -137,15 +144,19 @@ class Folders:
         return secret is not None and not secret.startswith(f"{container}-empty-")
 
     def is_earlier(self, folder: Folder) -> bool:
-        """Return whether the folder's claim is from a version of h9s that knew nothing of folders in
-        folders."""
+        """Return whether the folder's claim was made by a version of h9s that gave nested folders separate
+        claims.
+        """
         annotations = self._deployed.claims.get(folder.claim)
         return annotations is not None and not {stack_volumes.FOLDER, stack_volumes.CONTENT} & set(
             annotations
         )
 
     def stays_on_node(self, path: Path) -> bool:
-        """Return whether the stack has this path from a machine, as earlier versions had large folders."""
+        """Return whether the deployed stack mounts this path as a host path.
+
+        Earlier versions of h9s did that with large folders.
+        """
         return str(path) in self._deployed.host_paths
 
     def tree(self, path: Path) -> files.Tree | None:
@@ -180,13 +191,14 @@ class Folders:
         if is_read_only or self.stays_on_node(path) or files.is_special(path):
             return False
         if service.get("deploy", {}).get("mode") == "global":
-            # A claim is on one machine: a copy serves it better.
+            # A claim is on one machine, and a global service runs on all. So it gets a copy instead, unless
+            # the folder is empty.
             return files.is_empty(path) and path not in self.missing_files
         return True
 
     def _exists(self, folder: Folder) -> bool:
         annotations = self._deployed.claims.get(folder.claim)
-        if annotations is None or folder.claim in self._named:
+        if annotations is None or folder.claim in self._named_volumes:
             return False
         return annotations.get(stack_volumes.FOLDER, folder.name) == folder.name
 
@@ -196,6 +208,7 @@ class Folders:
         return os.path.relpath(path, self._project.directory)
 
     def _folder(self, path: Path, entry: Model, *, is_file: bool = False, is_owned: bool = False) -> Folder:
+        """Return the folder with the name that its claim has or would get."""
         name = self._name(path, entry)
         plain = name.replace("..", "up")
         if entry["local"] == "home":
@@ -205,9 +218,14 @@ class Folders:
         else:
             stem = f"folder-{plain}"
         claim = object_name(f"file-{stem}" if is_file else stem)
-        owner = self._deployed.claims.get(claim, {}).get(stack_volumes.FOLDER, name)
+        deployed_name = self._deployed.claims.get(claim, {}).get(stack_volumes.FOLDER, name)
         has_other_path = bool(self._paths_of_claim[claim] - {path})
-        own = f"{claim}-{digest(name)}"
+        claim_with_hash = f"{claim}-{digest(name)}"
         # Different paths can give the same name, as `./a/b` and `./a-b` do.
-        is_taken = owner != name or has_other_path or claim in self._named or own in self._deployed.claims
-        return Folder(path, own if is_taken else claim, name, is_file=is_file, is_owned=is_owned)
+        is_taken = (
+            deployed_name != name
+            or has_other_path
+            or claim in self._named_volumes
+            or claim_with_hash in self._deployed.claims
+        )
+        return Folder(path, claim_with_hash if is_taken else claim, name, is_file=is_file, is_owned=is_owned)

@@ -1,5 +1,11 @@
-"""Hands out the values of a project, and remembers which were taken. So a key that no code asks for is named
-in a warning, also one that a later specification adds."""
+"""Hands out the values of a project, and collects the warnings about them.
+
+The conversion *takes* each key that it converts. A key that nothing has taken is named in a warning, so
+none is ignored silently, not even one that a later Compose specification adds.
+
+Users see two kinds of warnings. A *note* (`Keys.note`) says that something works differently than in
+Docker. A *loss* (`Keys.lose`) says that something does not work here, and is shown as a lost function.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +29,7 @@ _LARGEST = 2**31 - 1
 
 _ADDRESSES = "the cluster chooses the addresses of pods"
 _LIMITS = "only CPU and memory can be limited"
-#: Why a key has no effect, where there is more to say than that.
+#: Why a key has no effect. Keys that are not listed get a general reason.
 _REASONS = {
     "develop": "it is for docker compose watch",
     "external_links": "reach a service of another stack by its name on a shared network, or as SERVICE.STACK",
@@ -38,7 +44,7 @@ _REASONS = {
     **dict.fromkeys(("blkio_config", "pids", "pids_limit", "memswap_limit", "mem_swappiness"), _LIMITS),
     **dict.fromkeys(("uid", "gid"), "the file belongs to root, and every user in the container can read it"),
 }
-#: Keys that a program hardly notices the lack of.
+#: Keys that a program hardly misses if they are ignored. Their warnings come last.
 _HARMLESS = {
     *("annotations", "attach", "cache_from", "cache_to", "develop", "isolation", "labels", "logging"),
     *("monitor", "rollback_config", "selinux"),
@@ -77,6 +83,7 @@ _MINOR = {
     *("domainname", "external_links", "gid", "gw_priority", "ipam", "priority", "pull_policy", "uid"),
 }
 _LAST_RESORT = "if a service needs it, keep that service on plain Docker"
+#: What to do about a lost function, by its key. Keys that are not listed get `_LAST_RESORT`.
 _ADVICE = {
     "driver": "for an address in your own network, publish the ports or use network_mode: host",
     "enable_ipv6": "pods have only IPv4, unless they use network_mode: host",
@@ -114,7 +121,7 @@ class Keys:
         return self._values[key] if key in self else default
 
     def accept(self, key: str, *harmless: object) -> None:
-        """Take the key if it asks for what happens anyway."""
+        """Take the key if its value is one of `harmless`: the values that need no warning."""
         if self.peek(key) in harmless:
             self.take(key)
 
@@ -161,7 +168,7 @@ class Keys:
         return math.ceil(seconds)
 
     def size(self, key: str) -> str:
-        """Return a number of bytes as a quantity; "" for none."""
+        """Return a number of bytes as a quantity such as `512Mi`, or "" if it is missing or 0."""
         try:
             return quantity_of(str(self.take(key, 0)))
         except ValueError as error:
@@ -206,13 +213,16 @@ class Keys:
             if key.startswith("x-h9s"):
                 message = "ignored: h9s has only the extension x-h9s-size, on a volume that a service mounts"
                 yield Note(self._path_of(key), message, key)
-            # `:z` on what is no path of a machine: there is nothing to label.
-            elif not key.startswith("x-") and (key != "bind" or value.keys() != {"selinux"}):
-                is_loss = key not in _HARMLESS | _MINOR and value is not False
-                message = f"ignored: {_REASONS.get(key, 'it has no counterpart in h9s')}"
-                if is_loss:
-                    message += f"; {_ADVICE.get(key, _LAST_RESORT)}"
-                yield Note(self._path_of(key), message, key, is_harmless=key in _HARMLESS, is_loss=is_loss)
+                continue
+            # `bind` is left untaken on a mount that is not a host path. There, `:z` has nothing to relabel.
+            is_needless_relabel = key == "bind" and value.keys() == {"selinux"}
+            if key.startswith("x-") or is_needless_relabel:
+                continue
+            is_loss = key not in _HARMLESS | _MINOR and value is not False
+            message = f"ignored: {_REASONS.get(key, 'it has no counterpart in h9s')}"
+            if is_loss:
+                message += f"; {_ADVICE.get(key, _LAST_RESORT)}"
+            yield Note(self._path_of(key), message, key, is_harmless=key in _HARMLESS, is_loss=is_loss)
         for child in self._children.values():
             yield from child._all_notes()
 
@@ -230,7 +240,8 @@ def quantity_of(text: str) -> str:
     found = _SIZE.fullmatch(text)
     if not found:
         raise ValueError(f"{text!r} is not a size: use a value such as 512m or 2g")
-    count = int(float(found[1]) * 1024 ** " kmgtp".index((found[2] or " ").lower()))
+    power = "kmgtp".index(found[2].lower()) + 1 if found[2] else 0
+    count = int(float(found[1]) * 1024**power)
     for unit, shift in (("Gi", 30), ("Mi", 20), ("Ki", 10), ("", 0)):
         if count and count % (1 << shift) == 0:
             return f"{count >> shift}{unit}"

@@ -24,7 +24,8 @@ from h9s.compose.project import Model
 from h9s.errors import InvalidError
 
 _PROPAGATIONS = {"rslave": "HostToContainer", "slave": "HostToContainer"}
-#: Where a copy is in its volume. Mounted as a subPath, it has none of the volume's own links.
+#: The name under which copied files lie in a Secret or ConfigMap volume. Mounting this subPath hides the
+#: volume's own symbolic links from the container.
 _COPY = "copy"
 
 
@@ -34,7 +35,8 @@ def convert_mounts(service: Service, holdings: Holdings, folders: Folders) -> No
     service.own_targets = {posixpath.normpath(each["target"]) for each in keys.peek("volumes") or ()}
     _add_loans(service, holdings.loans)
     for entry, owner, read_only in holdings.mounts.values():
-        target, kind = posixpath.join("/", entry.take("target")), entry.take("type")
+        target = posixpath.join("/", entry.take("target"))
+        kind = entry.take("type")
         # This key only ever had an effect on macOS.
         entry.take("consistency")
         if kind == "volume":
@@ -78,10 +80,8 @@ def _add_volume(service: Service, source: Model) -> str:
 def _mount(service: Service, source: Model, target: str, *, read_only: bool, **options: object) -> None:
     mount = {"name": _add_volume(service, source), "mountPath": target, "readOnly": read_only}
     service.container.setdefault("volumeMounts", []).append(mount | options)
-    claim, path = (
-        source.get("persistentVolumeClaim", {}).get("claimName"),
-        source.get("hostPath", {}).get("path"),
-    )
+    claim = source.get("persistentVolumeClaim", {}).get("claimName")
+    path = source.get("hostPath", {}).get("path")
     if not read_only and (claim or stack_volumes.may_hold_data(path)):
         service.written.add(claim or path)
     elif not read_only and "csi" in source:
@@ -89,7 +89,8 @@ def _mount(service: Service, source: Model, target: str, *, read_only: bool, **o
 
 
 def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only: bool) -> None:
-    name, options = entry.take("source"), entry.section("volume")
+    name = entry.take("source")
+    options = entry.section("volume")
     sub_path = options.take("subpath", "")
     can_fill = not sub_path
     if name:
@@ -109,9 +110,11 @@ def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only
 
 
 def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> None:
+    """Mount a bind: as the cluster's docker.sock, from the user's own files, or as a host path."""
     if sys.platform == "win32":
         raise entry.error("", "howbectl cannot convert bind mounts on Windows: run it in WSL")
-    source, options = entry.take("source"), entry.section("bind")
+    source = entry.take("source")
+    options = entry.section("bind")
     must_exist = "create_host_path" in options and not options.boolean("create_host_path")
     options.accept("propagation", "private", "rprivate", *_PROPAGATIONS)
     if is_socket(source) and convert_socket(service, entry, target):
@@ -146,10 +149,12 @@ def _bind(service: Service, entry: Keys, target: str, folders: Folders, *, read_
 def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> bool:
     """Mount a folder or file of the user from a claim or a copy. Return False if it has to be on the node."""
     path = Path(entry.peek("source"))
-    shown, is_global = files.shown(path), service.deploy.peek("mode") == "global"
+    shown = files.shown(path)
+    is_global = service.deploy.peek("mode") == "global"
     if folders.stays_on_node(path) or files.is_special(path):
         return False
-    outer, inner = folders.holding(path), folders.below(path)
+    outer = folders.holding(path)
+    inner = folders.below(path)
     if outer is not None:
         _mount_folder(service, outer, folders, target, path, read_only=read_only)
         text = "it is replaced by a cluster volume, which starts with its content"
@@ -197,7 +202,8 @@ def _mount_folder(
 def _missing_file(service: Service, entry: Keys, target: str, folders: Folders, *, read_only: bool) -> None:
     """Mount an empty file. Docker makes a folder, which is never what is meant."""
     path = Path(entry.peek("source"))
-    shown, folder = files.shown(path), folders.holding(path)
+    shown = files.shown(path)
+    folder = folders.holding(path)
     if folders.has_content(service.object_name, target):
         raise entry.error(
             "", f"{shown} does not exist, but the deployed service has {target}: put the file back"
@@ -211,10 +217,15 @@ def _missing_file(service: Service, entry: Keys, target: str, folders: Folders, 
         _mount(service, {"secret": {"secretName": name}}, target, subPath=_COPY, read_only=True)
     advice = "send it with `howbectl volume push`" if folder else "create it and deploy again"
     text = f"it does not exist, so the service starts with an empty file: if it needs content, {advice}"
-    (entry.note if folder and path.suffix in DATA_ENDINGS else entry.lose)("", text, about=shown)
+    if folder and path.suffix in DATA_ENDINGS:
+        # The program probably fills this file itself.
+        entry.note("", text, about=shown)
+    else:
+        entry.lose("", text, about=shown)
 
 
 def _copy(service: Service, entry: Keys, target: str, content: files.Tree, *, read_only: bool) -> None:
+    """Mount a read-only copy of a small folder or file, from a Secret."""
     source, tree = entry.take("source"), content.files
     if not files.disk().exists(source):
         entry.note("", "it does not exist, so the container gets an empty folder", about=files.shown(source))
@@ -226,10 +237,10 @@ def _copy(service: Service, entry: Keys, target: str, content: files.Tree, *, re
         )
     elif not Path(source).is_relative_to(service.stack.directory):
         entry.note("", "it is outside of the project, and is copied into a Secret", about=files.shown(source))
-    private = [name for name, file in tree.items() if not file.mode & 0o004]
+    unreadable_by_others = [name for name, file in tree.items() if not file.mode & 0o004]
     user = (service.keys.peek("user") or "root").partition(":")[0]
-    if private and user not in ("0", "root"):
-        path = files.shown(Path(source, private[0]))
+    if unreadable_by_others and user not in ("0", "root"):
+        path = files.shown(Path(source, unreadable_by_others[0]))
         entry.lose(
             "", "its copy belongs to root, and its mode lets no other user read it: use chmod o+r", about=path
         )
@@ -244,11 +255,13 @@ def _copy(service: Service, entry: Keys, target: str, content: files.Tree, *, re
         _mount(
             service, {"secret": {"secretName": name, "items": items}}, target, subPath=_COPY, read_only=True
         )
-    # A Secret holds no empty folder, but the howbelet makes mount points in it.
+    # A Secret cannot hold an empty folder, so each one is mounted as an emptyDir.
     empty = [posixpath.join(target, name) for name in content.empty_folders]
     empty = [path for path in empty if path not in service.own_targets]
     mounted = {each["mountPath"] for each in service.container.get("volumeMounts", ())}
-    for path in empty if tree else [target, *empty]:
+    if not tree:
+        empty.insert(0, target)
+    for path in empty:
         if path not in mounted:
             _mount(service, {"emptyDir": {}}, path, read_only=True)
 
@@ -266,6 +279,7 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
             definition.note("external", f"pods wait until its {kind} exists", about=about)
     else:
         key, content = source, _content(definition)
+        # Decrypted content may only go into a Secret.
         if files.SOURCE.get().reveal(content) != content:
             kind = "Secret"
         name = service.stack.add_files(kind, name, {key: content}, definition, metadata_of(definition))
@@ -273,6 +287,8 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
     for owner in ("uid", "gid"):
         entry.accept(owner, "0")
         if entry.peek(owner) not in (None, "0"):
+            # The file belongs to root, so the user that it is meant for needs the right of others to read
+            # it.
             mode |= 0o444
     items = [{"key": key, "path": _COPY, "mode": mode}]
     volume = (
@@ -306,6 +322,7 @@ def _content(definition: Keys) -> bytes:
 
 
 def _mode(entry: Keys) -> int:
+    """Return the permissions of a config or secret, and warn of a decimal number that was meant as octal."""
     written = entry.take("mode", 0o444)
     try:
         mode = int(written, 8) if isinstance(written, str) else int(written)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Sequence
-from typing import TypeAlias
+from dataclasses import dataclass, field
+from typing import NamedTuple, TypeAlias
 
 from h9s._pb.docker_view_pb2 import DescribedPort
 from h9s.api.stacks import stack_labels
@@ -14,16 +15,26 @@ from h9s.api.workloads.container_extras import host_name
 from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.extras import checked
+from h9s.compose.conversion.keys import Keys
 from h9s.compose.project import Model
 from h9s.compose.reading.short_syntax import port_range
 from h9s.syntax import names
 
 _PROTOCOLS = ("tcp", "udp", "sctp")
 _ALIAS = re.compile(r"[\w-]{1,63}(?:\.[\w-]{1,63})*", re.ASCII)
+#: The most ports that the Service with a service's name lists. It forwards all ports anyway.
 _MAX_LISTED = 100
 
 #: The service and its port, by the published port and the protocol.
 _Published: TypeAlias = dict[tuple[int, str], tuple[str, int]]
+
+
+class _Network(NamedTuple):
+    """A network that a service is on."""
+
+    #: All pods on the network, as the peer of a NetworkPolicy.
+    peer: Model
+    is_internal: bool
 
 
 def convert_networking(services: Sequence[Service]) -> None:
@@ -50,12 +61,24 @@ def convert_networking(services: Sequence[Service]) -> None:
             *routed.values(),
             *(each for each in targets if each["name"] not in {p["name"] for p in routed.values()}),
         ]
-        # Requests of an Ingress have the address of a machine, which no selector can name.
+        # Requests through an Ingress come from a machine's address, which no pod selector matches. So the
+        # policy opens their ports to everyone, like published ones.
         published += (routed[number] for number, is_open in service.routed_ports.items() if is_open)
         networks = [_network(service, name) for name in service.keys.section("networks")]
         _name(service, targets, links.get(service.name, []))
-        if mode in (None, "", "none") and (mode or used != {"default"} or networks[0][1]):
+        if _needs_policy(mode, used, networks):
             _policy(service, networks, published)
+
+
+def _needs_policy(mode: str | None, used: set[str], networks: Sequence[_Network]) -> bool:
+    """Return whether a service with this `network_mode` is isolated by a NetworkPolicy.
+
+    `used` names the networks of the whole stack. A stack with only the default network is not isolated,
+    unless that network is internal.
+    """
+    if mode:
+        return mode == "none"
+    return used != {"default"} or networks[0].is_internal
 
 
 def _note_merged_networks(stack: Stack, networks: Sequence[str]) -> None:
@@ -76,88 +99,101 @@ def _port(number: int, protocol: str, target: int = 0) -> Model:
     }
 
 
+@dataclass
+class _Ports:
+    """The ports of one service while they are read, each by its number and protocol."""
+
+    #: The ports in the container.
+    targets: dict[tuple[int, str], Model] = field(default_factory=dict)
+    #: The ports that every node publishes under the number that the file gives.
+    everywhere: dict[tuple[int, str], Model] = field(default_factory=dict)
+    #: The ports that are published under a number that the cluster chooses.
+    any_number: dict[tuple[int, str], Model] = field(default_factory=dict)
+
+
 def _ports(service: Service, taken: _Published) -> tuple[list[Model], list[Model]]:
     """Publish the ports. Returns all of the container's ports that the file names, and the published ones."""
     keys = service.keys
     if "hostNetwork" in service.pod and keys.peek("ports"):
         keys.note("ports", "ignored: with network_mode host, the container uses the ports of its machine")
         return [], []
-    targets: dict[tuple[int, str], Model] = {}
-    everywhere: dict[tuple[int, str], Model] = {}
-    any_number: dict[tuple[int, str], Model] = {}
+    ports = _Ports()
     for entry in keys.entries("ports"):
-        target, protocol = entry.take("target"), entry.choice("protocol", _PROTOCOLS)
-        numbers = checked(entry, "published", port_range, entry.take("published") or "0")
-        address = entry.take("host_ip", "")
-        address = "" if address in ("0.0.0.0", "::") else address
-        mode = entry.choice("mode", ("ingress", "host"))
-        # People choose that mode to see their clients' addresses, which a proxy does here at every node.
-        on_own_machine = address or (mode == "host" and not service.has_proxy_ports)
-        if mode == "host" and not on_own_machine:
-            entry.note(
-                "mode",
-                "the proxy's port is open on every node, and preserves the client's address",
-                harmless=True,
-            )
-        if not address.startswith("127.") and "." in address and "placement" not in service.deploy:
-            text = (
-                "the port is open only while the service runs on the machine with this address: remove the "
-                "address, or select that machine in deploy.placement"
-            )
-            entry.lose("host_ip", text, about=address)
-        service.described_ports.append(
-            DescribedPort(
-                target=target if 0 < target < 2**16 else 0,
-                protocol=protocol,
-                published=numbers[0],
-                host_ip=address,
-                mode=mode,
-            )
-        )
-        # The name only describes the port.
-        entry.take("name")
-        described = {"appProtocol": entry.take("app_protocol")} if "app_protocol" in entry else {}
-        targets[target, protocol] = _port(target, protocol) | described
-        if len(numbers) > 1:
-            entry.note("published", "only the first port of a range is used", about=str(numbers[0]))
-        if ":" in address:
-            entry.lose("host_ip", "the port is not published: pods have no IPv6; use an IPv4 address")
-        elif on_own_machine and numbers[0]:
-            port = {"containerPort": target, "hostPort": numbers[0], "hostIP": address}
-            service.container.setdefault("ports", []).append(port | {"protocol": protocol.upper()})
-        elif address:
-            entry.lose(
-                "host_ip",
-                "the port is not published: a port with an address also needs a published port number",
-            )
-        elif not numbers[0]:
-            any_number[target, protocol] = _port(target, protocol)
-        elif (other := taken.setdefault((numbers[0], protocol), (service.name, target))) != (
-            service.name,
-            target,
-        ):
-            raise entry.error("", f"the service {other[0]} publishes port {numbers[0]} too")
-        else:
-            everywhere[numbers[0], protocol] = _port(numbers[0], protocol, target)
-    published = list(targets.values())
+        _publish(service, entry, ports, taken)
+    published = list(ports.targets.values())
     for text in keys.take("expose", ()):
         span, _, protocol = text.lower().partition("/")
         for number in checked(keys, "expose", port_range, span)[:_MAX_LISTED]:
-            targets.setdefault((number, protocol or "tcp"), _port(number, protocol or "tcp"))
+            ports.targets.setdefault((number, protocol or "tcp"), _port(number, protocol or "tcp"))
             service.described_ports.append(DescribedPort(target=number, protocol=protocol or "tcp"))
     metadata = (
         {"annotations": {stack_labels.CLIENT_ADDRESS: stack_labels.KEEP}} if service.has_proxy_ports else None
     )
-    if everywhere:
+    if ports.everywhere:
         spec = {
             "type": "LoadBalancer",
             "allocateLoadBalancerNodePorts": False,
-            "ports": [*everywhere.values()],
+            "ports": [*ports.everywhere.values()],
         }
         _add_service(service, "-published", spec, metadata)
-    if any_number:
-        _add_service(service, "-node-ports", {"type": "NodePort", "ports": [*any_number.values()]}, metadata)
-    return list(targets.values()), published
+    if ports.any_number:
+        spec = {"type": "NodePort", "ports": [*ports.any_number.values()]}
+        _add_service(service, "-node-ports", spec, metadata)
+    return list(ports.targets.values()), published
+
+
+def _publish(service: Service, entry: Keys, ports: _Ports, taken: _Published) -> None:
+    """Convert one entry of `ports`: add it to `ports`, and to the container if it is a host port."""
+    target = entry.take("target")
+    protocol = entry.choice("protocol", _PROTOCOLS)
+    numbers = checked(entry, "published", port_range, entry.take("published") or "0")
+    address = entry.take("host_ip", "")
+    if address in ("0.0.0.0", "::"):
+        address = ""
+    mode = entry.choice("mode", ("ingress", "host"))
+    # People choose `mode: host` to see their clients' addresses. A proxy sees them here at every node, so its
+    # ports need not be limited to its own machine.
+    on_own_machine = address or (mode == "host" and not service.has_proxy_ports)
+    if mode == "host" and not on_own_machine:
+        text = "the proxy's port is open on every node, and preserves the client's address"
+        entry.note("mode", text, harmless=True)
+    is_address_of_one_machine = "." in address and not address.startswith("127.")
+    if is_address_of_one_machine and "placement" not in service.deploy:
+        text = (
+            "the port is open only while the service runs on the machine with this address: remove the "
+            "address, or select that machine in deploy.placement"
+        )
+        entry.lose("host_ip", text, about=address)
+    service.described_ports.append(
+        DescribedPort(
+            target=target if 0 < target < 2**16 else 0,
+            protocol=protocol,
+            published=numbers[0],
+            host_ip=address,
+            mode=mode,
+        )
+    )
+    # The name only describes the port.
+    entry.take("name")
+    described = {"appProtocol": entry.take("app_protocol")} if "app_protocol" in entry else {}
+    ports.targets[target, protocol] = _port(target, protocol) | described
+    if len(numbers) > 1:
+        entry.note("published", "only the first port of a range is used", about=str(numbers[0]))
+    if ":" in address:
+        entry.lose("host_ip", "the port is not published: pods have no IPv6; use an IPv4 address")
+    elif on_own_machine and numbers[0]:
+        port = {"containerPort": target, "hostPort": numbers[0], "hostIP": address}
+        service.container.setdefault("ports", []).append(port | {"protocol": protocol.upper()})
+    elif address:
+        text = "the port is not published: a port with an address also needs a published port number"
+        entry.lose("host_ip", text)
+    elif not numbers[0]:
+        ports.any_number[target, protocol] = _port(target, protocol)
+    else:
+        publisher = taken.setdefault((numbers[0], protocol), (service.name, target))
+        if publisher != (service.name, target):
+            raise entry.error("", f"the service {publisher[0]} publishes port {numbers[0]} too")
+        ports.everywhere[numbers[0], protocol] = _port(numbers[0], protocol, target)
 
 
 def _add_service(service: Service, ending: str, spec: Model, metadata: Model | None = None) -> None:
@@ -193,6 +229,7 @@ def _name(service: Service, targets: list[Model], links: list[str]) -> None:
 
 
 def _resolver(service: Service) -> None:
+    """Set the pod's host name, its entries in /etc/hosts, and the options of its resolver."""
     keys, pod = service.keys, service.pod
     hostname = keys.take("hostname", "")
     if "{{" in hostname:
@@ -205,7 +242,8 @@ def _resolver(service: Service) -> None:
                 "hostname", "the container uses this simplified name as its host name", about=pod["hostname"]
             )
     elif "scale" not in keys and "replicas" not in service.deploy and service.deploy.peek("mode") != "global":
-        # So that its own name is its own address, at which programs such as Kafka listen.
+        # Programs such as Kafka listen at the address of their service's name. As the host name, that name
+        # resolves to the pod's own address.
         pod["hostname"] = service.object_name
     for entry in keys.take("extra_hosts", ()):
         name, _, address = entry.partition("=")
@@ -246,8 +284,8 @@ def docker_name(stack: Stack, network: str) -> str:
     return str(keys.take("name", network if keys.boolean("external") else f"{stack.name}_{network}"))
 
 
-def _network(service: Service, name: str) -> tuple[Model, bool]:
-    """Label the pod as a member. Returns all members as a peer, and whether the network is internal."""
+def _network(service: Service, name: str) -> _Network:
+    """Label the pod as a member of the network, and return the network."""
     stack = service.stack
     keys = stack.entry("networks", name)
     keys.accept("driver", "bridge", "overlay")
@@ -260,7 +298,7 @@ def _network(service: Service, name: str) -> tuple[Model, bool]:
             )
         elif option.endswith(".mtu"):
             options.note(option, "ignored: the cluster's network sets the MTU of all pods", harmless=True)
-    # Any pod with the label is a member.
+    # Every network is attachable here: any pod with its label is a member.
     keys.take("attachable")
     if is_shared(stack, name):
         label = SHARED_NETWORK + object_name(docker_name(stack, name))
@@ -269,10 +307,10 @@ def _network(service: Service, name: str) -> tuple[Model, bool]:
         label = OWN_NETWORK + object_name(name)
         peer = {"podSelector": {"matchLabels": stack.selector() | {label: "true"}}}
     service.labels[label] = "true"
-    return peer, keys.boolean("internal")
+    return _Network(peer, keys.boolean("internal"))
 
 
-def _policy(service: Service, networks: list[tuple[Model, bool]], published: list[Model]) -> None:
+def _policy(service: Service, networks: list[_Network], published: list[Model]) -> None:
     peers = [peer for peer, _ in networks]
     spec: Model = {
         "podSelector": {"matchLabels": service.stack.selector(service.name)},
@@ -282,7 +320,8 @@ def _policy(service: Service, networks: list[tuple[Model, bool]], published: lis
     if published:
         spec["ingress"].append({"ports": [{"port": p["port"], "protocol": p["protocol"]} for p in published]})
     if service.is_proxied and any(each.host_network for each in service.stack.routing.running):
-        # Its requests have the address of a machine, and the port may be known only to the image.
+        # Traefik's requests come from a machine's address, and the port may be known only to the image. So
+        # the policy has to admit everything.
         spec["ingress"] = [{}]
         service.keys.note("networks", "all pods can reach it, since Traefik has network_mode: host")
     if all(is_internal for _, is_internal in networks):

@@ -17,7 +17,7 @@ class Note:
 
     path: KeyPath
     message: str
-    #: Notes with the same one share a line.
+    #: Notes with the same cause share a line.
     cause: str
     #: The value that it is about, if the message does not name it.
     about: str = ""
@@ -35,11 +35,13 @@ def summarize(notes: Iterable[Note], places: Places) -> list[str]:
 
 
 def _line(notes: Sequence[Note], places: Places) -> str:
+    """Return the first note, followed by `also in` and the other services or values that have its cause."""
     first, *others = notes
     details: dict[str, dict[str, None]] = {}
     for note in others:
-        is_new = note.about and (note.path[:2], note.about) != (first.path[:2], first.about)
-        if is_new or note.path[:2] != first.path[:2]:
+        is_other_entry = note.path[:2] != first.path[:2]
+        is_other_value = note.about and note.about != first.about
+        if is_other_entry or is_other_value:
             owner = ".".join(map(str, note.path[:2])).removeprefix("services.")
             details.setdefault(owner, {}).update({note.about: None} if note.about else {})
     also = ", ".join(f"{owner} ({', '.join(about)})" if about else owner for owner, about in details.items())

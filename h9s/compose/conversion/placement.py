@@ -38,22 +38,23 @@ def convert_placement(service: Service) -> None:
         {"maxSkew": 1, "topologyKey": label, "whenUnsatisfiable": "ScheduleAnyway", **own}
         for label in dict.fromkeys(labels)
     ]
-    most = keys.integer("max_replicas_per_node")
-    if most == 1:
+    max_per_node = keys.integer("max_replicas_per_node")
+    if max_per_node == 1:
         affinity["podAntiAffinity"] = {REQUIRED: [on_machine_of(service.stack.selector(service.name))]}
-    elif most:
+    elif max_per_node:
         keys.note("max_replicas_per_node", "only 1 is enforced; replicas are spread over the machines")
     paths = sorted(
         data for data in service.written if data.startswith("/") and not host_folders.is_system_path(data)
     )
     is_placed = "constraints" in keys or service.local_volumes or service.deploy.peek("mode") == "global"
-    # A deploy ties a single pod to the machine that has its folders.
+    # A single pod needs no warning, because the deploy ties it to the machine that has its folders.
     if paths and not is_placed and service.replicas > 1:
         text = "each machine has its own copy, and a new pod may start on any of them"
         service.keys.lose("volumes", f"{text}: use a named volume, or a placement constraint", about=paths[0])
     if service.local_volumes:
-        # No other machine has its data. A replacement would only start beside it when the machine is back.
-        # A replicated volume takes its pods along in spite of this.
+        # The pod stays on its machine when that fails, because no other machine has its data. A
+        # replacement could only start there too, beside the old pod. The pods of a replicated volume are
+        # moved in spite of this.
         pod["tolerations"] = [
             {"key": f"node.kubernetes.io/{state}", "operator": "Exists", "effect": "NoExecute"}
             for state in ("not-ready", "unreachable")

@@ -1,4 +1,4 @@
-"""What a stack says of its proxy: to the nodes, to later deploys, and to the user."""
+"""Marks a stack's proxy for the nodes, records it for later deploys, and warns about the routing."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from h9s.compose.project import Project
 def mark_proxies(services: Mapping[str, Service]) -> None:
     """Mark the services whose ports lead to a proxy.
 
-    Any reader of the view that publishes the ports of the web counts as one.
+    Besides Traefik, any service that reads the cluster's view of Docker and publishes port 80 or 443
+    counts as a proxy.
     """
     for name, service in services.items():
         routing, host = service.stack.routing, host_of(service, services)
@@ -54,7 +55,10 @@ def proxy_networks(stack: Stack) -> list[str]:
 
 
 def add_record(project: Project, stack: Stack, earlier: StackProxy) -> StackRecord:
-    """Return the stack's record. A stack without options and without a proxy gets no object for it."""
+    """Return the stack's record: its options and its proxy, which later deploys read.
+
+    The record is also added as a ConfigMap, unless it is empty. `earlier` is the proxy in the last record.
+    """
     routing = stack.routing
     record = StackRecord(namespace=stack.namespace, options=routing.options)
     if routing.proxy_services:
@@ -65,7 +69,8 @@ def add_record(project: Project, stack: Stack, earlier: StackProxy) -> StackReco
     if record.HasField("proxy"):
         record.proxy.services.extend(routing.own.names)
     elif set(earlier.services) & set(project.inactive):
-        # A service of another profile stays as it is.
+        # The proxy belongs to a profile that is not active. This deploy leaves it alone, so its record
+        # stays.
         record.proxy.CopyFrom(earlier)
     if record.HasField("proxy") or record.options.ListFields():
         if len(text := docker_view.to_text(record)) > docker_view.MAX_BYTES:
@@ -83,32 +88,33 @@ def add_record(project: Project, stack: Stack, earlier: StackProxy) -> StackReco
 
 def note_routing(project: Project, stack: Stack, deployed: Deployed) -> None:
     """Warn of options without effect, and of labels that do not reach the Traefik that one would expect."""
-    routing, around = stack.routing, deployed.surroundings
+    routing, surroundings = stack.routing, deployed.surroundings
     if routing.options.docker_socket == "cluster" and not (routing.readers or routing.proxy_services):
         stack.top.note("", "--docker-socket has no effect: no service of this deploy mounts docker.sock")
     if not any(is_enabled(labels_of(each)) for each in project.services.values()):
         return
     if routing.by_proxy:
-        _note_handover(project, stack, around)
-    if routing.by_proxy and around.has_namesake:
+        _note_handover(project, stack, surroundings)
+    if routing.by_proxy and surroundings.has_namesake:
         stack.top.lose(
             "",
             f"another namespace has a stack {stack.name} too, and Traefik sends requests to both: give this"
             " one and its routers other names",
         )
-    if deployed.has_workloads and routing.options.routing != around.options.routing:
+    if deployed.has_workloads and routing.options.routing != surroundings.options.routing:
         stack.top.note(
             "",
             "the stack has no Ingresses, so its labels go to Traefik from now on, which may restart its pods "
             "once; --routing ingress prevents that",
         )
+    keeps_ingresses_unasked = not (routing.by_proxy or routing.own.names or routing.options.routing)
     if routing.by_proxy and not routing.running:
         stack.top.lose(
             "",
             f"its labels are left to Traefik, but none is known to be running: {RUN_TRAEFIK}, or this one "
             "with --routing ingress",
         )
-    elif routing.running and not (routing.by_proxy or routing.own.names or routing.options.routing):
+    elif routing.running and keeps_ingresses_unasked:
         kept = (
             "the stack keeps its Ingresses until --routing proxy hands it over to the Traefik of stack"
             f" {routing.running[0].stack}"
@@ -116,22 +122,21 @@ def note_routing(project: Project, stack: Stack, deployed: Deployed) -> None:
         stack.top.note(
             "",
             "its labels become Ingresses, since no Traefik sees a confined namespace"
-            if around.confined
+            if surroundings.confined
             else kept,
         )
 
 
-def _note_handover(project: Project, stack: Stack, around: FindProxiesResponse) -> None:
-    """Name what the stack's Ingresses have done, and Traefik may not."""
-    for other in (
-        each for each in around.proxies if each.guards and not each.runs and not stack.routing.own.names
-    ):
-        stack.top.lose(
-            "",
-            f"the entry points of stack {other.stack} protect only Ingresses: give their protection to the "
-            "running Traefik, or deploy with --routing ingress",
-        )
-    if around.has_ingresses:
+def _note_handover(project: Project, stack: Stack, surroundings: FindProxiesResponse) -> None:
+    """Warn of what the stack's Ingresses did for it, and a running Traefik may not do."""
+    for other in surroundings.proxies:
+        if other.guards and not other.runs and not stack.routing.own.names:
+            stack.top.lose(
+                "",
+                f"the entry points of stack {other.stack} protect only Ingresses: give their protection to "
+                "the running Traefik, or deploy with --routing ingress",
+            )
+    if surroundings.has_ingresses:
         for name, service in project.services.items():
             labels = labels_of(service)
             has_port = service.get("ports") or service.get("expose") or named(labels, "services")

@@ -1,5 +1,8 @@
-"""Decides who gets a stack's labels, a Traefik that runs or Ingresses, and which services get the cluster's
-view."""
+"""Decides what happens to a stack's Traefik labels, and which services get the cluster's view of Docker.
+
+The *view* is a read-only imitation of Docker's API that lists the services of all stacks. Either a Traefik
+runs in some stack and reads the labels from the view, or h9s converts the labels to Ingresses.
+"""
 
 from __future__ import annotations
 
@@ -52,47 +55,61 @@ class Routing:
         ]
 
 
-def choose_routing(project: Project, around: FindProxiesResponse) -> Routing:
+def choose_routing(project: Project, surroundings: FindProxiesResponse) -> Routing:
     """Decide who routes by the project's labels.
 
     Raises InvalidError for options that contradict each other or the project.
     """
-    options = copy.deepcopy(around.options)
+    options = copy.deepcopy(surroundings.options)
     readers = _readers(project, options.docker_socket)
     wants_view = options.docker_socket.startswith("cluster")
     has_routers = any(named(labels_of(each), "routers") for each in project.services.values())
     own = find_proxy(project, has_routers=has_routers, is_assumed=wants_view)
-    # One without a socket reads it through another service.
-    runs = (
+    # A Traefik that mounts no socket reads the view through another service.
+    own_runs = (
         wants_view
         and bool(own.names)
         and all(it in readers or not has_socket(project.services[it]) for it in own.names)
     )
-    if runs and own.providers and not own.has_endpoint and readers.isdisjoint(own.names):
-        raise InvalidError(
-            f"service {own.names[0]} would not get the cluster's view: it has to mount a file named "
-            "docker.sock, or use a socket proxy as the endpoint of its provider"
-        )
-    if around.confined and (wants_view or options.routing == "proxy"):
+    if own_runs:
+        _require_access_to_view(own, readers)
+    _check_options(options, own, own_runs=own_runs, is_confined=surroundings.confined)
+    # If nothing else decides the routing, the labels go to the running Traefik of another stack.
+    has_choice = not (own.names or options.routing or surroundings.has_ingresses or surroundings.confined)
+    if has_choice and any(each.runs for each in surroundings.proxies):
+        options.routing = "proxy"
+    by_proxy = own_runs or options.routing == "proxy"
+    is_viewed_by_others = surroundings.has_readers and not surroundings.confined
+    is_viewed = by_proxy or bool(readers) or is_viewed_by_others
+    shared = _shared_networks(project, items(options.shared_networks), own.names if own_runs else [])
+    return Routing(options, own, readers, by_proxy, surroundings.proxies, is_viewed, shared)
+
+
+def _check_options(options: StackOptions, own: Proxy, *, own_runs: bool, is_confined: bool) -> None:
+    """Raise InvalidError if the options do not fit the namespace, or the stack's own Traefik."""
+    if is_confined and (options.docker_socket.startswith("cluster") or options.routing == "proxy"):
         raise InvalidError(
             "the cluster's docker.sock does not show confined namespaces, and cannot be used in one: deploy "
             "with --docker-socket machine --routing ingress"
         )
-    if own.names and options.routing not in ("", "proxy" if runs else "ingress"):
+    if own.names and options.routing not in ("", "proxy" if own_runs else "ingress"):
         raise InvalidError(
             f"the stack has a Traefik of its own ({own.names[0]}): run it with --docker-socket cluster"
             " --routing proxy, or replace it with --docker-socket machine --routing ingress"
         )
-    has_choice = not (own.names or options.routing or around.has_ingresses or around.confined)
-    if has_choice and any(each.runs for each in around.proxies):
-        options.routing = "proxy"
-    by_proxy = runs or options.routing == "proxy"
-    is_viewed = by_proxy or bool(readers) or (around.has_readers and not around.confined)
-    shared = _shared_networks(project, items(options.shared_networks), own.names if runs else [])
-    return Routing(options, own, readers, by_proxy, around.proxies, is_viewed, shared)
+
+
+def _require_access_to_view(own: Proxy, readers: frozenset[str]) -> None:
+    """Raise InvalidError if the stack's Traefik has neither the socket nor the endpoint of a socket proxy."""
+    if own.providers and not own.has_endpoint and readers.isdisjoint(own.names):
+        raise InvalidError(
+            f"service {own.names[0]} would not get the cluster's view: it has to mount a file named "
+            "docker.sock, or use a socket proxy as the endpoint of its provider"
+        )
 
 
 def _readers(project: Project, choice: str) -> frozenset[str]:
+    """Return the services that get the view. `choice` is the value of `--docker-socket`."""
     if not re.fullmatch(r"|machine|cluster(=[\w.-]+(,[\w.-]+)*)?", choice):
         raise InvalidError(
             f"--docker-socket must be cluster, cluster=SERVICE,... or machine, not {choice[:80]!r}"
@@ -109,12 +126,12 @@ def _readers(project: Project, choice: str) -> frozenset[str]:
 
 
 def _shared_networks(project: Project, chosen: Sequence[str], proxies: Sequence[str]) -> frozenset[str]:
-    """Return the networks that other stacks can join.
+    """Return the networks that other stacks can join, by Docker's names such as `traefik_default`.
 
-    They join the network of a proxy by Docker's name for it, such as `traefik_default`.
+    These are the networks in `chosen`, and those of the services in `proxies` that are not internal.
     """
     networks = project.model["networks"]
-    # The cluster knows `my_net` only as `my-net`, and its warnings call it that.
+    # Warnings call the network `my_net` by its name in the cluster, `my-net`. So accept that spelling too.
     written = {object_name(name): name for name in networks}
     chosen = [name if name in networks else written.get(name, name) for name in chosen]
     for name in chosen:

@@ -1,4 +1,7 @@
-"""`network_mode: service:NAME`: the service becomes a further container in the pod of that one, its host."""
+"""Converts `network_mode: service:NAME`.
+
+The service, called the *guest*, becomes a further container in the pod of the service NAME, its *host*.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from h9s.compose.conversion.placement import REQUIRED
 from h9s.syntax.suggestions import suggestion
 
 _PREFIX = "service:"
-#: Docker refuses them in a container without a network of its own.
+#: Keys that only the host may have. Docker refuses them in a container without a network of its own.
 _OF_THE_HOST = ("ports", "networks", "hostname", "dns", "extra_hosts")
 #: The fields of a pod that hold for all of its containers.
 _SHARED = ("hostPID", "hostIPC", "shareProcessNamespace", "os", "tolerations", "serviceAccountName")
@@ -39,7 +42,8 @@ def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Ser
             _own_annotations(host, host)
             for guest in guests:
                 _join(guest, host)
-            # A sidecar has passed its health check when the next container starts.
+            # Containers whose health another one waits for become sidecars, because the next container
+            # starts only when a sidecar has passed its health check.
             early = [each for each in (host, *guests) if each.name in awaited]
             host.pod["initContainers"] = [each.container | {"restartPolicy": "Always"} for each in early]
             host.pod["containers"] = [each.container for each in (host, *guests) if each.name not in awaited]
@@ -62,21 +66,26 @@ def host_of(service: Service, services: Mapping[str, Service]) -> Service:
 
 
 def _redirect_dependencies(services: Mapping[str, Service], hosts: Mapping[str, Service]) -> set[str]:
-    """Let pods wait for pods. Returns the services whose health another one in their pod waits for."""
+    """Turn the dependencies between services into dependencies between the pods that they run in.
+
+    A dependency that would close a cycle is dropped, with a warning. Returns the services whose health
+    another service in the same pod waits for.
+    """
     by_label = {label_value(name): name for name in services}
     waits: dict[str, dict[str, str]] = {name: {} for name in services}
     # The reverse of `waits`: for each pod, those that wait for it.
     waiters: dict[str, set[str]] = {name: set() for name in services}
     awaited = set()
     for name, service in services.items():
-        behind = _reached(waiters, hosts[name].name)
+        waiting_for_own = _reached(waiters, hosts[name].name)
         service.pod.pop("schedulingGates", None)
         for entry in filter(None, service.annotations.pop(stack_labels.DEPENDS_ON, "").split(",")):
             label, _, condition = entry.partition("=")
             own, other = hosts[name].name, hosts[by_label[label]].name
             if own == other:
-                awaited |= {by_label[label]} if condition == stack_labels.HEALTHY else set()
-            elif other in behind:
+                if condition == stack_labels.HEALTHY:
+                    awaited.add(by_label[label])
+            elif other in waiting_for_own:
                 text = "it does not wait for a service that waits for its pod"
                 service.keys.note("depends_on", text, about=by_label[label])
             elif waits[own].get(other) != stack_labels.HEALTHY:
@@ -90,7 +99,9 @@ def _redirect_dependencies(services: Mapping[str, Service], hosts: Mapping[str, 
 
 
 def _reached(edges: Mapping[str, set[str]], start: str) -> set[str]:
-    found, left = set[str](), [start]
+    """Return all names that can be reached from `start` along the edges."""
+    found = set[str]()
+    left = [start]
     while left:
         new = edges[left.pop()] - found
         found |= new
@@ -99,7 +110,10 @@ def _reached(edges: Mapping[str, set[str]], start: str) -> set[str]:
 
 
 def _own_annotations(service: Service, host: Service) -> None:
-    """Let what the service's pod says hold for its container alone."""
+    """Move a service's annotations to the host's pod, in the form that applies only to its own container.
+
+    Annotations that can only apply to a whole pod keep their names.
+    """
     own, service.annotations = service.annotations, {}
     own[stack_labels.SERVICE_LABEL] = label_value(service.name)
     if numbers := service.pod.get("securityContext", {}).pop("supplementalGroups", None):
@@ -112,6 +126,7 @@ def _own_annotations(service: Service, host: Service) -> None:
 
 
 def _join(guest: Service, host: Service) -> None:
+    """Merge the guest's pod into the host's, and point the guest's Services at the host's pod."""
     keys, pod = guest.keys, host.pod
     for key in _OF_THE_HOST:
         if keys.peek(key):
@@ -141,7 +156,8 @@ def _join(guest: Service, host: Service) -> None:
     for key, part in (("securityContext", "sysctls"), ("dnsConfig", "searches"), ("dnsConfig", "options")):
         for entry in guest.pod.get(key, {}).get(part, ()):
             known = pod.setdefault(key, {}).setdefault(part, [])
-            known += [] if entry in known else [entry]
+            if entry not in known:
+                known.append(entry)
     if wanted := guest.pod["affinity"].get("nodeAffinity"):
         terms = pod["affinity"].setdefault("nodeAffinity", wanted)[REQUIRED]["nodeSelectorTerms"][0]
         more = wanted[REQUIRED]["nodeSelectorTerms"][0]["matchExpressions"]
@@ -155,10 +171,14 @@ def _join(guest: Service, host: Service) -> None:
 
 
 def _join_volumes(guest: Service, host: Service) -> None:
+    """Add the guest's volumes to the host's pod, and rename them in the guest's mounts."""
     volumes, names = host.pod.setdefault("volumes", []), {}
     for volume in guest.pod.get("volumes", ()):
         same = [v for v in volumes if "emptyDir" not in v and v == volume | {"name": v["name"]}]
-        names[volume["name"]] = same[0]["name"] if same else f"joined-{len(volumes)}"
-        volumes += [] if same else [volume | {"name": names[volume["name"]]}]
+        if same:
+            names[volume["name"]] = same[0]["name"]
+        else:
+            names[volume["name"]] = f"joined-{len(volumes)}"
+            volumes.append(volume | {"name": names[volume["name"]]})
     for mount in guest.container.get("volumeMounts", ()):
         mount["name"] = names[mount["name"]]

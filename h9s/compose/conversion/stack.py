@@ -1,4 +1,11 @@
-"""Converts a whole project."""
+"""Converts a whole project to objects.
+
+1. Decide whether Traefik's labels go to a running Traefik or become Ingresses.
+2. Convert each service on its own: its container, mounts and placement.
+3. Add what connects the services: Ingresses, Services, NetworkPolicies and dependencies.
+4. Merge the pods of services that share a network, and add a workload for each pod.
+5. Validate all objects, and collect the warnings.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +51,7 @@ _NO_TRAEFIK = (
 class Conversion:
     """The objects and warnings that a project becomes."""
 
-    #: Valid, and each after those that it needs. The namespace is not among them.
+    #: The valid objects, each after those that it needs. The namespace is not among them.
     objects: list[ApiObject]
     #: What works otherwise than in Docker, or not at all; also the project's own warnings.
     warnings: list[str]
@@ -83,31 +90,17 @@ def convert(
     top = Keys(project.model, (), project.places)
     context = Stack(stack, namespace, project.directory, top, routing, frozenset(deployed.externals))
     for section in SECTIONS:
-        # What no service uses has no effect in Docker either.
+        # An entry that no service uses has no effect in Docker either, so it needs no warning.
         entries = context.top.section(section)
         for name in entries:
             entries.take(name)
-    folders, borrowed = Folders(project, deployed), BorrowedVolumes(context)
-    routers, replaced = ([], []) if routing.by_proxy else (read_routers(project, context), routing.own.names)
-    services = {}
-    for name in project.order:
-        keys = context.entry("services", name)
-        if "provider" in keys or name in replaced:
-            _note_left_out(context, name)
-            for key in keys:
-                keys.take(key)
-        else:
-            service = Service(
-                context,
-                name,
-                keys,
-                is_proxied=routing.by_proxy and is_enabled(labels_of(project.services[name])),
-            )
-            require_known_volumes(service, deployed)
-            services[name] = _service(service, (images or {}).get(name), folders, borrowed)
+    folders = Folders(project, deployed)
+    routers = [] if routing.by_proxy else read_routers(project, context)
+    services = _convert_services(project, context, images or {}, folders, deployed)
     add_ingresses(routers, services)
     mark_proxies(services)
     convert_networking(list(services.values()))
+    # For each service, the conditions for which other services wait on it.
     awaited: dict[str, set[str]] = {}
     for name in services:
         for other, dependency in project.services[name].get("depends_on", {}).items():
@@ -145,6 +138,28 @@ def convert(
     )
 
 
+def _convert_services(
+    project: Project, stack: Stack, images: Mapping[str, str], folders: Folders, deployed: Deployed
+) -> dict[str, Service]:
+    """Convert each service on its own. Providers, and a Traefik that Ingresses replace, are left out."""
+    routing = stack.routing
+    replaced = [] if routing.by_proxy else routing.own.names
+    borrowed = BorrowedVolumes(stack)
+    services = {}
+    for name in project.order:
+        keys = stack.entry("services", name)
+        if "provider" in keys or name in replaced:
+            _note_left_out(stack, name)
+            for key in keys:
+                keys.take(key)
+        else:
+            is_proxied = routing.by_proxy and is_enabled(labels_of(project.services[name]))
+            service = Service(stack, name, keys, is_proxied=is_proxied)
+            require_known_volumes(service, deployed)
+            services[name] = _service(service, images.get(name), folders, borrowed)
+    return services
+
+
 def _note_left_out(stack: Stack, name: str) -> None:
     keys, proxy = stack.top.section("services"), stack.routing.own
     if name not in proxy.names:
@@ -173,7 +188,9 @@ def _service(service: Service, image: str | None, folders: Folders, borrowed: Bo
 
 
 def _object(manifest: Model, origin: Keys) -> ApiObject:
-    """Return the object, checked as the apiserver will check it: so nothing is deployed by halves."""
+    """Return the object, validated as the apiserver will validate it, so that a deploy does not fail
+    halfway.
+    """
     try:
         found = codec.from_dict(manifest)
     except InvalidError as error:

@@ -1,6 +1,7 @@
-"""A service's folders in memory: `tmpfs`, volumes of that type, and `shm_size`.
+"""Converts a service's folders in memory: `tmpfs`, volumes of that type, and `shm_size`.
 
-Each is named in an annotation, and is an emptyDir as well, for runtimes that ignore that.
+Each folder is listed in an annotation. It is also mounted as an emptyDir, for runtimes that ignore the
+annotation.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ def convert_entry(service: Service, entry: Keys, target: str) -> None:
     keys = entry.section("tmpfs")
     options = [f"size={keys.take('size')}"] if keys.size("size") else []
     mode = keys.take("mode", 0)
+    # People write the usual mode of /tmp as a decimal number, and mean the octal one.
     if mode == 1777:
         keys.note("mode", "it is read as octal, which Compose does not do: write 0o1777")
     if mode:

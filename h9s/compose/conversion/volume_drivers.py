@@ -1,6 +1,7 @@
-"""Refuses volumes that h9s cannot mount: an empty one must not take the place of a share or a disk.
+"""Refuses volumes that h9s cannot mount, so that no empty volume takes the place of a share or a disk.
 
-Earlier versions made such empty ones. Services may have written to them since, so they stay mounted.
+Earlier versions of h9s did create empty volumes in that case. Services may have written to them since, so
+they stay mounted, with a warning.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ _MOUNT_TYPES = ("volume", "bind", "tmpfs")
 #: The options of Docker's local driver.
 _OPTIONS = ("type", "device", "o", "size")
 _FILE_SYSTEMS = ("nfs", "nfs4", "tmpfs", *SHARE_TYPES)
-#: What a bind has anyway.
+#: The mount options that every bind has here, so they need no warning.
 _BIND_FLAGS = ("bind", "rbind", "rw", "defaults")
 _ADVICE = (
     "Mount it on the machines yourself and use that path, use NFS or SMB, or remove `driver` and "
@@ -62,6 +63,7 @@ def _check(service: Service, name: str, keys: Keys, deployed: Deployed) -> None:
 
 
 def _check_share(stack: Stack, name: str, keys: Keys, deployed: Deployed) -> None:
+    """Decide whether an SMB share is mounted, or the volume that an earlier deploy created in its place."""
     is_claimed = name in deployed.claims and name not in deployed.unused_claims
     if (is_claimed or per_machine_path(stack, name) in deployed.host_paths) and not deployed.unmounts:
         stack.stand_ins.add(name)
@@ -77,7 +79,7 @@ def _check_share(stack: Stack, name: str, keys: Keys, deployed: Deployed) -> Non
 
 
 def _unknown(keys: Keys) -> tuple[str, str]:
-    """Return the first key that cannot be honoured, and what it asks for."""
+    """Return the first key that h9s cannot convert and what it asks for, or two empty strings."""
     if (driver := keys.peek("driver") or "local") != "local":
         return "driver", f"the driver {driver!r}"
     # Files leave variables empty to get an ordinary volume.

@@ -14,13 +14,16 @@ from h9s.compose.project import Model
 SHARE_TYPES = ("cifs", "smb3")
 #: In a password, the kernel reads two commas as one.
 _OPTION = re.compile(r"pass(?:word)?=(?:[^,]|,,)*|[^,\s][^,]*")
-#: People copy these from /etc/fstab. They say nothing to the kernel.
+#: Options that people copy from /etc/fstab. They mean nothing to the kernel, and are dropped silently.
 _WITHOUT_EFFECT = re.compile(r"defaults|guest|_netdev|nofail|(no)?auto|(no)?users?|x-systemd\..*")
 _NO_FILE = "neither Docker nor h9s reads the file that `credentials` names"
 
 
 def share_volume(stack: Stack, name: str, keys: Keys) -> Model:
-    """Return the source of a pod's volume. Raises InvalidError, whose message repeats no option."""
+    """Return the source of a pod's volume.
+
+    Raises InvalidError. Its message quotes no option, because any of them may be part of a password.
+    """
     given = keys.take("driver_opts")
     source = unquote(str(given.get("device", ""))).replace("\\", "/")
     if problem := smb.source_problem(source):

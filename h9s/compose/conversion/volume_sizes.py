@@ -19,19 +19,23 @@ def stated_sizes(services: Iterable[Service]) -> dict[str, str]:
 
     Raises InvalidError.
     """
-    found: dict[str, str] = {}
+    largest: dict[str, str] = {}
     for service in services:
         claims = _claims_by_path(service)
         for entry in service.keys.entries("volumes"):
-            claim, source = claims.get(posixpath.join("/", entry.peek("target"))), entry.peek("source")
+            claim = claims.get(posixpath.join("/", entry.peek("target")))
+            source = entry.peek("source")
             is_named = entry.peek("type") == "volume" and source
-            for keys in [entry, service.stack.entry("volumes", source)] if is_named else [entry]:
+            places = [entry]
+            if is_named:
+                places.append(service.stack.entry("volumes", source))
+            for keys in places:
                 if claim:
                     for size in _sizes(keys):
-                        found[claim] = max(size, found.get(claim, size), key=byte_count)
+                        largest[claim] = max(size, largest.get(claim, size), key=byte_count)
                 elif _KEY in keys:
                     keys.note(_KEY, "ignored: only a claim that the stack creates on a node has a size")
-    return found
+    return largest
 
 
 def set_requests(stack: Stack, sizes: Mapping[str, str]) -> None:
@@ -56,6 +60,7 @@ def _claims_by_path(service: Service) -> dict[str, str]:
 
 
 def _sizes(keys: Keys) -> Iterator[str]:
+    """Yield the sizes that a volume or mount states, in `x-h9s-size` or in the driver option `size`."""
     options = {key: value for key, value in (keys.peek("driver_opts") or {}).items() if value != ""}
     stated = {_KEY: keys.take(_KEY, "")}
     if options.keys() == {"size"} and keys.peek("driver") in (None, "", "local"):

@@ -83,11 +83,17 @@ def folder_volume(service: Service, claim: str, annotations: dict[str, str]) -> 
 
 
 def unnamed_claim(stack: Stack, name: str) -> str:
-    """Return the claim for the unnamed volumes of a service's pod; "" if, as in Swarm, they end with the
-    pod."""
-    service, seen = Service(stack, name, stack.entry("services", name)), {name}
-    while (host := (service.keys.peek("network_mode") or "").removeprefix("service:")) not in seen:
-        if host not in stack.top.section("services") or host == service.keys.peek("network_mode"):
+    """Return the claim for the unnamed volumes of a service's pod.
+
+    Returns "" for a service that is for Swarm or has several replicas: its unnamed volumes end with the
+    pod.
+    """
+    service = Service(stack, name, stack.entry("services", name))
+    seen = {name}
+    # With `network_mode: service:NAME`, the pod and the claim are those of that service.
+    while (mode := service.keys.peek("network_mode") or "").startswith("service:"):
+        host = mode.removeprefix("service:")
+        if host in seen or host not in stack.top.section("services"):
             break
         service = Service(stack, host, stack.entry("services", host))
         seen.add(host)
@@ -100,9 +106,10 @@ def unnamed_volume(service: Service, claim: str) -> Model:
 
 
 def keep_together(services: Sequence[Service]) -> None:
-    """Put services on one machine whose volumes must meet there.
+    """Put services on one machine if they are connected through volumes that they share.
 
-    If `a` and `b` had their volumes created on two machines, a service that mounts both could run nowhere.
+    If the volumes `a` and `b` were created on different machines, a service that mounts both could run
+    nowhere.
     """
     groups: list[set[str]] = []
     for service in services:
@@ -120,8 +127,11 @@ def keep_together(services: Sequence[Service]) -> None:
 
 
 def keep_writers_apart(services: Sequence[Service]) -> None:
-    """Let a pod start only when the one before it has left its data: also if that one was deleted or
-    evicted, or had another service's name. Services that share data in the file may run together."""
+    """Let a new pod start only when the previous pod that wrote to its data has ended.
+
+    An anti-affinity does that, so it also holds if the previous pod was deleted or evicted, or if the
+    service was renamed. Services that share data in the Compose file may still run together.
+    """
     writers = Counter(data for service in services for data in service.written)
     for service in services:
         if not service.writes_alone:

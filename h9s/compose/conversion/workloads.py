@@ -4,22 +4,38 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from h9s.api.stacks import stack_labels
 from h9s.api.stacks.stack_names import digest
 from h9s.api.stacks.stack_volumes import IMAGE_VOLUMES
 from h9s.compose.conversion.context import Service, label_value, metadata_of
 from h9s.compose.conversion.health import has_health_check, is_unchecked
+from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.volumes import unnamed_claim
 from h9s.compose.project import Model
 
 _MODES = ("replicated", "global", "replicated-job", "global-job")
+#: The results of `_workload_mode` that become a Job.
+_JOB_MODES = ("replicated-job", "one-off")
 _RESTART = re.compile(r"(no|always|unless-stopped|on-failure)(?::([0-9]{1,9}))?")
-_CONDITIONS = {"no": "none", "on-failure": "on-failure"}
+#: Swarm's condition for each value of `restart`.
+_CONDITIONS = {"no": "none", "always": "any", "unless-stopped": "any", "on-failure": "on-failure"}
 #: What a Job's `backoffLimit` is where Docker has no limit.
 _NO_LIMIT = 2**31 - 1
 #: For how long Swarm watches a new task.
 _MONITOR_SECONDS = 5
+#: How long an update may make no progress, besides `minReadySeconds`, before it counts as failed.
+_PROGRESS_SECONDS = 600
+
+
+class _Restart(NamedTuple):
+    """When a service's containers are restarted."""
+
+    #: As Swarm names it: `any`, `none` or `on-failure`. It is "" if the file does not say.
+    condition: str
+    #: The limit in `restart: on-failure:3`.
+    attempts: int | None = None
 
 
 def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
@@ -27,7 +43,8 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
     keys = service.keys.section("depends_on")
     wanted = []
     for name in keys:
-        entry, other = keys.section(name), services.get(name)
+        entry = keys.section(name)
+        other = services.get(name)
         condition = entry.take("condition")
         entry.accept("restart", False, "false")
         if not entry.take("required"):
@@ -49,9 +66,23 @@ def is_task(service: Service, awaited: set[str]) -> bool:
 
     `awaited` has the conditions for which other services wait on it.
     """
-    keys, mode = service.keys, service.deploy.choice("mode", _MODES)
-    is_one_off = _restart(service)[0] == "none" and not (keys.peek("ports") or has_health_check(keys))
-    return mode.endswith("-job") or stack_labels.COMPLETED in awaited or (mode == "replicated" and is_one_off)
+    return _workload_mode(service, awaited) in _JOB_MODES
+
+
+def _workload_mode(service: Service, awaited: set[str]) -> str:
+    """Return how the service runs: `replicated`, `global`, or one of `_JOB_MODES`.
+
+    A service is a job if the file says so, or if another service waits for it to complete. It is `one-off` if
+    it is never restarted, and has neither ports nor a health check.
+    """
+    keys = service.keys
+    mode = service.deploy.choice("mode", _MODES)
+    is_one_off = _restart(service).condition == "none" and not (keys.peek("ports") or has_health_check(keys))
+    if mode.endswith("-job") or stack_labels.COMPLETED in awaited:
+        return "replicated-job"
+    if mode == "replicated" and is_one_off:
+        return "one-off"
+    return mode
 
 
 def add_workload(service: Service, awaited: set[str]) -> None:
@@ -59,93 +90,132 @@ def add_workload(service: Service, awaited: set[str]) -> None:
 
     `awaited` has the conditions for which other services wait on it.
     """
-    keys, deploy = service.keys, service.deploy
-    mode = deploy.choice("mode", _MODES)
-    restart, attempts = _restart(service)
-    if mode == "global-job":
+    mode = _workload_mode(service, awaited)
+    _warn_if_not_global(service, mode)
+    metadata = _workload_metadata(service, mode)
+    if mode in _JOB_MODES:
+        _add_job(service, awaited, metadata)
+    else:
+        _warn_of_restarts(service)
+        _add_long_running(service, metadata, is_global=mode == "global")
+
+
+def _warn_if_not_global(service: Service, mode: str) -> None:
+    """Warn if the file asks for a pod on each machine, but the service becomes a Job."""
+    deploy = service.deploy
+    if deploy.peek("mode") == "global-job":
         deploy.lose(
             "mode",
             "the job runs once, not on each machine; use mode: global, and let it sleep when it is done",
         )
-    if mode.endswith("-job") or stack_labels.COMPLETED in awaited:
-        if mode == "global":
-            deploy.note(
-                "mode", "it runs once, not on each machine, because other services wait for it to complete"
-            )
-        mode = "replicated-job"
-    elif is_task(service, awaited):
-        mode = "one-off"
-    metadata = service.metadata_of(deploy)
-    metadata["annotations"][stack_labels.MODE] = mode
-    if service.has_traefik or service.is_proxied:
-        metadata["labels"][stack_labels.ROUTING_LABEL] = (
-            stack_labels.PROXY if service.has_traefik else stack_labels.PROXIED
+    elif deploy.peek("mode") == "global" and mode != "global":
+        deploy.note(
+            "mode", "it runs once, not on each machine, because other services wait for it to complete"
         )
+
+
+def _workload_metadata(service: Service, mode: str) -> Model:
+    metadata = service.metadata_of(service.deploy)
+    metadata["annotations"][stack_labels.MODE] = mode
+    if service.has_traefik:
+        metadata["labels"][stack_labels.ROUTING_LABEL] = stack_labels.PROXY
+    elif service.is_proxied:
+        metadata["labels"][stack_labels.ROUTING_LABEL] = stack_labels.PROXIED
     claim = unnamed_claim(service.stack, service.name)
-    # A task that only prepares something should not wait for the machine of its last run.
+    # A claim would bind a job to the machine of its last run. So a job keeps the volumes of its image in the
+    # claim only if the stack has that claim anyway.
     if claim and (mode != "replicated-job" or ("PersistentVolumeClaim", claim) in service.stack.manifests):
         metadata["annotations"][IMAGE_VOLUMES] = claim
-    if mode in ("replicated-job", "one-off"):
-        service.annotations.pop(stack_labels.RESTART, None)
-        if stack_labels.HEALTHY not in awaited and "healthcheck" not in keys:
-            # Nobody asks for the health of this task, and a Job that differs would run again.
-            service.annotations.pop(stack_labels.HEALTH_CHECK, None)
-            service.annotations.pop(stack_labels.REACH_UNREADY, None)
-        spec = _job(service, restart, attempts)
-        # A Job cannot be changed. With a new name it runs again when, and only when, it differs.
-        service.stack.add(
-            "batch/v1/Job", f"{service.object_name}-{digest(spec)}", {"spec": spec}, keys, metadata
-        )
-        return
-    if service.is_for_swarm and restart in ("none", "on-failure"):
+    return metadata
+
+
+def _add_job(service: Service, awaited: set[str], metadata: Model) -> None:
+    service.annotations.pop(stack_labels.RESTART, None)
+    if stack_labels.HEALTHY not in awaited and "healthcheck" not in service.keys:
+        # Nobody asks for the health of this task. The annotations would only change the Job, and so make a
+        # finished one run again.
+        service.annotations.pop(stack_labels.HEALTH_CHECK, None)
+        service.annotations.pop(stack_labels.REACH_UNREADY, None)
+    spec = _job(service)
+    # A Job cannot be changed. Its name has a hash of its spec, so it runs again exactly when the spec
+    # differs.
+    name = f"{service.object_name}-{digest(spec)}"
+    service.stack.add("batch/v1/Job", name, {"spec": spec}, service.keys, metadata)
+
+
+def _warn_of_restarts(service: Service) -> None:
+    """Warn if a service that is not a Job is restarted more often than its file asks."""
+    keys, deploy = service.keys, service.deploy
+    restart = _restart(service)
+    if service.is_for_swarm and restart.condition in ("none", "on-failure"):
         origin, key = (deploy, "restart_policy") if "restart_policy" in deploy else (keys, "restart")
         origin.note(key, "it is restarted whenever it exits; for a task, set deploy.mode: replicated-job")
-    elif restart == "none" or attempts:
+    elif restart.condition == "none" or restart.attempts:
         keys.note("restart", "after a crash it is restarted anyway, and without a limit")
-    spec = {"selector": {"matchLabels": service.stack.selector(service.name)}, "template": _template(service)}
-    update = deploy.section("update_config")
+
+
+def _add_long_running(service: Service, metadata: Model, *, is_global: bool) -> None:
+    """Add a DaemonSet for a global service, and a Deployment for any other."""
+    spec: Model = {
+        "selector": {"matchLabels": service.stack.selector(service.name)},
+        "template": _template(service),
+    }
+    update = service.deploy.section("update_config")
     spec["minReadySeconds"] = update.seconds("delay")
     action = update.choice("failure_action", ("pause", "continue", "rollback"))
-    if action == "rollback" and mode != "global":
+    if action == "rollback" and not is_global:
         metadata["annotations"][stack_labels.ROLLBACK] = stack_labels.ON_FAILURE
         spec["minReadySeconds"] = max(spec["minReadySeconds"], update.seconds("monitor") or _MONITOR_SECONDS)
     elif action != "pause":
         update.note(
             "failure_action", "ignored: an update whose new pods do not become ready stops at that point"
         )
-    if mode == "global":
+    if is_global:
         spec["updateStrategy"] = _strategy(service, is_global=True)
-        service.stack.add("apps/v1/DaemonSet", service.object_name, {"spec": spec}, keys, metadata)
+        service.stack.add("apps/v1/DaemonSet", service.object_name, {"spec": spec}, service.keys, metadata)
     else:
         spec |= {"replicas": service.replicas, "strategy": _strategy(service, is_global=False)}
-        spec["progressDeadlineSeconds"] = min(600 + spec["minReadySeconds"], _NO_LIMIT)
-        service.stack.add("apps/v1/Deployment", service.object_name, {"spec": spec}, keys, metadata)
+        spec["progressDeadlineSeconds"] = min(_PROGRESS_SECONDS + spec["minReadySeconds"], _NO_LIMIT)
+        service.stack.add("apps/v1/Deployment", service.object_name, {"spec": spec}, service.keys, metadata)
 
 
 def convert_restart(service: Service) -> None:
     """Let a container that has done its work stay ended, as in Compose, unless `restart` says otherwise."""
-    if not service.is_for_swarm and _restart(service)[0] != "any":
+    if not service.is_for_swarm and _restart(service).condition != "any":
         service.annotations[stack_labels.RESTART] = stack_labels.ON_FAILURE
 
 
-def _restart(service: Service) -> tuple[str, int | None]:
-    """Return the condition as Swarm names it, "" if the file has none, and the limit of `on-failure:3`."""
+def _restart(service: Service) -> _Restart:
+    """Read `restart` and `deploy.restart_policy`, which wins. Raises InvalidError."""
     policy = service.deploy.section("restart_policy")
-    written = service.keys.take("restart", "")
-    # Compose takes Swarm's words here too.
-    found = _RESTART.fullmatch({"any": "always", "none": "no"}.get(written, written))
-    if written and not found:
-        raise service.keys.error("restart", "must be one of no, always, on-failure, unless-stopped")
+    from_restart_key = _read_restart_key(service.keys)
     if "condition" in policy:
-        return policy.choice("condition", ("any", "none", "on-failure", "on_failure")).replace("_", "-"), None
-    return (_CONDITIONS.get(found[1], "any"), int(found[2]) if found[2] else None) if found else ("", None)
+        condition = policy.choice("condition", ("any", "none", "on-failure", "on_failure"))
+        return _Restart(condition.replace("_", "-"))
+    return from_restart_key
 
 
-def _job(service: Service, restart: str, attempts: int | None) -> Model:
+def _read_restart_key(keys: Keys) -> _Restart:
+    written = keys.take("restart", "")
+    # Compose accepts Swarm's conditions here too.
+    if written in ("", "any", "none"):
+        return _Restart(written)
+    found = _RESTART.fullmatch(written)
+    if not found:
+        raise keys.error("restart", "must be one of no, always, on-failure, unless-stopped")
+    return _Restart(_CONDITIONS[found[1]], int(found[2]) if found[2] else None)
+
+
+def _job(service: Service) -> Model:
     policy = service.deploy.section("restart_policy")
-    # Swarm repeats a job that fails; Compose does not repeat a service that others wait for.
-    repeats = restart != "none" and (restart or str(service.deploy.peek("mode")).endswith("-job"))
-    limit = policy.integer("max_attempts", attempts or 0) or _NO_LIMIT
+    restart = _restart(service)
+    if restart.condition:
+        repeats = restart.condition != "none"
+    else:
+        # By default, Swarm repeats a job that fails, and Compose does not repeat a service that others
+        # wait for.
+        repeats = str(service.deploy.peek("mode")).endswith("-job")
+    limit = policy.integer("max_attempts", restart.attempts or 0) or _NO_LIMIT
     service.pod["restartPolicy"] = "Never"
     return {
         "completions": service.replicas,
@@ -175,7 +245,8 @@ def _strategy(service: Service, *, is_global: bool) -> Model:
 
 
 def _template(service: Service) -> Model:
-    labels, annotations = service.metadata_of(service.keys), metadata_of(service.keys, "annotations")
+    labels = service.metadata_of(service.keys)
+    annotations = metadata_of(service.keys, "annotations")
     metadata = {
         "labels": labels["labels"] | service.labels | service.stack.selector(service.name),
         "annotations": labels["annotations"] | annotations["annotations"] | service.annotations,
@@ -188,7 +259,7 @@ def _template(service: Service) -> Model:
 
 
 def _filled(values: Model) -> Model:
-    """Return the values without the mappings that say nothing."""
+    """Return the values without the mappings that are empty, or that hold only empty lists and mappings."""
     return {
         key: value
         for key, value in values.items()

@@ -37,7 +37,7 @@ class Document:
 
     model: Model = field(default_factory=dict)
     places: Places = field(default_factory=Places)
-    #: What earlier files say at these paths does not count.
+    #: The paths that have `!reset` or `!override`. What earlier files say at these paths does not count.
     replaced: list[KeyPath] = field(default_factory=list)
     #: Variables without a value or a default, and where they are used.
     unset: list[tuple[str, KeyPath]] = field(default_factory=list)
@@ -73,7 +73,11 @@ def _for_libyaml(text: str) -> str:
 
     Only the parser can tell these from parts of a value, so each is rewritten where the parser stops.
     """
-    for _ in range(2 * MAX_BYTES // (len(text) + 1) if _BEYOND_LIBYAML.search(text) else 0):
+    if not _BEYOND_LIBYAML.search(text):
+        return text
+    # Each round parses the text again, so a longer text gets fewer rounds.
+    max_rounds = 2 * MAX_BYTES // (len(text) + 1)
+    for _ in range(max_rounds):
         index = yaml_text.stops_at(text)
         if index is None or not (found := _BEYOND_LIBYAML.match(text, index)):
             break
@@ -118,8 +122,10 @@ class _Builder:
         for name, (key, item) in {key.value: (key, item) for key, item in node.value}.items():
             if item.tag in (_RESET, _OVERRIDE):
                 self.document.replaced.append((*path, name))
-            # Top-level extensions hold anchors, which count where they are used.
-            if item.tag != _RESET and (path or not name.startswith("x-")):
+            if item.tag == _RESET:
+                continue
+            # Top-level `x-` keys are skipped. They hold anchors, which are read where they are used.
+            if path or not name.startswith("x-"):
                 mapping[name] = self._placed(key, item, (*path, name))
         return mapping
 

@@ -1,5 +1,7 @@
-"""Reads `.env`, `env_file` and `label_file` as Compose does. python-dotenv has other escapes and
-separators."""
+"""Reads `.env`, `env_file` and `label_file` as Compose does.
+
+python-dotenv is not used, because it has other escapes and separators.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +28,8 @@ _STATEMENT = re.compile(
     re.VERBOSE | re.DOTALL,
 )
 _ESCAPE = re.compile(r'\\(?:([abfnrtv"\\$])|0([0-3][0-7]{2}))')
-#: Such a value may be the password that a database was set up with.
+#: Escapes that h9s 0.3.0 read differently. They get a warning, because the old value may be the password
+#: that a database was set up with.
 _ONCE_MISREAD = re.compile(r"\\(?:'|\\\$|0[0-3][0-7]{2})")
 _ESCAPED = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
 _WRONG_REFERENCE = "a value has an invalid variable reference: put it in single quotes to keep a literal $"
@@ -42,37 +45,43 @@ def read_env_file(
 ) -> dict[str, str]:
     """Return the variables of a file. Raises InvalidError.
 
-    Values may refer to those in `known` and, after these, to earlier lines and to those of `earlier` files. A
-    name alone has its value in `known`. With `raw`, quotes and `$` mean nothing.
+    A `$NAME` in a value is looked up in `known`, then in the lines above it, then in `earlier`, which has
+    the variables of earlier files. A line with only a name takes its value from `known`. With `raw`,
+    quotes and `$` are ordinary characters.
     """
-    origin, stored = files.SOURCE.get(), files.read_bytes(path)
+    origin = files.SOURCE.get()
+    stored = files.read_bytes(path)
     content = origin.reveal(stored)
     text = _text(path, content).replace("\r\n", "\n")
     if "\n" not in text:
         text = text.replace("\r", "\n")
     if raw:
         return {name: origin.variable(path, name, value) for name, value in _raw(text, known).items()}
-    found: dict[str, str] = {}
-    visible = ChainMap(dict(known), found, dict(earlier))
-    size, position, line, source = 0, 0, 1, files.shown(path)
+    variables: dict[str, str] = {}
+    visible = ChainMap(dict(known), variables, dict(earlier))
+    source = files.shown(path)
+    is_decrypted = content != stored
+    size, position, line = 0, 0, 1
     while position < len(text):
         place = f"{source}:{line}"
         if not (statement := _STATEMENT.match(text, position)):
-            # Without the line's text: it may be a password.
+            # The message does not quote the line, because it may hold a password.
             raise InvalidError(f"{place}: expected NAME=value; is a closing quote missing?")
-        position, line = statement.end(), line + statement[0].count("\n")
+        position = statement.end()
+        line = line + statement[0].count("\n")
         name = (statement["name"] or "").strip("'")
         if name and statement["gap"] is not None:
             remarks: list[str] = []
-            # After a stray quote, a part of a decrypted value can look like a name.
-            named = f"{place}: {name}" if content == stored else place
+            # Messages about a decrypted file omit the name: after a stray quote, part of a secret can look
+            # like a name.
+            named = place if is_decrypted else f"{place}: {name}"
             try:
                 value = _value(statement, visible, remarks)
             except InvalidError as error:
-                # The message quotes a part of the value.
-                cause = error.message if content == stored else _WRONG_REFERENCE
+                # The error quotes a part of the value, which must not be shown for a decrypted file.
+                cause = _WRONG_REFERENCE if is_decrypted else error.message
                 raise InvalidError(f"{named}: {cause}") from None
-            found[name] = origin.variable(path, name, value)
+            variables[name] = origin.variable(path, name, value)
             if "\ufffd" in value:
                 remarks.append("it has characters that are not UTF-8, and these are lost")
             for remark in dict.fromkeys(remarks):
@@ -80,12 +89,13 @@ def read_env_file(
             if (size := size + len(value)) > files.MAX_BYTES:
                 raise InvalidError(f"{place}: the values are larger than 1 MiB")
         elif name in known:
-            found[name] = known[name]
-    return found
+            variables[name] = known[name]
+    return variables
 
 
 def _text(path: str | Path, content: bytes) -> str:
-    # Comments are often in an older encoding. Only UTF-16 and UTF-32 have zeros.
+    # Only UTF-16 and UTF-32 have zero bytes. Anything else is read as UTF-8, and invalid bytes are
+    # tolerated, because comments are often in an older encoding.
     if b"\0" in content:
         return text_encoding.decode(content, files.shown(path))
     return content.decode("utf-8-sig", "replace")
@@ -107,9 +117,13 @@ def _value(statement: re.Match[str], variables: Mapping[str, str], remarks: list
 
 
 def _raw(text: str, known: Mapping[str, str]) -> dict[str, str]:
-    lines = (line.lstrip().partition("=") for line in text.split("\n"))
-    return {
-        name: value if equals else known[name]
-        for name, equals, value in lines
-        if name and not name.startswith("#") and (equals or name in known)
-    }
+    variables = {}
+    for line in text.split("\n"):
+        name, equals, value = line.lstrip().partition("=")
+        if not name or name.startswith("#"):
+            continue
+        if equals:
+            variables[name] = value
+        elif name in known:
+            variables[name] = known[name]
+    return variables

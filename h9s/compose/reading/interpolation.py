@@ -28,23 +28,27 @@ def interpolate(
         raise InvalidError("variables are nested too deeply")
     parts = []
     position = size = 0
-    while found := _REFERENCE.search(text, position):
-        parts.append(text[position : found.start()])
-        position = found.end()
-        name, operator = found["plain"] or found["name"], found["operator"] or "}"
-        if found["invalid"]:
-            raise _malformed(text, found.start())
-        if found["dollar"]:
+    while reference := _REFERENCE.search(text, position):
+        parts.append(text[position : reference.start()])
+        position = reference.end()
+        name = reference["plain"] or reference["name"]
+        operator = reference["operator"] or "}"
+        if reference["invalid"]:
+            raise _malformed(text, reference.start())
+        if reference["dollar"]:
             value = "$"
         elif operator == "}":
             if name not in variables:
                 on_unset(name)
             value = variables.get(name, "")
         else:
-            end = _closing_brace(text, found)
-            argument, position = text[position:end], end + 1
+            end = _closing_brace(text, reference)
+            argument = text[position:end]
+            position = end + 1
             is_set = bool(variables.get(name)) if operator[0] == ":" else name in variables
-            if is_set == (operator[-1] == "+"):
+            # `+` uses its argument if the variable is set. `-` and `?` use theirs if it is not.
+            uses_argument = is_set if operator[-1] == "+" else not is_set
+            if uses_argument:
                 value = interpolate(argument, variables, on_unset, depth + 1)
             else:
                 value = variables[name] if is_set else ""
@@ -58,7 +62,9 @@ def interpolate(
 
 
 def _closing_brace(text: str, reference: re.Match[str]) -> int:
-    """Return the brace that matches; if none does, the last one."""
+    """Return the index of the `}` that closes a reference. If the braces do not balance, it is the last
+    `}`.
+    """
     depth, last = 1, -1
     for brace in _BRACE.finditer(text, reference.end()):
         depth += 1 if brace[0] == "{" else -1

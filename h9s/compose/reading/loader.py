@@ -28,8 +28,9 @@ _DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-c
 _OVERRIDES = [f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml")]
 _NAME = "COMPOSE_PROJECT_NAME"
 _MAX_FILES = 1000
-#: How long a chain of `extends`, and one of `include`, may be.
+#: How long a chain of `extends` may be.
 _MAX_EXTENDS = 50
+#: How long a chain of `include` may be.
 _MAX_INCLUDES = 100
 _MAX_SERVICES = 500
 #: How much `extends` may copy in all, in characters.
@@ -37,7 +38,11 @@ _MAX_INHERITED = 4 * MAX_BYTES
 
 
 class _NamedFile(str):
-    """A file of COMPOSE_FILE. The `.env` that may have named it counts too, wherever the file is."""
+    """The first file that COMPOSE_FILE names.
+
+    `named_in` is the folder in which that variable was looked up. Its `.env` applies too, even if the file
+    is in another folder.
+    """
 
     named_in: Path
 
@@ -114,7 +119,7 @@ def _project(
     except InvalidError as error:
         if loader.strays:
             refuse([loader.strays[0], error.message])
-        # An empty value in the place of a variable is the likely cause.
+        # A variable that is not set is the likely cause of the error, so it is named first.
         refuse([*loader.unset_variables({}), error.message])
         raise
     services = model["services"]
@@ -130,12 +135,13 @@ def _project(
         raise loader.places.error((), f"there is no service{hint}")
     order = references.resolve(model, inactive, loader.places)
     written = model.pop("name", "") or default
-    theirs = re.sub(r"[^a-z0-9_-]", "", written.lower()).lstrip("_-")
-    if loader.uses_name and not name and variables.get(_NAME, theirs) != theirs:
-        # Volumes and folders of deployed stacks may be named after it, so it stays as it was.
+    compose_name = re.sub(r"[^a-z0-9_-]", "", written.lower()).lstrip("_-")
+    if loader.uses_name and not name and variables.get(_NAME, compose_name) != compose_name:
+        # Volumes and folders of deployed stacks may be named after the variable, so h9s keeps its value
+        # and only warns.
         warnings.append(
-            f"{_NAME} is {default!r} here, and {theirs!r} under Compose: "
-            f"to get that, name the stack, as in `howbectl stack deploy {theirs}`"
+            f"{_NAME} is {default!r} here, and {compose_name!r} under Compose: "
+            f"to get that, name the stack, as in `howbectl stack deploy {compose_name}`"
         )
     return Project(
         name or _stack_name(written),
@@ -152,8 +158,10 @@ def _project(
 
 
 def _stack_name(name: str) -> str:
-    """Make a stack's name of any folder's name, as Compose does. One that a stack can have stays as it is."""
-    return (label_value_problem(name) and re.sub(r"[^a-z0-9_-]", "", name.lower()).strip("_-")) or name
+    """Return the name if a stack can have it, and otherwise simplify it as Compose does."""
+    if not label_value_problem(name):
+        return name
+    return re.sub(r"[^a-z0-9_-]", "", name.lower()).strip("_-") or name
 
 
 def _variables(
@@ -192,13 +200,16 @@ class _Loader:
         self.extended: set[str] = set()
         #: Messages about invisible characters, which are the likely cause of any error.
         self.strays: list[str] = []
+        #: Whether any file mentions COMPOSE_PROJECT_NAME.
         self.uses_name = False
         #: By service and path, the variables that an `env_file` sees: those of the project that names it.
         self._scopes: dict[tuple[str, str], Mapping[str, str]] = {}
         self._files = 0
         self._inherited = 0
-        #: The documents that count, each with the part of it that does.
+        #: The documents that were used, each with the path of the part that was used. `()` is the whole
+        #: document.
         self._used: list[tuple[Document, KeyPath]] = []
+        #: The documents of extended files, by the file and its variables.
         self._extended: dict[tuple[str, frozenset[tuple[str, str]]], list[Document]] = {}
         #: The included projects, by their files, folder and variables.
         self._projects: dict[object, Model] = {}
@@ -211,12 +222,15 @@ class _Loader:
         """Yield each use of a variable without a value, except in `inactive` services."""
         for document, part in self._used:
             for name, path in document.unset:
-                if path[: len(part)] == part and not (path[0] == "services" and {*path[1:2]} & {*inactive}):
+                is_inactive = len(path) > 1 and path[0] == "services" and path[1] in inactive
+                if path[: len(part)] == part and not is_inactive:
                     yield name, path, document.places
 
     def unset_variables(self, inactive: Mapping[str, Model]) -> list[str]:
         """Return one warning about all variables without a value, or an empty list if there are none."""
-        first, users = "", dict[str, dict[str, None]]()
+        first = ""
+        # For each variable, the services or other entries that use it.
+        users: dict[str, dict[str, None]] = {}
         for name, path, places in self.unset(inactive):
             first = first or places.describe(path, "")
             users.setdefault(name, {})[".".join(map(str, path[:2])).removeprefix("services.")] = None
@@ -386,7 +400,7 @@ class _Loader:
     ) -> Model:
         """Return the sections of an included project, which the caller must not change.
 
-        Each project is read once: if every file includes the next one twice, the ways to the last one double
+        The result is cached. Otherwise, if every file included the next one twice, the work would double
         with each level.
         """
         key = (tuple(files), folder, frozenset(variables.items()))
@@ -403,6 +417,7 @@ class _Loader:
             raise InvalidError(f"the project has more than {_MAX_FILES} files or YAML documents")
 
     def _complete(self, name: str, service: Model) -> None:
+        """Replace a service's `env_file` and `label_file` with the variables and labels in those files."""
         key = "env_file"
         try:
             found: dict[str, str] = {}

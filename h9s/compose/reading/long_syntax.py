@@ -27,11 +27,13 @@ class LongSyntax:
 
     def __init__(self, directory: Path, variables: Mapping[str, str], places: Places) -> None:
         self._warnings: list[str] = []
+        #: The path of the value that is being rewritten, for warnings.
         self._at: KeyPath = ()
         self._directory = directory
         self._variables = variables
         self._places = places
         self._port_count = 0
+        #: The functions that rewrite the whole value of a service's key.
         self._of_values: dict[str, Callable[[Any], Any]] = {
             "annotations": short.mapping,
             "build": self._build,
@@ -48,6 +50,7 @@ class LongSyntax:
             "networks": lambda value: dict.fromkeys(value) if isinstance(value, list) else value,
             "sysctls": short.mapping,
         }
+        #: The functions that rewrite one entry of a list. One entry may become several, or none.
         self._of_entries: dict[str, Callable[[Any], list[Any]]] = {
             "configs": _reference,
             "devices": lambda entry: [short.device(entry) if isinstance(entry, str) else entry],
@@ -119,6 +122,7 @@ class LongSyntax:
         return [entry | {"command": self._command(entry.get("command"))}]
 
     def _resolved(self, value: Any) -> dict[str, str | None]:
+        """Return variables as a mapping. A name without a value gets the value of the project's variable."""
         items = short.mapping(value).items()
         return {name: self._variables.get(name) if item is None else item for name, item in items}
 
@@ -162,7 +166,9 @@ class LongSyntax:
             if not (written := long.get("source")):
                 raise ValueError("a bind needs a source")
             long["source"] = self.path(written)
-            if written[0] != "/" or any(isinstance(text, InWorkingDirectory) for text in (entry, written)):
+            # An absolute path is one of a node. Any other is `local`: it means the user's own files.
+            began_with_pwd = any(isinstance(text, InWorkingDirectory) for text in (entry, written))
+            if written[0] != "/" or began_with_pwd:
                 long["local"] = "home" if written[0] == "~" else True
                 admitted(long["source"])
         return [long]

@@ -9,8 +9,10 @@ from typing import Any
 
 from h9s.compose.project import KeyPath, Model
 
+#: These lists of a service are replaced as a whole.
 _COMMANDS = (("command",), ("entrypoint",), ("healthcheck", "test"))
-#: Below these, a name without a value is a value too.
+#: In these mappings, a name without a value replaces the earlier value too. Elsewhere the earlier one
+#: stays.
 _VARIABLES = (("environment",), ("labels",), ("build", "args"))
 #: In these lists of a service, a later entry replaces the earlier one with the same identity.
 _IDENTITIES: dict[KeyPath, Callable[[Model], object]] = {
@@ -55,13 +57,15 @@ def _merged(base: Any, top: Any, path: KeyPath) -> Any:
         return top
     if isinstance(top, dict):
         base = base if isinstance(base, dict) else {}
+        # The options of one logging driver do not apply to another.
         if inner == ("logging",) and len({base.get("driver"), top.get("driver")} - {None}) > 1:
             base = {}
         return base | {key: _merged(base.get(key), value, (*path, key)) for key, value in top.items()}
     if isinstance(top, list):
         base = base if isinstance(base, list) else []
         identity = _subnet if path[2:] == ("ipam", "config") else _IDENTITIES.get(inner)
-        known = set() if identity else set(map(repr, base))
-        entries = [*base, *(entry for entry in top if repr(entry) not in known)]
-        return list({identity(entry): entry for entry in entries}.values()) if identity else entries
+        if identity:
+            return list({identity(entry): entry for entry in [*base, *top]}.values())
+        known = set(map(repr, base))
+        return [*base, *(entry for entry in top if repr(entry) not in known)]
     return base if top is None else top

@@ -1,4 +1,7 @@
-"""Reads a Compose file that comes alone, from another machine: nothing of this machine goes into it."""
+"""Reads a *pasted* Compose file: one that a user sends to a server as text, without any other files.
+
+No file or variable of the server may get into the result.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ _REFUSAL = (
 def rewrite_pasted(model: Model, variables: dict[str, str], places: Places) -> list[str]:
     """Rewrite a pasted model as `LongSyntax.rewrite` does.
 
-    Raises InvalidError for every key that would have a file read.
+    Raises InvalidError if any key needs another file.
     """
     warnings = _WithoutHome(Path("/"), variables, places).rewrite(model)
     refuse([places.describe(path, _REFUSAL) for path in _needing_files(model)])

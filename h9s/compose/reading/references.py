@@ -45,6 +45,10 @@ def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list
 
 
 def _add_implied(service: Model, model: Model) -> None:
+    """Add the dependencies that `links` and `volumes_from` imply, and the default network.
+
+    An optional dependency on a service that does not run is dropped.
+    """
     usual = {"condition": STARTED, "required": True}
     wanted = {name: usual | entry for name, entry in service.pop("depends_on", {}).items()}
     for link in service.get("links", ()):
@@ -60,6 +64,7 @@ def _add_implied(service: Model, model: Model) -> None:
 
 
 def _lenders(service: Model) -> list[str]:
+    """Return the services that `volumes_from` names."""
     return [
         text.partition(":")[0]
         for text in service.get("volumes_from", ())

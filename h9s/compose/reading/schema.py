@@ -13,7 +13,7 @@ from typing import Any
 from jsonschema import Draft202012Validator, ValidationError, validators
 
 from h9s.compose.project import Model, Places, refuse
-from h9s.compose.reading.short_syntax import boolean
+from h9s.compose.reading.short_syntax import boolean, listed
 from h9s.errors import InternalError
 from h9s.syntax.suggestions import suggestion
 
@@ -45,14 +45,14 @@ def check(model: Model, places: Places) -> None:
 
     What Compose accepts beyond the schema is mended in place.
     """
-    mendable, problems = list[ValidationError](), list[str]()
+    mendable: list[ValidationError] = []
+    problems: list[str] = []
     for error in (cause for each in _validator().iter_errors(model) for cause in _causes(each)):
         if _is_mendable(error):
             mendable.append(error)
         elif len(problems) == _MAX_ERRORS:
             break
-        # A file may add to a dependency that an earlier one has.
-        elif error.validator != "required" or [*error.absolute_path][2:3] != ["depends_on"]:
+        elif not _is_partial_dependency(error):
             problems.append(places.describe(tuple(error.absolute_path), _message(error)))
     refuse([*dict.fromkeys(problems)])
     for error in mendable:
@@ -68,6 +68,11 @@ def check(model: Model, places: Places) -> None:
             parent.pop(key, None)
     if mendable:
         check(model, places)
+
+
+def _is_partial_dependency(error: ValidationError) -> bool:
+    """Return whether an entry of `depends_on` lacks a key, which an earlier file may provide."""
+    return error.validator == "required" and [*error.absolute_path][2:3] == ["depends_on"]
 
 
 def _is_mendable(error: ValidationError) -> bool:
@@ -146,6 +151,6 @@ def _message(error: ValidationError) -> str:
     if error.validator != "type" and not error.context:
         return error.message
     forms: list[Any] = [e.validator_value for e in error.context or [error] if e.validator == "type"]
-    names = [name for form in forms for name in ([form] if isinstance(form, str) else form)]
+    names = [name for form in forms for name in listed(form)]
     got = next(text for name, text in _TYPES.items() if _validator().is_type(error.instance, name))
     return f"expected {' or '.join(dict.fromkeys(_TYPES[name] for name in names))}, got {got}"

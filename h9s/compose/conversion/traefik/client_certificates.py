@@ -53,7 +53,8 @@ def _files_at(wanted: PurePosixPath, service: Model, model: Model) -> Iterator[t
     for entry in service.get("volumes", ()):
         if not entry.get("local"):
             continue
-        source, target = Path(entry["source"]), PurePosixPath(entry["target"])
+        source = Path(entry["source"])
+        target = PurePosixPath(entry["target"])
         if wanted.is_relative_to(target):
             source, target = source / wanted.relative_to(target), wanted
         elif not target.is_relative_to(wanted):
@@ -72,6 +73,7 @@ def _files_at(wanted: PurePosixPath, service: Model, model: Model) -> Iterator[t
 
 
 def _demand_of(name: str, text: str) -> str:
+    """Return why one file may have `clientAuth` in the default TLS options, or "" if it does not."""
     lines = [line for line in text.lower().splitlines() if not line.lstrip().startswith("#")]
     if not any("clientauth" in line for line in lines):
         return ""

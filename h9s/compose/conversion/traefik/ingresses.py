@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE, NGINX_PREFIX
@@ -14,7 +14,9 @@ from h9s.compose.conversion.traefik.rules import Match
 from h9s.compose.project import Model
 from h9s.syntax import names
 
+#: A host that is an IP address, or that has a port.
 _ADDRESS = re.compile(r"[0-9.]+|.*:.*")
+#: The annotation that closes an Ingress for all clients.
 _NOBODY = {"denylist-source-range": "0.0.0.0/0,::/0"}
 
 
@@ -25,7 +27,7 @@ class _Route:
     router: Router
     match: Match
     backend: tuple[str, int]
-    #: Why no request may pass.
+    #: Why no request may pass, or "" if the route is open.
     closed: str
     serves_http: bool
     #: What is cut from the beginning of the path.
@@ -38,7 +40,8 @@ def add_ingresses(routers: Sequence[Router], services: Mapping[str, Service]) ->
     rewrites = any(route.stripped or route.router.effects.added for route in routes)
     groups: dict[tuple[str, str, str], list[_Route]] = {}
     for route in routes:
-        # Annotations hold for a whole Ingress.
+        # Annotations apply to a whole Ingress, so routes with different annotations need separate
+        # Ingresses.
         variant = digest([route.router.origin.path, route.router.name, route.backend, _annotations(route)])
         groups.setdefault((route.backend[0], object_name(route.router.name), variant), []).append(route)
     for (target, router, variant), group in groups.items():
@@ -49,52 +52,64 @@ def add_ingresses(routers: Sequence[Router], services: Mapping[str, Service]) ->
 
 
 def _routes(routers: Sequence[Router]) -> Iterator[_Route]:
-    """Yield the routes for each host on its own, since an Ingress with a host wins over any without."""
+    """Yield the routes of the routers.
+
+    A rule that an Ingress cannot express gets no route, unless its router protects something. It then gets a
+    closed route, so that its requests do not fall through to a router without the protection.
+    """
     backends = {
         m.host: each.backend for each in routers for m in each.matches if each.backend and _is_plain(m)
     }
-    secure = {match.host for each in routers if each.has_tls for match in each.matches}
+    tls_hosts = {match.host for each in routers if each.has_tls for match in each.matches}
     for router in routers:
         effects = router.effects
+        only_redirects = effects.wants_https and not router.has_tls
         for match in router.matches:
-            if effects.wants_https and not router.has_tls and secure and match.host in {"", *secure}:
-                # Hosts with TLS redirect by themselves.
+            if only_redirects and tls_hosts and match.host in {"", *tls_hosts}:
+                # The Ingress of a host with TLS redirects to HTTPS by itself.
                 continue
             problem = _problem(router, match)
             if problem and not effects.protects:
                 router.lose(f"not served: {problem}")
                 continue
-            if _ADDRESS.fullmatch(match.host):
-                # An address can only reach the rules without a host.
-                hosts = [""]
-            elif match.host:
-                hosts = [match.host]
-            else:
-                hosts = ["", *backends]
-            # Only what the stack serves need be closed in place of a rule that means less.
-            hosts = [
-                host
-                for host in dict.fromkeys(hosts)
-                if not problem or host in backends or ("" in backends and _is_plain(Match(host)))
-            ]
+            hosts = _hosts_of(match, backends)
+            if problem:
+                # Only the hosts that this stack serves have to be closed.
+                hosts = [host for host in hosts if _is_served(host, backends)]
             if not hosts:
                 router.lose(f"not served: {problem}")
             for host in hosts:
-                at_host, backend = (
-                    match._replace(host=host),
-                    router.backend or backends.get(host) or backends[""],
-                )
+                at_host = match._replace(host=host)
+                backend = router.backend or backends.get(host) or backends[""]
                 yield from _stripping(
                     _Route(router, at_host, backend, problem or effects.closed, router.serves_http)
                 )
 
 
+def _hosts_of(match: Match, served_hosts: Iterable[str]) -> list[str]:
+    """Return the hosts at which a match needs a route. "" stands for any host."""
+    if _ADDRESS.fullmatch(match.host):
+        # An Ingress cannot name an address. Such requests reach only the rules without a host.
+        return [""]
+    if match.host:
+        return [match.host]
+    # An Ingress rule with a host wins over any without, so the match is repeated for each host.
+    return list(dict.fromkeys(["", *served_hosts]))
+
+
+def _is_served(host: str, served_hosts: Collection[str]) -> bool:
+    """Return whether the stack serves the host, by its name or with a rule for any host."""
+    return host in served_hosts or ("" in served_hosts and _is_plain(Match(host)))
+
+
 def _is_plain(match: Match) -> bool:
+    """Return whether an Ingress rule can express the match."""
     is_host = not (names.dns_subdomain_problem(match.host) or _ADDRESS.fullmatch(match.host))
     return not match.lacks and (is_host or not match.host)
 
 
 def _problem(router: Router, match: Match) -> str:
+    """Return why an Ingress cannot serve this match of the router, or "" if it can."""
     if not router.backend:
         return (
             "it does not refer to exactly one service of this stack (there is no dashboard without Traefik)"
@@ -105,7 +120,9 @@ def _problem(router: Router, match: Match) -> str:
 
 
 def _stripping(route: _Route) -> Iterator[_Route]:
-    """Yield the route in parts, each with the first of the prefixes that its paths have."""
+    """Split a route by the prefixes of its `stripPrefix` middleware, which cuts the first one that
+    matches.
+    """
     prefixes = [] if route.closed else route.router.effects.stripped
     for prefix in prefixes:
         if route.match.path.startswith(prefix):
@@ -117,10 +134,10 @@ def _stripping(route: _Route) -> Iterator[_Route]:
 
 
 def _winners(routes: Iterator[_Route]) -> list[_Route]:
-    """Return the routes without those that Traefik never chooses.
+    """Return the routes without those that Traefik never chooses, because one of higher rank covers them.
 
-    Of the rest, the longest path wins, in Traefik as in an Ingress. An Ingress has the same routes for HTTP
-    and HTTPS, and those for HTTPS count.
+    Among the rest, the longest path wins, in Traefik as in an Ingress. An Ingress cannot have separate
+    routes for HTTP and HTTPS, so routers with TLS rank highest.
     """
     hosts: dict[str, list[_Route]] = {}
     lost: dict[Router, Router] = {}
@@ -149,21 +166,22 @@ def _winners(routes: Iterator[_Route]) -> list[_Route]:
 
 def _annotations(route: _Route) -> dict[str, str]:
     effects = route.router.effects
-    found = dict(_NOBODY if route.closed else effects.annotations)
+    annotations = dict(_NOBODY if route.closed else effects.annotations)
     if route.router.has_tls or effects.wants_https:
-        found |= {"ssl-redirect": "false"} if route.serves_http else {"force-ssl-redirect": "true"}
+        annotations |= {"ssl-redirect": "false"} if route.serves_http else {"force-ssl-redirect": "true"}
     if not route.closed and (route.stripped or effects.added):
-        found["rewrite-target"] = f"{effects.added.rstrip('/')}/$1"
+        annotations["rewrite-target"] = f"{effects.added.rstrip('/')}/$1"
     if route.stripped:
-        found["x-forwarded-prefix"] = route.stripped
-    return found
+        annotations["x-forwarded-prefix"] = route.stripped
+    return annotations
 
 
 def _path(route: _Route, *, rewrites: bool) -> tuple[str, str]:
-    """Return the path and its type.
+    """Return the path of a route's Ingress rule, and its `pathType`.
 
-    Traefik's prefix `/admin` also has `/admin.php`, as only a regular expression does. Of these the longest
-    as written wins, so all are written alike if one has a group for a rewrite.
+    Traefik's prefix `/admin` also matches `/admin.php`, which takes a regular expression in an Ingress.
+    Among regular expressions, the one with the longest text wins. A rewrite adds a group to that text. So
+    if any route of the stack `rewrites`, all prefixes get such a group, and their lengths stay comparable.
     """
     path, is_whole = route.match.path, route.match.is_whole_path
     if "rewrite-target" in _annotations(route):
@@ -194,6 +212,7 @@ def _escaped(path: str) -> str:
 
 
 def _add(service: Service, name: str, routes: Sequence[_Route], *, rewrites: bool) -> None:
+    """Add one Ingress for routes that have the same router, backend and annotations."""
     router, port, closed = routes[0].router, routes[0].backend[1], routes[0].closed
     annotations = _annotations(routes[0])
     service.routed_ports[port] = service.routed_ports.get(port, False) or not closed

@@ -21,13 +21,14 @@ def labels_of(service: Model) -> dict[str, str]:
 def repeated_labels(service: Model) -> set[str]:
     """Return the Traefik labels that the service has twice with different values: in another case, or both
     for the container and under `deploy`."""
-    last, found = labels_of(service), set()
+    effective = labels_of(service)
+    repeated = set()
     for labels in (service.get("labels", {}), service.get("deploy", {}).get("labels", {})):
         for key, value in labels.items():
-            found |= {
-                name for name, text in labels_of({"labels": {key: value}}).items() if text != last[name]
+            repeated |= {
+                name for name, text in labels_of({"labels": {key: value}}).items() if text != effective[name]
             }
-    return found
+    return repeated
 
 
 def named(labels: Mapping[str, str], section: str, *, protocol: str = "http") -> Named:

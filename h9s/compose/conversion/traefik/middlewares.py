@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
-#: Without these, nobody gets at anything that was kept from them.
+#: Kinds of middlewares that keep nobody out, so a router can be served without them.
 _DISPENSABLE = {
     *("buffering", "circuitbreaker", "compress", "contenttype", "errors", "grpcweb", "headers"),
     *("inflightreq", "ratelimit", "redirectregex", "redirectscheme", "retry"),
@@ -23,16 +23,19 @@ class Effects:
     annotations: dict[str, str] = field(default_factory=dict)
     #: The lines of an htpasswd file.
     users: list[str] = field(default_factory=list)
+    #: The prefixes that `stripPrefix` cuts from the path.
     stripped: list[str] = field(default_factory=list)
+    #: The prefix that `addPrefix` puts before the path.
     added: str = ""
     wants_https: bool = False
     #: Kinds of middlewares that are left out.
     ignored: list[str] = field(default_factory=list)
-    #: Why no request may pass.
+    #: Why no request may pass, or "" if the router is open.
     closed: str = ""
 
     @property
     def protects(self) -> bool:
+        """Whether the router keeps anybody out."""
         return bool(self.closed or self.users or "allowlist-source-range" in self.annotations)
 
 
@@ -51,10 +54,12 @@ def effects_of(
 ) -> Effects:
     """Return what the middlewares in `used` do together.
 
-    `defined` has the options of each middleware, such as `basicauth.users`. `harmless` names those that
-    protect nothing, as their owner says.
+    `defined` has the options of each middleware, such as `basicauth.users`. `harmless` names the
+    middlewares that the user has declared to protect nothing. Any other that cannot be converted, and that
+    may protect something, closes the router.
     """
-    effects, waiting = Effects(), list(used)
+    effects = Effects()
+    waiting = list(used)
     for _ in range(_MAX_USED):
         if not waiting:
             return effects
@@ -78,7 +83,11 @@ def effects_of(
 
 
 def _convert(effects: Effects, option: str, value: str) -> bool:
-    """Return whether the option has a counterpart. An Ingress has only one of each kind."""
+    """Add an option of a middleware to the effects, and return whether that was possible.
+
+    An Ingress has only one list of users, one allow-list and one rewrite, so a second, different one
+    fails.
+    """
     annotations, values = effects.annotations, items(value)
     match option:
         case "basicauth.users" if effects.users in ([], values):

@@ -30,7 +30,7 @@ CONVERTED = re.compile(
     r"|http\.services\.[^.]+\.middlewares"
     rf"|{_BALANCER}(server\.(port|scheme)|sticky\.cookie(\.(name|secure|httponly))?)"
 )
-#: These have no effect here, and keep nobody out in Traefik.
+#: Labels that have no effect here, and that keep nobody out in Traefik.
 _DISPENSABLE = re.compile(
     rf"{_ROUTER}(observability\..+|tls\.passthrough)"
     r"|http\.serverstransports\..+"
@@ -38,11 +38,11 @@ _DISPENSABLE = re.compile(
     rf"|{_BALANCER}(passhostheader|serverstransport|strategy|server\.(weight|preservepath))"
     rf"|{_BALANCER}(sticky|healthcheck|passivehealthcheck|responseforwarding)(\..+)?"
 )
-#: Other labels are free for anything, such as constraints. These look like routes, or like a protection.
+#: Labels that look like a route or a protection. Users may invent other labels freely, as for constraints.
 _SUSPICIOUS = re.compile(
     r"(?!tcp\.|udp\.)(http\..*|tls\.options\..*|.*(middleware|\.auth\.|(allow|white)list).*)"
 )
-#: A second value of these may be a protection that the first one would hide.
+#: If one of these labels has two values, the value that h9s does not use may be a protection.
 _DECISIVE = re.compile(r".*\.(middlewares|entrypoints|service|tls\.options)")
 
 _HOST_SNI = r"""\s*hostsni\([\w\s.,`"-]*\)\s*"""
@@ -70,7 +70,9 @@ class Definitions:
         self._middlewares: dict[str, list[str]] = {
             service: [] for services in self._own_services.values() for service in services
         }
-        #: Why each may be protected in an unknown way: by Compose service, router and Traefik service.
+        #: A *doubt* is the reason why something may have a protection that h9s does not understand. These
+        #: are the doubts by Compose service (the *owner* of the labels), by router, and by Traefik
+        #: service.
         self._owner_doubts: dict[str, str] = {}
         self._router_doubts: dict[str, str] = {}
         self._service_doubts: dict[str, str] = {}
@@ -149,9 +151,9 @@ class _TcpProtection(NamedTuple):
     """A TCP router with a protection. Traefik tries TCP routers before HTTP routers."""
 
     router: str
-    #: Empty: all of them.
+    #: The router's entry points. An empty set stands for all.
     entry_points: set[str]
-    #: `*` stands for all of them.
+    #: The hosts of its rule. `*` stands for all.
     hosts: list[str]
 
 

@@ -23,8 +23,9 @@ from h9s.syntax.durations import parse_duration
 
 _IMAGE = re.compile(r"(?:.*/)?traefik(?:[:@][^/]*)?")
 _FILES = ("traefik.yml", "traefik.yaml", "traefik.toml")
-#: What people call the entry points for ports 80 and 443.
+#: The usual names of the entry point for port 443.
 _SECURE = re.compile(r"web[-_]?secured?|https|secure|ssl|tls")
+#: The usual names of the entry point for port 80.
 _PLAIN = re.compile(r"web|http|(?:web[-_]?)?insecure")
 #: The options of an entry point that h9s converts, or that keep nobody out.
 _KNOWN_OPTION = re.compile(
@@ -33,9 +34,10 @@ _KNOWN_OPTION = re.compile(
     r"|http\.(redirections|encodedcharacters|encodequerysemicolons|maxheaderbytes|sanitizepath)(\..+)?"
     r"|http\.underscoreheadersstrategy|http\.tls\.(options|certresolver|domains.*)"
 )
-#: The view follows the cluster within a second, and Traefik may make an RSA key before a change acts.
+#: How long a change takes to reach Traefik's routes, besides Traefik's configured delays. The view follows
+#: the cluster within a second, and Traefik may generate an RSA key before it applies the change.
 _LAG_SECONDS = 4
-_LONGEST_WAIT = 300
+_LONGEST_DELAY_SECONDS = 300
 
 
 class EntryPoint(NamedTuple):
@@ -58,7 +60,7 @@ class Proxy:
     """The stack's Traefik services that read labels. There are none if Traefik is in another stack."""
 
     names: list[str] = field(default_factory=list)
-    #: Like `entrypoints.web.address`, in lower case.
+    #: Traefik's static options, by names in lower case such as `entrypoints.web.address`.
     options: dict[str, str] = field(default_factory=dict)
     #: Its entry points that are not published, or only at one address.
     private: set[str] = field(default_factory=set)
@@ -117,12 +119,13 @@ class Proxy:
     def _seconds(self, option: str, default: int) -> int:
         try:
             return math.ceil(
-                min(max(parse_duration(self.options.get(option, str(default))), 0), _LONGEST_WAIT)
+                min(max(parse_duration(self.options.get(option, str(default))), 0), _LONGEST_DELAY_SECONDS)
             )
         except ValueError as error:
             raise InvalidError(f"Traefik's option {option}: {error}") from error
 
     def entry_point(self, name: str) -> EntryPoint:
+        """Return an entry point. What the options do not say about it is guessed from its name."""
         own = below(self.options, f"entrypoints.{name}.")
         is_usual = bool(_SECURE.fullmatch(name) or _PLAIN.fullmatch(name))
         return EntryPoint(
@@ -153,8 +156,9 @@ def has_tls(options: Mapping[str, str]) -> bool:
 def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False) -> Proxy:
     """Find the project's Traefik services that read labels.
 
-    A Traefik that routes only by its own files works here as it is, and is not replaced. With `is_assumed`,
-    one whose configuration is not in the project is taken to read labels.
+    A Traefik that routes only by its own files works here as it is, and is not replaced. `is_assumed` says
+    that the user wants Traefik to run on the cluster's view. One whose configuration is not in the project
+    is then assumed to read labels.
     """
     proxy = Proxy()
     for name, service in project.services.items():
@@ -170,18 +174,16 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
         except (InvalidError, tomllib.TOMLDecodeError) as error:
             raise project.places.error(("services", name), f"Traefik's configuration: {error}") from error
         providers = _providers(options)
-        if (
-            providers & {"docker", "swarm"}
-            or (not providers and (has_socket(service) or is_assumed))
-            or has_routers
-        ):
+        may_read_labels = not providers and (has_socket(service) or is_assumed)
+        if providers & {"docker", "swarm"} or may_read_labels or has_routers:
             proxy.on_host_network |= service.get("network_mode") == "host"
             proxy.has_endpoint |= "DOCKER_HOST" in service.get("environment", {}) or any(
                 f"providers.{it}.endpoint" in options for it in ("docker", "swarm")
             )
             proxy.names.append(name)
             proxy.options = _merged(proxy.options, options.items())
-            # One that runs applies its files itself.
+            # A Traefik that runs asks for client certificates itself, so its files matter only for
+            # Ingresses.
             if not is_assumed:
                 try:
                     demand = default_demand(service, project.model, options)
@@ -217,6 +219,7 @@ def _providers(options: Mapping[str, str]) -> set[str]:
 
 
 def _private(service: Model, options: Mapping[str, str]) -> set[str]:
+    """Return the entry points that cannot be reached at every address of the machine."""
     anywhere = ("", "0.0.0.0", "::", "[::]")
     published = {str(p["target"]) for p in service.get("ports", ()) if p.get("host_ip", "") in anywhere}
     found = set()
@@ -229,6 +232,7 @@ def _private(service: Model, options: Mapping[str, str]) -> set[str]:
 
 
 def _options(service: Model) -> Iterator[tuple[str, str]]:
+    """Yield the options that Traefik gets from its variables and its command line."""
     for name, value in (service.get("file_variables", {}) | service.get("environment", {})).items():
         if name.startswith("TRAEFIK_") and value is not None:
             yield name.removeprefix("TRAEFIK_").lower().replace("_", "."), value
@@ -243,6 +247,7 @@ def _options(service: Model) -> Iterator[tuple[str, str]]:
 
 
 def _file_options(service: Model, model: Model, chosen: str) -> Iterator[tuple[str, str]]:
+    """Yield the options in Traefik's configuration files. `chosen` is the value of `--configfile`."""
     names = [*_FILES, posixpath.basename(chosen)] if chosen.endswith((".yml", ".yaml", ".toml")) else _FILES
     for name, text in _configuration_files(service, model, names):
         if files.SOURCE.get().is_placeholder(text):
@@ -250,7 +255,8 @@ def _file_options(service: Model, model: Model, chosen: str) -> Iterator[tuple[s
                 f"{name} is encrypted, so h9s cannot see what protects its entry points: keep the file "
                 "readable, and encrypt only its passwords, in variables or separate files"
             )
-        for document in [tomllib.loads(text)] if name.endswith(".toml") else yaml_text.documents(text):
+        documents = [tomllib.loads(text)] if name.endswith(".toml") else yaml_text.documents(text)
+        for document in documents:
             yield from _flattened("", document)
 
 
@@ -263,10 +269,8 @@ def _configuration_files(service: Model, model: Model, names: Sequence[str]) -> 
                 if files.disk().is_file(path := named.get(name, source / name)):
                     yield name, files.read_text(path)
     for entry in service.get("configs", ()):
-        name, config = (
-            posixpath.basename(entry.get("target", entry["source"])),
-            model["configs"][entry["source"]],
-        )
+        name = posixpath.basename(entry.get("target", entry["source"]))
+        config = model["configs"][entry["source"]]
         if name in names:
             yield name, files.read_text(config["file"]) if "file" in config else config.get("content", "")
 

@@ -57,30 +57,23 @@ def _advice(routing: Routing) -> str:
 
 def read_routers(project: Project, stack: Stack) -> list[Router]:
     """Return all routers, and note the labels that have no effect."""
-    proxy, advice = stack.routing.own, _advice(stack.routing)
+    proxy = stack.routing.own
     labels = _enabled_labels(project, proxy)
     middlewares = _middlewares(project, labels)
     definitions = Definitions(project, stack.name, labels, _harmless(stack.routing))
     backends = {backend: name for name, own in labels.items() for backend in named(own, "services")}
     routers, noops = [], []
     for name, own in labels.items():
-        keys, services = stack.entry("services", name), named(own, "services")
-        for label in own:
-            if not CONVERTED.fullmatch(label):
-                keys.lose(
-                    "labels",
-                    f"an Ingress has no equivalent for this label{advice}",
-                    about=f"traefik.{label}",
-                )
-        if not named(own, "routers") and name not in proxy.names and is_true(own.get("enable")):
-            keys.lose(
-                "labels", f"it gets no Ingress without the label traefik.http.routers.NAME.rule{advice}"
-            )
+        keys = stack.entry("services", name)
+        services = named(own, "services")
+        _warn_of_unused_labels(keys, name, own, stack.routing)
         for router_name, options in named(own, "routers").items():
             router = _router(router_name, name, keys, options, definitions, stack.routing, middlewares)
+            # `wanted` is the router's Traefik service, and `receiver` the Compose service that defines it.
             wanted = local_name(options.get("service", next(iter(services), "")))
             receiver = name if wanted in services or not wanted else backends.get(wanted)
-            if receiver and receiver not in proxy.names and ("service" in options or len(services) < 2):
+            is_ambiguous = "service" not in options and len(services) > 1
+            if receiver and receiver not in proxy.names and not is_ambiguous:
                 balancer = below(labels[receiver], f"http.services.{wanted}.loadbalancer.")
                 _connect(router, receiver, project.services[receiver], balancer)
             routers.append(router)
@@ -93,11 +86,24 @@ def read_routers(project: Project, stack: Stack) -> list[Router]:
     _close_twins(routers)
     if not proxy.known_entry_points:
         _protect_https(routers, labels)
-    # The routers that redirect HTTP to HTTPS are still open, so that they have not outranked the routers for
-    # HTTPS. They get no route if their host has TLS, because it then redirects by itself.
+    # Routers with `noop@internal` that only redirect to HTTPS are closed last. Closed earlier, they would
+    # have counted as protections above, and outranked the routers for HTTPS. If their host has TLS they
+    # get no route at all, because its Ingress redirects by itself.
     for router in noops:
         router.effects.closed = router.effects.closed or _NOOP
     return routers
+
+
+def _warn_of_unused_labels(keys: Keys, name: str, labels: Mapping[str, str], routing: Routing) -> None:
+    """Warn of a service's labels that no Ingress reflects."""
+    advice = _advice(routing)
+    for label in labels:
+        if not CONVERTED.fullmatch(label):
+            keys.lose(
+                "labels", f"an Ingress has no equivalent for this label{advice}", about=f"traefik.{label}"
+            )
+    if not named(labels, "routers") and name not in routing.own.names and is_true(labels.get("enable")):
+        keys.lose("labels", f"it gets no Ingress without the label traefik.http.routers.NAME.rule{advice}")
 
 
 def _is_noop(options: Mapping[str, str]) -> bool:
@@ -143,11 +149,13 @@ def _protect_https(routers: Sequence[Router], labels: Named) -> None:
 
 
 def entry_point_protections(project: Project, routing: Routing) -> list[EntryPointGuard]:
-    """Return what the entry points of the stack's Traefik ask of the routers of other stacks.
+    """Return the protections that the entry points of the stack's Traefik put on the routers of other
+    stacks.
 
-    Passwords are not handed on, so those routers close.
+    Only an allow-list can be passed on to another stack. Any other protection, such as a password, is
+    returned without `source_ranges`, and closes those routers.
     """
-    proxy, found = routing.own, []
+    proxy, protections = routing.own, []
     middlewares = _middlewares(project, _enabled_labels(project, proxy))
     defaults = [
         it for it in proxy.default_entry_points if proxy.entry_point(it).is_public
@@ -162,8 +170,8 @@ def entry_point_protections(project: Project, routing: Routing) -> list[EntryPoi
         if effects.protects or is_private:
             ranges = "" if is_private or effects.closed or effects.users else effects.annotations[_ALLOW_LIST]
             is_default = name in defaults
-            found.append(EntryPointGuard(entry_point=name, is_default=is_default, source_ranges=ranges))
-    return found
+            protections.append(EntryPointGuard(entry_point=name, is_default=is_default, source_ranges=ranges))
+    return protections
 
 
 def _enabled_labels(project: Project, proxy: Proxy) -> Named:
@@ -173,11 +181,13 @@ def _enabled_labels(project: Project, proxy: Proxy) -> Named:
 
 
 def _middlewares(project: Project, labels: Named) -> Named:
+    """Return the options of all middlewares that the labels define."""
     found: Named = {}
     for service, own in labels.items():
         repeated = named(dict.fromkeys(repeated_labels(project.services[service]), ""), "middlewares")
         for name, options in named(own, "middlewares").items():
             if found.setdefault(name, options) != options or name in repeated:
+                # No such option can be converted, so the routers that use this middleware are closed.
                 found[name] = {"a second, different definition": ""}
     return found
 
@@ -199,7 +209,8 @@ def _effects(
 
     `used` has the middlewares that follow those of the entry points.
     """
-    harmless, tls = _harmless(routing), set(map(local_name, tls_options))
+    harmless = _harmless(routing)
+    tls = set(map(local_name, tls_options))
     first = [name for entry in entry_points for name in entry.middlewares]
     effects = effects_of([*first, *used], middlewares, harmless)
     if tls - {"default", *harmless}:
@@ -266,37 +277,69 @@ def _router(
     redirects_to_https = effects.wants_https and not is_secure
     if _is_noop(options) and not redirects_to_https:
         effects.closed = effects.closed or _NOOP
-    if is_secure and "default" in map(local_name, tls) and "default@file" not in _harmless(routing):
-        for source in proxy.unseen_files:
+    if is_secure:
+        _note_unseen_files(keys, tls, routing)
+    if effects.protects:
+        _refuse_repeated_options(keys, name, definitions.repeated[owner])
+    rule = options.get("rule", "")
+    priority = options.get("priority", "")
+    has_http_entry_point = any(not each.has_tls and not each.redirects for each in public)
+    router = Router(
+        name=name,
+        origin=keys,
+        matches=[],
+        # As in Traefik, the default priority is the length of the rule.
+        priority=int(priority) if re.fullmatch(r"-?[1-9][0-9]{0,18}", priority) else len(rule),
+        effects=effects,
+        backend=None,
+        has_tls=is_secure,
+        serves_http=has_http_entry_point and not has_tls(options) and not effects.wants_https,
+        routing=routing,
+    )
+    _read_rule(router, rule, is_public=bool(public))
+    return router
+
+
+def _refuse_repeated_options(keys: Keys, router: str, repeated: set[str]) -> None:
+    """Raise InvalidError if two values leave open which requests a router's protection is meant for."""
+    for option in ("rule", "priority"):
+        if f"http.routers.{router}.{option}" in repeated:
+            raise keys.error("labels", f"router {router} protects something, but has two values for {option}")
+
+
+def _note_unseen_files(keys: Keys, tls_options: Sequence[str], routing: Routing) -> None:
+    """Warn if a router uses the default TLS options, and files outside the project may define them."""
+    if "default" in map(local_name, tls_options) and "default@file" not in _harmless(routing):
+        for source in routing.own.unseen_files:
             keys.note(
                 "labels",
                 f"h9s cannot see Traefik's files in {source}: if their default TLS options ask for client "
                 "certificates, the Ingress does not",
             )
-    for option in ("rule", "priority"):
-        if effects.protects and f"http.routers.{name}.{option}" in definitions.repeated[owner]:
-            raise keys.error("labels", f"router {name} protects something, but has two values for {option}")
-    rule, priority = options.get("rule", ""), options.get("priority", "")
-    is_plain = not has_tls(options) and any(not (each.has_tls or each.redirects) for each in public)
-    rank = int(priority) if re.fullmatch(r"-?[1-9][0-9]{0,18}", priority) else len(rule)
-    router = Router(
-        name, keys, [], rank, effects, None, is_secure, is_plain and not effects.wants_https, routing
-    )
-    if not public:
+
+
+def _read_rule(router: Router, rule: str, *, is_public: bool) -> None:
+    """Set the router's matches, or warn that it is not served.
+
+    A router that protects something must not be dropped, because another router could then take its requests.
+    So it is closed if it has no public entry point, and a rule that cannot be read raises InvalidError.
+    """
+    effects = router.effects
+    if not is_public:
         reason = "its entry point may be private: it is unknown, or not published at every address"
         if not effects.protects:
             router.lose(f"not served: {reason}")
-            return router
+            return
         effects.closed = reason
     try:
         router.matches = parse_rule(rule) if rule else []
     except ValueError as error:
         if effects.protects:
-            raise keys.error("labels", f"router {name} protects something, but {error}") from error
+            message = f"router {router.name} protects something, but {error}"
+            raise router.origin.error("labels", message) from error
         router.lose(f"not served: {error}")
     if not rule:
         router.lose("not served: it has no rule")
-    return router
 
 
 def _connect(router: Router, name: str, service: Model, balancer: Mapping[str, str]) -> None:

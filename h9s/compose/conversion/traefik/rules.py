@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 _TEXT = r"""`[^`]*`|"[^"]*\""""
 _TOKEN = re.compile(rf"\s*(&&|\|\||[!()]|\w+\s*\((?:{_TEXT}|[\s,])*\))")
-#: Without Traefik 2's `{name:pattern}`, and without what a URL would encode.
+#: A plain path: it has no `{name:pattern}` of Traefik 2, and no character that a URL would encode.
 _PATH = re.compile(r"/[\w./~@:+,=-]{0,200}", re.ASCII)
 _MAX_LENGTH = 4096
 _MAX_NESTING = 20
@@ -16,12 +16,16 @@ _MAX_MATCHES = 100
 
 
 class Match(NamedTuple):
-    """The requests for a host, or for any if that is "", and for the beginning of a path or all of it."""
+    """The requests that one alternative of a rule matches.
+
+    An empty `host` stands for any host. `path` is a prefix, unless `is_whole_path`.
+    """
 
     host: str = ""
     path: str = "/"
     is_whole_path: bool = False
-    #: A condition that an Ingress cannot test. With it the rule means only some of these requests.
+    #: A further condition, which an Ingress cannot test. If set, the rule matches only some of these
+    #: requests.
     lacks: str = ""
 
     def covers(self, other: Match) -> bool:
@@ -48,10 +52,12 @@ def parse_rule(text: str) -> list[Match]:
 
 
 def _took(tokens: deque[str], token: str) -> bool:
+    """Remove the next token if it is this one, and return whether it was."""
     return bool(tokens and tokens[0] == token and tokens.popleft())
 
 
 def _any_of(tokens: deque[str], depth: int) -> list[Match]:
+    """Parse operands joined by `&&` and `||`, and return the alternatives."""
     found: list[Match] = []
     while True:
         matches = _operand(tokens, depth)
@@ -87,7 +93,8 @@ def _operand(tokens: deque[str], depth: int) -> list[Match]:
 
 def _matcher(name: str, value: str) -> Match:
     if name.lower() in ("host", "hostheader"):
-        # An empty one, as from a variable that is not set, must not mean every host.
+        # An empty host, as from a variable that is not set, must not mean every host. It gets an invalid
+        # name.
         return Match(host=value.lower().removesuffix(".") or "``")
     if name.lower() not in ("path", "pathprefix"):
         return Match(lacks=name)
@@ -98,10 +105,13 @@ def _matcher(name: str, value: str) -> Match:
 
 
 def _both(a: Match, b: Match) -> Match | None:
+    """Return the match for the requests that both `a` and `b` match, or None if there are none."""
     if a.host and b.host and a.host != b.host:
         return None
-    host, lacks = a.host or b.host, a.lacks or b.lacks
-    a, b = a._replace(host=host, lacks=lacks), b._replace(host=host, lacks=lacks)
+    host = a.host or b.host
+    lacks = a.lacks or b.lacks
+    a = a._replace(host=host, lacks=lacks)
+    b = b._replace(host=host, lacks=lacks)
     if a.covers(b):
         return b
     if b.covers(a):
