@@ -238,8 +238,10 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
 
 
 def _why_not_listen(ports: list[int], tracker: ChangeTracker, data_dir: Path) -> str:
-    """Return why HAProxy must leave the ports to a Service, or "". Ports stay with their first owner, so a
-    Service cannot stop a howbe-ingress that has served before."""
+    """Return why HAProxy must leave the ports to a Service, or "".
+
+    Ports stay with their first owner, so a Service cannot stop a howbe-ingress that has served before.
+    """
     if has_configuration(data_dir):
         return ""
     taken = taken_by_proxy(ports, tracker.services.items(), tracker.network)
@@ -247,7 +249,7 @@ def _why_not_listen(ports: list[int], tracker: ChangeTracker, data_dir: Path) ->
 
 
 def _authority(arguments: Arguments) -> Connect | None:
-    """Return the way to the ACME authority; None if no certificates are ordered. Raises UsageError."""
+    """Return the function that connects to the ACME authority, or None without ACME. Raises UsageError."""
     settings = arguments.acme
     settings.check()
     if not settings.email:
@@ -259,9 +261,10 @@ def _authority(arguments: Arguments) -> Connect | None:
     except UsageError as error:
         if not has_configuration(arguments.data_dir):
             raise
-        # A lost file must not stop the sites. Each order reads it again, and reports it.
+        # An unreadable --acme-ca-file must not stop sites that were served before. Each order reads the file
+        # again, and reports the error.
         click.echo(with_priority(f"Warning: {error.message}", logging.WARNING), err=True)
-    # This is imported late, because these libraries take memory that others need not spend.
+    # This is imported late, so that a howbe-ingress without ACME spends no memory on its libraries.
     from h9s.ingress.acme.acme_client import connect
 
     return partial(connect, settings, SystemClock())

@@ -24,21 +24,24 @@ from h9s.ingress import metrics
 #: The environment variable with the pipe's file descriptor.
 PIPE_VARIABLE = "H9S_ACCESS_LOG_FD"
 FILE = "access.log"
-_MAX_BYTES, _MAX_FILES = 32 << 20, 4
+_MAX_BYTES = 32 << 20
+_MAX_FILES = 4
 _PIPE_BYTES = 1 << 20
 #: Lines that arrive within this time share one read.
 _BATCH_SECONDS = 0.05
-#: Pods stay known after they have left their Service: their last requests end later.
+#: How many names of pods are remembered. A pod stays known after it has left its Service, because its last
+#: requests are logged later.
 _MAX_PODS = 50_000
 
-#: HAProxy puts the time in front. The limits keep a line within 4096 bytes, which a pipe never splits. The
-#: query is left out: it may have secrets.
+#: The format of a line, before which HAProxy puts the time. The limits on the fields keep a line within
+#: 4096 bytes, which a pipe never splits. The query is left out, because it may contain secrets.
 _FORMAT = (
     '%si "client":"%ci","host":"%[var(txn.host),bytes(0,100),json]",'
     '"method":"%[capture.req.method,bytes(0,20),json]","path":"%[var(txn.path),bytes(0,500),json]",'
     '"status":%ST,"bytes":%B,"duration_ms":%Ta,"ingress":"%[var(txn.route),field(2,|)]"'
 )
-#: For HAProxy's frontend. A stored configuration works with the log and without.
+#: The lines for HAProxy's frontend. They are conditional, so a stored configuration also works without the
+#: log.
 CONFIGURATION = (
     f".if defined({PIPE_VARIABLE})",
     f'log "fd@${{{PIPE_VARIABLE}}}" len 4096 format iso local0 info',
@@ -54,7 +57,8 @@ class AccessLog:
 
     def __init__(self, directory: Path) -> None:
         self._pipe, self.descriptor = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
-        # A user's pipes may have reached their limit; a small one only loses lines sooner.
+        # The user may have reached the limit for the size of pipes. A small pipe works too, but loses
+        # lines sooner.
         with contextlib.suppress(PermissionError):
             fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
         self._writer = RotatingWriter(
@@ -65,7 +69,7 @@ class AccessLog:
             lost_lines=metrics.LOST_LINES,
             describe_loss=lambda count: b'{"lost_lines":%d}\n' % count,
         )
-        #: Names in JSON, by address; the oldest first.
+        #: The names of pods as JSON strings, by address. The oldest is first.
         self._pods: OrderedDict[bytes, bytes] = OrderedDict()
         self._incomplete = b""
 

@@ -1,6 +1,7 @@
 """Renders the lines of an HAProxy backend for the annotations of its Ingress. No I/O.
 
-Text from users gets there only through `_word`, so it stays one argument, and as a format it has no fields.
+Text from users is escaped with `_word`, so that it stays one argument. Where HAProxy reads a format, `%`
+is doubled too, so that the text cannot insert any of HAProxy's values.
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ from h9s.ingress.lua_data import source_name
 _RANGES_PER_LINE = 50
 _TO_ESCAPE = re.compile(rb"[^\w/.:;=,@%+*?()\[\]|^-]")
 _VARIABLES = {"request_uri": "%[pathq]", "host": "%[var(txn.host)]", "scheme": "%[var(txn.scheme)]"}
-#: Only in a header, HAProxy can take the groups of a regular expression that is a word of its own.
+#: A temporary header for the groups of a path's regular expression. Only `replace-header` takes the
+#: expression as an argument of its own and gives access to its groups.
 _GROUPS_HEADER = "h9s-groups"
 #: ingress-nginx tries three times.
 _CONNECT_RETRIES = 2
@@ -60,10 +62,12 @@ def annotation_lines(
 
 
 def range_acls(name: str, ranges: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the lines that declare ACLs, and the conditions of which one holds for a client in these ranges.
+    """Return the lines that declare ACLs, and conditions of which one holds for any client in these
+    ranges.
 
-    A range holds only for clients of its family, as in nginx. HAProxy alone would find IPv4 clients in ::/0,
-    and 2002:a00:1:: in 10.0.0.0/8."""
+    As in nginx, a range matches only clients of its own address family. By itself, HAProxy would find IPv4
+    clients in ::/0, and 2002:a00:1:: in 10.0.0.0/8.
+    """
     lines, terms = [f"acl {name}_over_ipv4 src ::ffff:0:0/96"], []
     for acl, family, own in (
         (f"{name}4", f"{name}_over_ipv4", [one for one in ranges if ":" not in one]),
@@ -73,7 +77,8 @@ def range_acls(name: str, ranges: Sequence[str]) -> tuple[list[str], list[str]]:
             f"acl {acl} src {' '.join(own[start : start + _RANGES_PER_LINE])}"
             for start in range(0, len(own), _RANGES_PER_LINE)
         ]
-        terms += [f"{family} {acl}"] if own else []
+        if own:
+            terms.append(f"{family} {acl}")
     return lines, terms
 
 
@@ -170,7 +175,8 @@ def _rewrite(options: BackendOptions, by_path: Mapping[str, Match]) -> list[str]
     condition = f" if{rewritten}" if rewritten else ""
     lines += [
         f"http-request set-var-fmt(txn.target) /{_format(path)}{condition}",
-        # A group may begin in the middle of a path element: "/files(.*)" and "/files../secret".
+        # Refuse a rewritten path with "." or ".." in it. A group may begin in the middle of a path element,
+        # so "/files(.*)" would turn the harmless "/files../secret" into "../secret".
         answer(400, "This path is not allowed.")
         + " if { var(txn.target),url_dec -m reg [/\\x5c\\x5c][.][.]?([/;\\x5c\\x5c]|\\x24) }",
         "http-request set-path %[var(txn.target),regsub(^/+,/)] if { var(txn.target) -m found }",
@@ -226,10 +232,14 @@ def _cookie_path(match: Match) -> str:
         # The literal is in lower case, but browsers compare the case.
         written = match.path.replace("\\", "")[: len(pattern_of(match.path).literal)]
         return written.rpartition("/")[0] or "/"
-    return "/" if ";" in match.path else match.path.rstrip("/") or "/"
+    if ";" in match.path:
+        # A semicolon would end the cookie's attribute.
+        return "/"
+    return match.path.rstrip("/") or "/"
 
 
 def _is(route: str) -> str:
+    """Return the condition that a request has the route with this `route_id`."""
     return f"{{ var(txn.route),field(4,|) -m str {route} }}"
 
 

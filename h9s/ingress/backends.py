@@ -87,8 +87,11 @@ class ServerSlots:
     addresses: tuple[Address | None, ...] = (None,) * _MIN_SLOTS
 
     def with_addresses(self, addresses: Iterable[Address]) -> ServerSlots:
-        """Return the slots with exactly these addresses. A new address never gets a slot that has just become
-        free; if the other free slots are too few, there are twice as many slots."""
+        """Return the slots with exactly these addresses.
+
+        A new address never gets a slot that has just become free. If the other free slots are too few, the
+        number of slots is doubled.
+        """
         wanted = dict.fromkeys(addresses)
         present = set(self.addresses)
         new = [address for address in wanted if address not in present]

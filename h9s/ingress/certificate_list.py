@@ -24,11 +24,11 @@ def certificate_names(rules: Rules, bundles: Mapping[Key, bytes]) -> list[tuple[
     for certificate in rules.certificates:
         if (bundle := bundles.get(certificate.secret)) is None:
             continue
-        # The oldest Ingress gets the name. Always list the names: HAProxy would otherwise choose by the key
-        # type.
+        # The oldest Ingress gets a name. The names are always listed, because HAProxy would otherwise
+        # choose between two certificates by the type of their keys.
         named = list(certificate.hosts or names_of(bundle))
-        others = [redirected[host] for host in named if host in redirected]
-        named += [host for host in others if is_among(host, names_of(bundle))]
+        www_variants = [redirected[host] for host in named if host in redirected]
+        named += [host for host in www_variants if is_among(host, names_of(bundle))]
         hosts = [host for host in dict.fromkeys(named) if host not in taken]
         taken.update(hosts)
         found.append((certificate.secret, hosts))

@@ -38,7 +38,8 @@ def bundle_of(secret: config_pb2.Secret) -> bytes:
     for name in (CERTIFICATE, KEY):
         if not secret.data.get(name):
             raise BadCertificateError(f"it has no {name}")
-    certificate, key = secret.data[CERTIFICATE], secret.data[KEY]
+    certificate = secret.data[CERTIFICATE]
+    key = secret.data[KEY]
     try:
         matches = is_pair(certificate, key)
     except InvalidError as error:
@@ -48,7 +49,7 @@ def bundle_of(secret: config_pb2.Secret) -> bytes:
     return b"\n".join([certificate.strip(), key.strip(), b""])
 
 
-# Each configuration asks for those of all certificates.
+# Cached, because rendering each configuration needs the names of all certificates.
 @lru_cache(maxsize=4096)
 def names_of(bundle: bytes) -> tuple[str, ...]:
     """Return the DNS names of a bundle's certificate, including wildcards; none if it is damaged."""

@@ -113,17 +113,21 @@ class Controller:
         self._retry: asyncio.TimerHandle | None = None
         self._reported: set[Problem] = set()
         self._backends: dict[ServiceBackend, Backend] = {}
-        #: The desired server slots, and those of the running HAProxy, by backend.
+        #: The desired server slots, by backend.
         self._slots: dict[str, ServerSlots] = {}
+        #: The server slots of the running HAProxy, by backend.
         self._running: dict[str, ServerSlots] = {}
-        #: The current configuration without endpoints, and the earliest time for the next one.
+        #: The files of the current configuration, rendered without endpoints. None if it is not known.
         self._structure: Mapping[str, bytes] | None = None
         self._must_configure = True
+        #: The earliest time for the next configuration.
         self._next_reload = 0.0
-        #: The balancer reports a problem until it takes a configuration, even if that is the one it has.
+        #: Whether the last configuration failed. The balancer reports that until it accepts one, so it gets
+        #: one even if nothing differs from the configuration that it runs.
         self._has_failed = False
-        #: The endpoints in the configuration on disk, and the earliest time to write them again.
+        #: The endpoints in the configuration on disk.
         self._saved: Mapping[str, ServerSlots] = {}
+        #: The earliest time to write the endpoints to disk again.
         self._next_save = 0.0
         #: The current routing rules; None before the first time.
         self.rules: Rules | None = None
@@ -177,7 +181,8 @@ class Controller:
         except HaproxyError:
             # The balancer reports that itself.
             wait = _RETRY_SECONDS
-        if (self._structure is not None and (is_complete or wait is None)) or not self._balancer.is_serving:
+        has_dropped_removed_endpoints = self._structure is not None and (is_complete or wait is None)
+        if has_dropped_removed_endpoints or not self._balancer.is_serving:
             # No removed endpoint gets requests any more; new ones may still have to wait.
             self._on_applied(revision)
         return await self._save(self.rules) if wait is None else wait
@@ -190,11 +195,10 @@ class Controller:
             self._must_configure = True
         changed = []
         for service_backend in rules.backends:
-            key, before = (
-                (service_backend.namespace, service_backend.service),
-                self._backends.get(service_backend),
-            )
+            key = (service_backend.namespace, service_backend.service)
+            before = self._backends.get(service_backend)
             if not service_backend.namespace:
+                # A backend without a namespace is a sign-in service outside the cluster.
                 hosts = self._outside.addresses.get(service_backend.service, ())
                 backend = Backend(tuple(Address(host, service_backend.port) for host in hosts))
                 if backend == before:

@@ -46,7 +46,8 @@ def header_lines() -> list[str]:
     originals = [(f"X-Original-Forwarded-{name}", f"X-Forwarded-{name}") for name in ("For", "Host")]
     scheme = "%[req.hdr(X-Forwarded-Proto,1)]"
     return [
-        # Proxy becomes HTTP_PROXY in CGI programs, which also read "_", "." and the like as "-".
+        # The header Proxy is removed, because it becomes HTTP_PROXY in CGI programs. Such programs also read
+        # "_", "." and the like as "-", so other spellings of the forwarding headers are removed too.
         f"http-request del-header ^(proxy|{'x-original-forwarded-.*'.replace('-', _SEPARATOR)})$ -m reg",
         f"http-request del-header ^(?=.*[^a-z0-9-])({_CLAIMS.replace('-', _SEPARATOR)})$ -m reg",
         *(
@@ -58,7 +59,7 @@ def header_lines() -> list[str]:
         "http-request set-header X-Real-IP %[src]",
         "http-request set-header X-Forwarded-For %[src]",
         _unless_sent("Proto", "https", f"{PROXIED} is_https"),
-        # The port of a proxy that has ended TLS is not ours.
+        # If a proxy in front has ended TLS, the client has used port 443 there, and not our port.
         _unless_sent("Port", "443", "{ req.hdr(X-Forwarded-Proto,1) -m str -i https wss } !{ ssl_fc }"),
         _unless_sent("Port", "%[dst_port]"),
         _unless_sent("Proto", "%[ssl_fc,iif(https,http)]"),

@@ -35,17 +35,20 @@ _ANSWER_SECONDS = 5.0
 _POLL_SECONDS = 0.02
 _RESTART_SECONDS = 1.0
 _SIGNAL_SECONDS = 0.25
-#: Old workers beyond this number end when they have had this time to finish their connections.
-_MAX_OLD_WORKERS, _OLD_WORKER_SECONDS = 20, 30 * 60.0
+#: With more old workers than this, the oldest ones are ended although they have connections.
+_MAX_OLD_WORKERS = 20
+#: An old worker gets at least this long to finish its connections.
+_OLD_WORKER_SECONDS = 30 * 60.0
 #: The number of commands in one line: HAProxy reads at most 16 KiB.
 _BATCH = 50
 #: A socket's path may have 108 bytes; HAProxy temporarily appends some.
 _MAX_SOCKET_PATH = 80
-#: A reason becomes the message of a node's condition.
+#: The most characters of HAProxy's error that are kept, because it becomes the message of a node's
+#: condition.
 _MAX_REASON = 1000
 _SEE_LOG = "see the log of howbe-ingress for the reason"
 _CERTIFICATE = "certificate.pem"
-#: In the data directory.
+# Names in the data directory.
 _FOLDER = "haproxy"
 _PID_FILE = "haproxy.pid"
 #: A configuration that only loads a certificate.
@@ -62,6 +65,7 @@ frontend check
 """
 #: In the answer to `show proc`: how many reloads have failed since the last one that has not.
 _FAILED_RELOADS = re.compile(r"\[failed: *(\d+)\]")
+#: An answer that contains one of these texts means that HAProxy has rejected a command.
 _FAILURES = ("No such", "Unknown", "Invalid", "Can't", "not found", "Require", "Permission denied")
 
 
@@ -270,8 +274,8 @@ class Haproxy:
         variables = {name: str(number) for name, number in self._descriptors.items()}
         if ports.has_ipv6:
             variables[IPV6_VARIABLE] = "1"
-        # Left by a howbe-ingress that was killed. They share the ports until the new process accepts
-        # connections.
+        # A howbe-ingress that was killed may have left HAProxies behind. They share the ports until the
+        # new process accepts connections.
         previous = running_haproxies(self._data_dir)
         try:
             self._socket.unlink(missing_ok=True)
@@ -337,7 +341,7 @@ class Haproxy:
         try:
             async with time_limit(self._drain_seconds):
                 while process.returncode is None:
-                    # A worker that has only just started misses the signal.
+                    # The signal is repeated, because a worker that has only just started misses it.
                     process.send_signal(signal.SIGUSR1)
                     with contextlib.suppress(TimeoutError):
                         async with time_limit(_SIGNAL_SECONDS):
@@ -369,13 +373,16 @@ class Haproxy:
         done = await run_program(command, seconds=_CHECK_SECONDS, error=HaproxyError)
         if done.code == 0:
             return ""
-        # Without the process id, the reason is the same at every attempt.
+        # The process id is removed, so that the reason is the same at every attempt.
         reason = re.sub(r" +\(\d+\) :", "", done.errors + done.output).strip()
         return reason[:_MAX_REASON] or f"it exits with code {done.code}"
 
     async def _wait_for_worker(self, before: Workers) -> None:
-        """Wait until a new worker serves. Since version 3.1, HAProxy lists it before it has read its
-        configuration and bound its ports, but only then does it answer commands."""
+        """Wait until a new worker serves, which shows in that it answers commands.
+
+        It is not enough that the worker is listed. Since version 3.1, HAProxy lists a worker before it has
+        read its configuration and bound its ports.
+        """
         assert self._process is not None
         self.is_loading = True
         try:
@@ -385,12 +392,14 @@ class Haproxy:
                         raise HaproxyError(
                             f"HAProxy has exited with code {self._process.returncode}: {_SEE_LOG}"
                         )
-                    now = before
+                    workers = before
                     with contextlib.suppress(OSError, HaproxyError):
-                        now = await self._workers()
-                        if now.current not in (0, before.current) and await self._answers(now.current):
+                        workers = await self._workers()
+                        if workers.current not in (0, before.current) and await self._answers(
+                            workers.current
+                        ):
                             return
-                    if now.failed_reloads > before.failed_reloads:
+                    if workers.failed_reloads > before.failed_reloads:
                         raise HaproxyError(f"HAProxy cannot load the new configuration: {_SEE_LOG}")
                     await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError as error:

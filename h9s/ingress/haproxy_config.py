@@ -1,9 +1,11 @@
 """Renders HAProxy's configuration files. No I/O.
 
-HAProxy looks hosts and paths up in maps, at a cost that does not grow with their number. In these maps
-only white space has a meaning, and paths have none. Hosts with protected paths or regular expressions are
-routed by scripts.lua instead. Either way, the result is the variable txn.route: the backend, the Ingress,
-when to redirect to HTTPS, and which of the backend's paths it is, separated by `|`.
+HAProxy looks hosts and paths up in maps, at a cost that does not grow with their number. The entries need
+no escaping, because only white space is special in a map, and paths have none. Hosts with protected paths
+or regular expressions are routed by scripts.lua instead.
+
+Either way, the result is the variable txn.route. It has four fields, separated by `|`: the backend, the
+Ingress, when to redirect to HTTPS, and which of the backend's paths has matched.
 """
 
 from __future__ import annotations
@@ -46,7 +48,7 @@ _AUTHORITIES = "authorities.pem"
 _VERIFIED = f" ssl verify required ca-file {_AUTHORITIES} alpn http/1.1 sni str({{0}}) verifyhost {{0}}"
 #: The part of a buffer that stays free for what rules add: headers, and a rewritten path with its groups.
 _REWRITE_BYTES = 12 << 10
-#: In HTTP/2, each cookie may be a header.
+#: The most headers in a message. It is high because in HTTP/2 each cookie may be a header of its own.
 _MAX_HEADERS = 256
 #: The backends that only answer.
 _FIXED_BACKENDS = {
@@ -110,7 +112,7 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
     has_scripts = bool(scripted) or any(
         one.annotations.backend.max_body_bytes for one in rules.origins.values()
     )
-    found = {
+    config_files = {
         _SECURE_HOSTS: _text(sorted(secure)),
         HOSTS: _text(_host_lines(contents.rules)),
         EXACT: _text(_route_lines(mapped, exact=True)),
@@ -132,15 +134,16 @@ def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenO
         CERTIFICATE_LIST: _text(certificate_lines(names)),
     }
     if has_scripts:
-        found[_SCRIPTS] = _SCRIPTS_TEXT
+        config_files[_SCRIPTS] = _SCRIPTS_TEXT
         unmapped = {match: value for match, value in values.items() if match not in mapped}
-        found[_SCRIPT_DATA] = render_data(rules, unmapped, contents.users, backend_name)
+        config_files[_SCRIPT_DATA] = render_data(rules, unmapped, contents.users, backend_name)
     if any(service_backend.protocol == VERIFIED for service_backend in contents.backends):
-        # HAProxy would reject an empty file. This certificate has signed nothing.
-        found[_AUTHORITIES] = contents.authorities or contents.default_certificate
+        # HAProxy would reject an empty file. The default certificate is a safe filler, because it has
+        # signed nothing.
+        config_files[_AUTHORITIES] = contents.authorities or contents.default_certificate
     for secret, bundle in contents.bundles.items():
-        found[certificate_file(secret)] = bundle
-    return found
+        config_files[certificate_file(secret)] = bundle
+    return config_files
 
 
 def _global(listen: ListenOptions, rules: Rules, *, has_scripts: bool) -> list[str]:
@@ -152,7 +155,8 @@ def _global(listen: ListenOptions, rules: Rules, *, has_scripts: bool) -> list[s
         "    ssl-default-bind-options ssl-min-ver TLSv1.2 no-tls-tickets",
         # Nothing uses HAProxy's own HTTP client. Reading the system's CAs for it is most of a reload's work.
         "    httpclient.ssl.verify none",
-        # Each worker fills 64 bytes for every file that it may open, and systemd allows a million.
+        # This saves memory: a worker takes 64 bytes for each file that it may open, and systemd allows a
+        # million.
         "    fd-hard-limit 131072",
         # HAProxy's own form of a message takes 8 bytes more for each header.
         f"    tune.bufsize {header_bytes + 8 * _MAX_HEADERS + _REWRITE_BYTES}",
@@ -218,7 +222,7 @@ def _sign_in_frontend(listen: ListenOptions, rules: Rules) -> list[str]:
         f'    bind "unix@/proc/self/fd/${{{DIRECTORY_VARIABLE}}}/sign-in.sock" mode 600{owner}',
         "    http-request set-var(txn.backend) req.fhdr(h9s-backend)",
         "    http-request del-header h9s-backend",
-        # HAProxy's own answers lack this header.
+        # By this header, the script tells the service's answers from HAProxy's own error pages.
         "    http-response set-header h9s-answered yes",
         "    use_backend %[var(txn.backend)]",
     ]
@@ -254,8 +258,9 @@ def _https_redirect(listen: ListenOptions) -> list[str]:
     port = "" if listen.https_port in (0, 443) else f":{listen.https_port}"
     when = "var(txn.route),field(3,|) -m str"
     return [
-        # A proxy in front may have ended TLS. While none is named, everybody is believed here, though pods
-        # are not told: a redirect would send the proxy's clients in circles, and a liar harms nobody else.
+        # A proxy in front may have ended TLS, and a redirect would then send its clients in circles. So
+        # without --trusted-proxy, any client that claims to use HTTPS is believed here. A false claim only
+        # spares that client the redirect, and is not passed on to pods.
         *(
             f"http-request del-header {name} unless {forwarding.PROXIED}"
             for name in ("X-Forwarded-Proto", "Forwarded")
@@ -296,7 +301,8 @@ def _route_value(rules: Rules, match: Match, secure: Collection[str]) -> str:
 
 
 def _backend_of_route(rules: Rules, match: Match) -> str:
-    service_backend, origin = rules.routes[match], rules.origins.get(match)
+    service_backend = rules.routes[match]
+    origin = rules.origins.get(match)
     if origin is not None:
         if origin.www_of:
             return "add-www" if origin.www_of == f"www.{match.host}" else "remove-www"
@@ -346,7 +352,8 @@ def _servers(
         else ["    balance roundrobin"]
     )
     if service_backend.protocol or not service_backend.namespace:
-        # A sign-in service: each further attempt at its only address takes a second.
+        # A sign-in service gets few retries, because each further attempt at its only address takes a
+        # second.
         lines.append("    retries 2")
     for number, address in enumerate(slots.addresses):
         if address is None:

@@ -27,7 +27,8 @@ def pipe_to_log() -> Iterator[int]:
         # The context has the component's name for the log.
         threading.Thread(target=copy_context().run, args=(_log_lines, reader), daemon=True).start()
         yield writer
-        # HAProxy must not wait for a howbe-ingress that hangs. Starting a program can reset this flag.
+        # The pipe does not block, so that HAProxy never waits for a howbe-ingress that hangs. The flag is
+        # set only now, because starting a program can reset it.
         os.set_blocking(writer, False)
     finally:
         os.close(writer)

@@ -15,8 +15,10 @@ from h9s.programs.hangs.watch import STARTING_BEATS, HangWatch
 
 #: HAProxy's name in the records of hangs.
 HAPROXY = "HAProxy"
-#: Between two questions, and between two looks while a question is open.
-_ASK_SECONDS, _LOOK_SECONDS = 2.0, 1.0
+#: The time between two commands that test whether HAProxy answers.
+_ASK_SECONDS = 2.0
+#: The time between two checks for a hang while such a command is unanswered.
+_LOOK_SECONDS = 1.0
 
 
 async def watch_haproxy(haproxy: Haproxy, *, records: HangRecords | None, clock: Clock) -> NoReturn:

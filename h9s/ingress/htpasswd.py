@@ -23,7 +23,8 @@ from h9s.errors import H9sError
 #: Hashes by user name.
 Users: TypeAlias = Mapping[bytes, bytes]
 
-#: The limits of bcrypt's cost and of the rounds keep one check within about a second.
+#: The hashes that are accepted. bcrypt's cost and the rounds are limited, so that a check takes about a
+#: second at most.
 _HASH = re.compile(
     rb"""\$(apr1|1)\$[!-\#%-~]{0,8}\$[./\w]{22}
     |\$2[aby]\$(0[4-9]|1[0-4])\$[./\w]{53}
@@ -35,6 +36,7 @@ _HASH = re.compile(
 )
 #: More than `struct crypt_data` has in any C library.
 _CRYPT_DATA_BYTES = 256 * 1024
+_SHA1_BYTES = 20
 
 
 class PasswordSource(NamedTuple):
@@ -91,7 +93,9 @@ def is_password(password: bytes, hashed: bytes) -> bool:
             stored = base64.b64decode(hashed.partition(b"}")[2])
         except ValueError:
             return False
-        return hmac.compare_digest(hashlib.sha1(password + stored[20:]).digest(), stored[:20])
+        digest = stored[:_SHA1_BYTES]
+        salt = stored[_SHA1_BYTES:]
+        return hmac.compare_digest(hashlib.sha1(password + salt).digest(), digest)
     if hashed.startswith(b"$apr1$"):
         try:
             return bool(_Apr1.verify(password, hashed))
@@ -111,7 +115,8 @@ class _Apr1(apr_md5_crypt):  # type: ignore[misc]
 
 @cache
 def _crypt_r() -> Callable[[bytes, bytes, object], bytes | None]:
-    # Python 3.13 has no module for it. With musl, it is part of the C library.
+    # Python 3.13 has no module for crypt(3). With musl there is no libcrypt, and the function is in the C
+    # library.
     library = ctypes.CDLL(ctypes.util.find_library("crypt"))
     if not hasattr(library, "crypt_r"):
         raise OSError("this machine has no libcrypt")

@@ -52,7 +52,7 @@ def render_data(
         origin = rules.origins[match]
         by_host[match.host][match] = {
             "value": values[match],
-            "length": len(match.path if match.regex or match.exact else match.path.rstrip("/") or "/"),
+            "length": _length(match),
             "is_exact": match.exact,
             "protects": origin.annotations.backend.protects,
             "ingress": "/".join(origin.ingress),
@@ -70,11 +70,18 @@ def render_data(
     return b"return " + _lua(data) + b"\n"
 
 
+def _length(match: Match) -> int:
+    """Return the length by which paths compete. The slash at the end of a prefix does not count."""
+    if match.regex or match.exact:
+        return len(match.path)
+    return len(match.path.rstrip("/") or "/")
+
+
 def _question(options: BackendOptions) -> dict[str, Any]:
     """Return how to ask the sign-in service of an Ingress. The headers are those of ingress-nginx."""
     auth = options.external_auth
     assert auth is not None
-    host = {REQUEST_HOST: "${http_host}"}.get(auth.url.host, auth.url.host)
+    host = "${http_host}" if auth.url.host == REQUEST_HOST else auth.url.host
     headers = {
         "host": f"[{host}]" if ":" in host else host,
         "x-original-url": "${scheme}://${http_host}${request_uri}",
@@ -82,7 +89,7 @@ def _question(options: BackendOptions) -> dict[str, Any]:
         "x-original-method": "${request_method}",
         "x-auth-request-redirect": "${request_uri}",
         "x-sent-from": "nginx-ingress-controller",
-        # Services decide by these too, so none may be the client's.
+        # Sign-in services also base their decision on these headers, so the client must not supply them.
         "x-forwarded-host": "${http_host}",
         "x-forwarded-method": "",
         "x-forwarded-uri": "",

@@ -1,7 +1,9 @@
-"""The addresses of sign-in services outside the cluster, and whom to trust for their certificates.
+"""Looks up the addresses of sign-in services outside the cluster, and the CAs to trust for their
+certificates.
 
-HAProxy would look names up only while it starts, and serve nobody meanwhile; or by DNS alone, without
-/etc/hosts. So they become endpoints like those of Services.
+HAProxy's own look-ups do not suit. Either it looks names up only while it starts, and serves nobody
+meanwhile, or it uses DNS alone, without /etc/hosts. So the addresses are looked up here, and given to
+HAProxy like the endpoints of a Service.
 """
 
 from __future__ import annotations
@@ -18,7 +20,8 @@ from h9s.concurrency.time_limit import is_set_within
 #: Gives the addresses of a name. Raises OSError.
 LookUp = Callable[[str], Awaitable[Collection[str]]]
 
-_REFRESH_SECONDS, _RETRY_SECONDS = 30.0, 5.0
+_REFRESH_SECONDS = 30.0
+_RETRY_SECONDS = 5.0
 
 
 async def look_up(name: str) -> set[str]:

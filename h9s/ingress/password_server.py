@@ -1,10 +1,11 @@
-"""Checks passwords for HAProxy, which would serve nobody while it computes a hash.
+"""Checks passwords for HAProxy.
 
-HAProxy sends one line with a hash and a password, both in hexadecimal, and gets `yes` or `no`. It remembers
-accepted passwords. The socket's directory is inherited as a file descriptor: HAProxy's workers run as another
-user, who cannot enter the data directory.
+HAProxy's own check would serve nobody while it computes a hash, and does not know apr1. So HAProxy sends
+this server one line with a hash and a password, both in hexadecimal, and gets `yes`, `no` or `busy`.
+HAProxy remembers the passwords that were accepted.
 
-HAProxy's own check also lacks apr1.
+HAProxy's workers run as another user, who cannot enter the data directory. So they inherit the socket's
+directory as a file descriptor.
 """
 
 from __future__ import annotations
@@ -28,8 +29,10 @@ logger = logging.getLogger(__name__)
 DIRECTORY_VARIABLE = "H9S_PASSWORDS_FD"
 _SOCKET = "check.sock"
 _THREADS = 2
-#: Of all connections, and of those for one hash: wrong passwords for one user must not keep others out.
-_MAX_WAITING, _MAX_WAITING_FOR_ONE = 512, 256
+#: The most checks that may wait.
+_MAX_WAITING = 512
+#: The most checks that may wait for one hash, so that wrong passwords for one user do not keep others out.
+_MAX_WAITING_FOR_ONE = 256
 _ANSWER_SECONDS = 10.0
 
 
@@ -39,7 +42,8 @@ class _Queue:
     def __init__(self) -> None:
         self.lock = asyncio.Lock()
         self.length = 0
-        #: A browser sends many requests at once; they need only one check.
+        #: The password that was last accepted. A browser sends many requests at once, and they need only
+        #: one check.
         self.accepted: bytes | None = None
 
 
@@ -94,7 +98,7 @@ class PasswordServer:
                 hashed, password = (bytes.fromhex(word) for word in line.decode().split(" "))
                 await loop.sock_sendall(connection, await self._answer(password, hashed))
         except (OSError, ValueError) as error:
-            # HAProxy refuses the request.
+            # Without an answer, HAProxy refuses the request.
             logger.warning("cannot check a password: %s", str(error) or "too many are waiting")
         finally:
             connection.close()

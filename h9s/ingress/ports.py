@@ -1,5 +1,8 @@
-"""Tries the ports before HAProxy starts: it only says in its own log which one it cannot have, and gives up
-both address families if one is missing."""
+"""Tries to bind HAProxy's ports before HAProxy starts.
+
+HAProxy itself says only in its log which port it cannot bind, and it fails altogether if IPv6 alone is
+unavailable.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +44,8 @@ def check_ports(listen: ListenOptions) -> PortCheck:
         if failure == errno.EADDRINUSE:
             warning = f"on IPv6, {_taken(port)}, so Ingresses are served only on IPv4: {_cure(port)}"
             return PortCheck(warning=f"{warning}, and restart howbe-ingress")
-        # HAProxy may have the right to low ports where this process has not.
+        # EACCES does not rule IPv6 out: HAProxy may have the right to bind low ports although this process
+        # has not.
         if failure not in (0, errno.EACCES):
             return PortCheck()
     return PortCheck(has_ipv6=True)

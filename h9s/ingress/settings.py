@@ -12,9 +12,11 @@ from h9s.errors import UsageError
 from h9s.programs.command_line import combined
 from h9s.syntax.ingress_options import parse_header_size, parse_ranges
 
-#: Without --max-header-size: the limit, and how far the annotation proxy-buffer-size raises it. HAProxy has
-#: one size for all its buffers, so one Ingress costs memory for the requests of all.
-DEFAULT_HEADER_BYTES, MAX_ANNOTATED_HEADER_BYTES = 32 << 10, 256 << 10
+#: The limit for headers without --max-header-size.
+DEFAULT_HEADER_BYTES = 32 << 10
+#: How far the annotation proxy-buffer-size can raise that limit. HAProxy has one size for all its buffers, so
+#: one Ingress that raises it costs memory for the requests of all.
+MAX_ANNOTATED_HEADER_BYTES = 256 << 10
 
 class_option = click.option(
     "--ingress-class",

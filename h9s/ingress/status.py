@@ -92,8 +92,8 @@ def is_ready(node: core_pb2.Node) -> bool:
     """Return whether the node's condition Ready is true, and its howbe-ingress is on and reports no
     problem."""
     own = conditions.get(node.status.conditions, INGRESS_CONTROLLER_READY)
-    works = not has_given_up_ports(node) if own is None else own.status != "False"
-    return conditions.is_true(node.status.conditions, READY) and works
+    is_out_of_service = has_given_up_ports(node) if own is None else own.status == "False"
+    return conditions.is_true(node.status.conditions, READY) and not is_out_of_service
 
 
 class StatusSyncer:

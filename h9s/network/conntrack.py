@@ -1,7 +1,8 @@
 """Lists and deletes entries of the kernel's connection tracking table.
 
-A client that keeps its port stays with its first endpoint for as long as it sends. When the endpoint goes,
-its entries may have to be deleted.
+The kernel sends all packets of a flow to the endpoint that got the first one. So a client that keeps its
+source port stays with that endpoint for as long as it sends. When the endpoint is removed, its entries may
+have to be deleted.
 """
 
 from __future__ import annotations
@@ -13,18 +14,31 @@ from typing import NamedTuple
 
 from h9s.network.netlink import ACK, DUMP, NESTED, Message, NetfilterSocket, attribute, attributes
 
-UDP, TCP = socket.IPPROTO_UDP, socket.IPPROTO_TCP
+UDP = socket.IPPROTO_UDP
+TCP = socket.IPPROTO_TCP
 
-_GET, _DELETE = 0x101, 0x102
-_TUPLE_ORIGINAL, _TUPLE_REPLY, _STATUS, _FILTER, _STATUS_MASK = 1, 2, 3, 25, 26
-#: In the status: packets went in both directions.
+# The types of messages, and then the numbers of attributes, from the kernel's nfnetlink_conntrack.h.
+_GET = 0x101
+_DELETE = 0x102
+_TUPLE_ORIGINAL = 1
+_TUPLE_REPLY = 2
+_STATUS = 3
+_FILTER = 25
+_STATUS_MASK = 26
+#: The bit of a flow's status that says that packets went in both directions.
 _SEEN_REPLY = 1 << 1
-_TUPLE_IP, _TUPLE_PROTO = 1, 2
-_IP_SOURCE, _IP_DESTINATION = 1, 2
-_PROTO_NUMBER, _PROTO_SOURCE, _PROTO_DESTINATION = 1, 2, 3
+_TUPLE_IP = 1
+_TUPLE_PROTO = 2
+_IP_SOURCE = 1
+_IP_DESTINATION = 2
+_PROTO_NUMBER = 1
+_PROTO_SOURCE = 2
+_PROTO_DESTINATION = 3
 _FILTER_ORIGINAL = 1
-#: Which parts of a tuple a filter looks at.
-_BY_DESTINATION, _BY_PROTOCOL, _BY_DESTINATION_PORT = 1 << 1, 1 << 3, 1 << 5
+# The flags that say which parts of a tuple a filter compares.
+_BY_DESTINATION = 1 << 1
+_BY_PROTOCOL = 1 << 3
+_BY_DESTINATION_PORT = 1 << 5
 
 
 class Flow(NamedTuple):
@@ -71,7 +85,8 @@ class Conntrack:
         selection = attribute(_FILTER_ORIGINAL, struct.pack("=I", flags))
         request = attribute(_TUPLE_ORIGINAL | NESTED, payload) + attribute(_FILTER | NESTED, selection)
         if only_unanswered:
-            # A busy Service has thousands of others, which take long to read. Old kernels send them anyway.
+            # A busy Service has thousands of answered flows, which take long to read, so the kernel is
+            # asked to omit them. Old kernels ignore that, so they are filtered out below as well.
             request += attribute(_STATUS, bytes(4)) + attribute(_STATUS_MASK, _SEEN_REPLY.to_bytes(4, "big"))
         found = map(_flow, self._socket.request(_GET, DUMP, socket.AF_INET, request))
         return [flow for flow in found if not (only_unanswered and flow.is_answered)]
@@ -107,9 +122,12 @@ class Conntrack:
 
 def _flow(message: Message) -> Flow:
     found = attributes(message.payload)
-    original, reply = attributes(found[_TUPLE_ORIGINAL]), attributes(found[_TUPLE_REPLY])
-    ip, proto = attributes(original[_TUPLE_IP]), attributes(original[_TUPLE_PROTO])
-    back_ip, back_proto = attributes(reply[_TUPLE_IP]), attributes(reply[_TUPLE_PROTO])
+    original = attributes(found[_TUPLE_ORIGINAL])
+    reply = attributes(found[_TUPLE_REPLY])
+    ip = attributes(original[_TUPLE_IP])
+    proto = attributes(original[_TUPLE_PROTO])
+    back_ip = attributes(reply[_TUPLE_IP])
+    back_proto = attributes(reply[_TUPLE_PROTO])
     return Flow(
         protocol=proto[_PROTO_NUMBER][0],
         source=socket.inet_ntoa(ip[_IP_SOURCE]),

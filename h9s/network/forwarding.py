@@ -1,8 +1,8 @@
-"""Allows a cluster's packets to be forwarded where the Docker Engine forbids it, with `iptables`, as the
-engine does.
+"""Adds iptables rules that let the kernel forward a cluster's packets although the Docker Engine runs.
 
-The engine drops all forwarded packets but its own. Our rules follow its jump to DOCKER-USER, so the
-administrator's rules there come first. They have a comment; rules without it are never changed.
+The engine drops all forwarded packets but its own. Our rules come after its jump to DOCKER-USER, so that
+the administrator's rules in that chain apply first. Our rules are marked with a comment, and rules without
+that comment are never changed.
 """
 
 from __future__ import annotations
@@ -27,23 +27,30 @@ class ForwardingError(H9sError):
 def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str) -> list[list[str]]:
     """Return the `iptables` arguments that are still needed to forward packets from and to the networks.
 
-    They also remove our rules elsewhere. `listing` is the output of `iptables -S`.
+    The arguments also remove our rules from wrong places. `listing` is the output of `iptables -S`.
     """
     lines = _lines(listing)
     chain = [line[2:] for line in lines if line[:2] == ["-A", "FORWARD"]]
     jumps = [number for number, rule in enumerate(chain, 1) if rule == ["-j", "DOCKER-USER"]]
     if ["-N", "DOCKER-USER"] not in lines and ["-P", "FORWARD", "DROP"] not in lines:
+        # There is no Docker, and the chain's policy does not drop packets.
         return []
-    first = jumps[0] if jumps else 0
+    jump_position = jumps[0] if jumps else 0
     rules = [
         [flag, str(network), "-m", "comment", "--comment", comment, "-j", "ACCEPT"]
         for network in networks
         for flag in ("-s", "-d")
     ]
-    added = [["-I", "FORWARD", str(first + 1), *rule] for rule in rules if rule not in chain[first:]]
-    # iptables deletes the first of equal rules. Older versions of h9s put theirs into DOCKER-USER.
-    early = [["-D", "FORWARD", *rule] for rule in chain[:first] if rule in rules]
-    return added + early + [rule for rule in present(listing, comment=comment) if rule[1] != "FORWARD"]
+    added = [
+        ["-I", "FORWARD", str(jump_position + 1), *rule]
+        for rule in rules
+        if rule not in chain[jump_position:]
+    ]
+    # Of two equal rules, iptables deletes the first, which is the one before the jump.
+    early = [["-D", "FORWARD", *rule] for rule in chain[:jump_position] if rule in rules]
+    # Older versions of h9s put their rules into DOCKER-USER.
+    in_other_chains = [rule for rule in present(listing, comment=comment) if rule[1] != "FORWARD"]
+    return added + early + in_other_chains
 
 
 def present(listing: str, *, comment: str) -> list[list[str]]:

@@ -1,8 +1,11 @@
-"""Reads and changes the kernel's network devices, addresses, routes and neighbour entries, through netlink.
-Decides nothing.
+"""Reads and changes the kernel's network devices, addresses, routes and neighbour entries, through
+netlink.
 
-A `Links` works in the network namespace of the thread that creates it, and belongs to that thread. A call
-takes some tenths of a millisecond. Adding what exists, or removing what does not, is no error.
+A `Links` works in the network namespace of the thread that creates it, and only that thread may use it. A
+call takes some tenths of a millisecond. It is no error to add something that exists, or to remove
+something that does not.
+
+An *overlay* is a VXLAN device. Its forwarding entries say which machine has which hardware address.
 """
 
 from __future__ import annotations
@@ -23,11 +26,14 @@ from h9s.errors import H9sError
 from h9s.network import veth
 
 _MAIN_TABLE = 254
-_PERMANENT, _REACHABLE = 0x80, 0x02
+# The states of a neighbour entry.
+_PERMANENT = 0x80
+_REACHABLE = 0x02
 #: The flag of an entry in a device's own table of hardware addresses.
 _ITSELF = 0x02
 _IFF_UP = 0x1
 _RTN_UNICAST = 1
+_RTNH_F_ONLINK = 0x4
 
 
 class LinkError(H9sError):
@@ -42,8 +48,8 @@ class LinkError(H9sError):
 class Link:
     """A network device.
 
-    `kind` is bridge, veth, vxlan, or "" for hardware. `master` is the index of its bridge, or 0. The last
-    three fields are for VXLAN devices.
+    `kind` is bridge, veth, vxlan, or "" for hardware. `master` is the index of its bridge, or 0. For a
+    VXLAN device, `number` is its VXLAN id, `local` its source address, and `port` its UDP port.
     """
 
     index: int
@@ -275,7 +281,8 @@ class Links:
         self, index: int, *, machines: Set[tuple[str, IPv4Address]], gateways: Set[tuple[IPv4Address, str]]
     ) -> None:
         """Make these the only forwarding and neighbour entries of an overlay."""
-        old_machines, old_gateways = self.machines(index), self.neighbours(index)
+        old_machines = self.machines(index)
+        old_gateways = self.neighbours(index)
         for hardware_address, machine in old_machines - machines:
             self.remove_fdb_entry(index, hardware_address, machine)
         for hardware_address, machine in machines - old_machines:
@@ -376,7 +383,7 @@ def _route(message: Any) -> KernelRoute:
         IPv4Network((message.get("RTA_DST") or "0.0.0.0", message["dst_len"])),
         IPv4Address(gateway) if gateway else None,
         int(message.get("RTA_OIF") or 0),
-        on_link=bool(message["flags"] & 4),
+        on_link=bool(message["flags"] & _RTNH_F_ONLINK),
         table=int(message.get("RTA_TABLE") or _MAIN_TABLE),
     )
 
@@ -391,6 +398,7 @@ def _own_address(message: Any) -> str:
 
 @contextmanager
 def _step(doing: str, *harmless: int) -> Iterator[None]:
+    """Turn the errors of a block into LinkError. Netlink errors with a `harmless` errno are ignored."""
     try:
         yield
     except NetlinkError as error:

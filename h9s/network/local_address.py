@@ -1,7 +1,7 @@
 """Adds and removes addresses on the host's loopback device.
 
-They stay when the process ends: packets to them are then refused at once, instead of being sent to the
-host's gateway.
+The addresses stay when the process ends. Packets to them are then refused at once, instead of being sent
+to the host's gateway.
 """
 
 from __future__ import annotations

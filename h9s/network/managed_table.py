@@ -1,12 +1,13 @@
 """Keeps an nftables table as one process wants it, even if other programs change it.
 
-A change is one transaction. The whole table is replaced, also in one transaction, at first, after a failed
-change, and when another program has changed it: there is no moment without rules. The table stays when the
-process ends.
+Each change is one transaction. The whole table is replaced at the start, after a failed change, and when
+another program has changed it. That is one transaction too, so there is no moment without rules. The table
+stays when the process ends.
 
-While the kernel applies a transaction, a packet may pass some of the old rules and some of the new ones. On
-Linux 6.18, one of many thousand new connections was refused, or got past a policy. So all tables have the
-chains that decide twice, one after the other: the second time all rules are new.
+While the kernel applies a transaction, a packet may pass some of the old rules and some of the new ones.
+On Linux 6.18, one of many thousand new connections was refused, or got past a policy. So every table of
+h9s hooks its deciding chains in twice. When the packet reaches the second hook, all rules are the new
+ones.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ class ManagedTable:
         # One thread for all calls to the kernel, so that they do not block the event loop.
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="nftables")
         self._lock = asyncio.Lock()
-        self._is_whole = False
+        self._is_intact = False
         self._damaged = asyncio.Event()
         self._seen = TableChanges()
         #: The netlink port of libnftables, which identifies our own changes; 0: not known yet.
@@ -71,27 +72,27 @@ class ManagedTable:
         self.restores = 0
 
     async def change(self, take: Callable[[], str | Batch | None]) -> None:
-        """Execute the commands that `take` returns; `whole` must include their effect from then on.
+        """Call `take` and execute the commands that it returns. They are in effect on return.
 
-        They are in effect on return. With None, the whole table is replaced. Raises NftablesError; the next
-        call then does what is missing.
+        From then on, the result of `whole` must include their effect. If `take` returns None, the whole
+        table is replaced. Raises NftablesError, and the next call then makes up for the failed change.
         """
         try:
             async with self._lock:
                 change = take()
-                self._judge()
+                self._check_for_damage()
                 if change is None:
-                    self._is_whole = False
-                elif self._is_whole and change:
+                    self._is_intact = False
+                elif self._is_intact and change:
                     try:
                         await self.ask(partial(self._do, change))
                     except NftablesError as error:
                         logger.warning("replacing the whole table %s: %s", self.table, error.message)
-                        self._is_whole = False
-                if not self._is_whole:
+                        self._is_intact = False
+                if not self._is_intact:
                     await self._replace()
         finally:
-            self._judge()
+            self._check_for_damage()
 
     async def ask(self, question: Callable[[Nftables], T]) -> T:
         """Run `question` in the thread for calls to the kernel, in order with the table's changes.
@@ -112,10 +113,10 @@ class ManagedTable:
                 self._damaged.clear()
                 try:
                     async with self._lock:
-                        if not self._is_whole:
+                        if not self._is_intact:
                             logger.warning("another program changed table %s: restoring it", self.table)
                             await self._replace()
-                    self._judge()
+                    self._check_for_damage()
                 except NftablesError as error:
                     logger.warning("table %s cannot be restored: %s; trying again", self.table, error.message)
                     self._damaged.set()
@@ -134,27 +135,30 @@ class ManagedTable:
         self._seen.add(self._events.take())
         # During our own transaction, events are evaluated afterwards.
         if not self._lock.locked():
-            self._judge()
+            self._check_for_damage()
 
-    def _judge(self) -> None:
+    def _check_for_damage(self) -> None:
         """Check whether another program has changed the table."""
         self._seen.add(self._events.take())
         seen, self._seen = self._seen, TableChanges()
-        if self._is_whole and (seen.lost or seen.authors - {self._own_port, self._batches.port_id}):
-            self._is_whole = False
+        if self._is_intact and (seen.lost or seen.authors - {self._own_port, self._batches.port_id}):
+            self._is_intact = False
             self._damaged.set()
 
     async def _replace(self) -> None:
         await self.ask(self._survey)
         text = self._whole()
-        self._judge()
+        self._check_for_damage()
         await self.ask(partial(self._do_replace, text))
         self._seen.add(self._events.take())
-        # If another program came later, our own change counts as damage, and the table is replaced again.
+        # The last change was normally ours, which tells us our netlink port. If another program came after
+        # us, we take its port for ours. Our own change then counts as damage, and the table is replaced
+        # again.
         self._own_port = self._seen.last_author or self._own_port
-        # So large a transaction may be more than fits; what matters is that the table is now ours.
+        # So large a transaction may overflow the buffer for events. That is no damage: the table was just
+        # written.
         self._seen.lost = False
-        self._is_whole = True
+        self._is_intact = True
         self.restores += 1
         self._on_made()
 

@@ -13,10 +13,15 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 NETLINK_NETFILTER = 12
-REQUEST, ACK, DUMP = 0x1, 0x4, 0x300
+# The flags of a request.
+REQUEST = 0x1
+ACK = 0x4
+DUMP = 0x300
 NESTED = 0x8000
 
-_ERROR, _DONE = 2, 3
+# The types of messages that end an answer.
+_ERROR = 2
+_DONE = 3
 _HEADER = struct.Struct("=IHHII")
 _ATTRIBUTE = struct.Struct("=HH")
 #: The layout of netfilter's own header: family, version, resource.
@@ -57,8 +62,8 @@ def attributes(payload: bytes) -> dict[int, bytes]:
 def messages(data: bytes) -> Iterator[Message]:
     """Yield the messages in a datagram.
 
-    An error raises OSError with the kernel's errno. The end of a list and an acknowledgement are messages of
-    type 3.
+    An error raises OSError with the kernel's errno. Both the end of a list and an acknowledgement are
+    yielded with the type `_DONE`.
     """
     offset = 0
     while offset + _HEADER.size <= len(data):
@@ -107,9 +112,17 @@ class NetfilterSocket:
         self._socket.close()
 
 
-NEW_LINK, GET_LINK, SET_LINK, NEW_ADDRESS, NEW_ROUTE, NEW_NEIGHBOUR = 16, 18, 19, 20, 24, 28
-#: Flags of a request.
-CREATE, CREATE_OR_REPLACE = 0x600, 0x500
+# The types of rtnetlink's requests.
+NEW_LINK = 16
+GET_LINK = 18
+SET_LINK = 19
+NEW_ADDRESS = 20
+NEW_ROUTE = 24
+NEW_NEIGHBOUR = 28
+#: The flags of a request that fails if the object exists.
+CREATE = 0x600
+#: The flags of a request that replaces an existing object.
+CREATE_OR_REPLACE = 0x500
 #: ifinfomsg: family, type, index, flags, and which of them are meant.
 LINK = struct.Struct("=BxHiII")
 #: ndmsg: family, index, state, flags, type.
@@ -141,15 +154,19 @@ def exchange(requests: Sequence[Request], *, protocol: int = _NETLINK_ROUTE) -> 
                 for number, (kind, flags, body) in enumerate(requests)
             )
         )
-        open_ones = set(range(len(requests)))
+        unanswered = set(range(len(requests)))
         answers: list[Message] = []
-        while open_ones:
+        while unanswered:
             answers += messages(kernel.recv(_RECEIVE_BYTES))
-            open_ones -= {answer.sequence for answer in answers}
+            unanswered -= {answer.sequence for answer in answers}
         return answers
 
 
-_NETLINK_GENERIC, _CONTROLLER, _GET_FAMILY, _FAMILY_NAME = 16, 0x10, 3, 2
+# The numbers for asking generic netlink's controller about a family.
+_NETLINK_GENERIC = 16
+_CONTROLLER = 0x10
+_GET_FAMILY = 3
+_FAMILY_NAME = 2
 
 
 def has_generic_family(name: str) -> bool:

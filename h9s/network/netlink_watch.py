@@ -14,19 +14,26 @@ from dataclasses import dataclass, field
 
 _HEADER = struct.Struct("=LHHLL")
 _NETFILTER_FAMILY = 12
-#: Groups of rtnetlink: devices, neighbours, IPv4 addresses, routes and rules; of nfnetlink: nftables.
+#: The multicast groups of rtnetlink for devices, neighbours, IPv4 addresses, routes and routing rules.
 _ROUTE_GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80
+#: The multicast group of nfnetlink for nftables.
 _NFTABLES_GROUP = 1 << (7 - 1)
-_NEW_LINK, _DELETE_LINK = 16, 17
-_NEW_ADDRESS, _DELETE_ADDRESS = 20, 21
-_NEW_ROUTE, _DELETE_ROUTE = 24, 25
-_MAIN_TABLE, _BY_KERNEL = 254, 2
+_NEW_LINK = 16
+_DELETE_LINK = 17
+_NEW_ADDRESS = 20
+_DELETE_ADDRESS = 21
+_NEW_ROUTE = 24
+_DELETE_ROUTE = 25
+_MAIN_TABLE = 254
+_BY_KERNEL = 2
 _DELETE_NEIGHBOUR = 29
 _DELETE_RULE = 33
 _IFF_UP = 0x1
-_WHOLE_ADDRESS, _PERMANENT = 32, 0x80
-#: The subsystem nftables, and its messages for a deleted table, chain or rule.
+_WHOLE_ADDRESS = 32
+_PERMANENT = 0x80
+#: The number of the subsystem nftables, which is the high byte of a message's type.
 _NFTABLES = 10
+#: The low bytes of the messages about a deleted table, chain or rule.
 _DELETIONS = (2, 5, 8)
 _BUFFER_BYTES = 1 << 20
 
@@ -48,7 +55,7 @@ class WatchFilter:
 def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> bool:
     """Return whether a message reports a relevant change."""
     if message_type == _NEW_ADDRESS:
-        # The lifetimes of virtual addresses are extended every second.
+        # Virtual addresses, which are /32 and not permanent, are ignored: they are renewed every second.
         _, prefix_length, flags = struct.unpack_from("=BBB", payload)
         return prefix_length < _WHOLE_ADDRESS or bool(flags & _PERMANENT)
     if message_type in (_NEW_LINK, _DELETE_LINK):
@@ -58,7 +65,9 @@ def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> boo
     if message_type == _NEW_ROUTE:
         # A device that goes down loses its routes without a message. They can be added again as soon as the
         # route to its subnet is back.
-        return (payload[4], payload[5]) == (_MAIN_TABLE, _BY_KERNEL)
+        table = payload[4]
+        protocol = payload[5]
+        return table == _MAIN_TABLE and protocol == _BY_KERNEL
     if message_type == _DELETE_ROUTE:
         return payload[5] == watch_filter.route_protocol
     if message_type == _DELETE_NEIGHBOUR:
@@ -104,7 +113,7 @@ class NetlinkWatch:
         except BlockingIOError:
             return
         except OSError:
-            # Too many at a time: some are lost.
+            # The buffer has overflowed, and any of the lost messages may have been relevant.
             on_change()
             return
         kinds = {kind for kind, payload in _messages(data) if matters(kind, payload, self._filter)}

@@ -1,7 +1,7 @@
 """Runs nft commands through libnftables, without a process for each change.
 
-The library is loaded with ctypes and stays open: a change of one element takes well under a millisecond, a
-process 5.
+The library is loaded with ctypes and stays open. Changing one element then takes well under a millisecond,
+while starting `nft` takes 5 ms.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from typing import Any
 from h9s.errors import H9sError
 
 _LIBRARY = "libnftables.so.1"
-_JSON_OUTPUT, _TERSE_OUTPUT = 1 << 4, 1 << 11
+_JSON_OUTPUT = 1 << 4
+_TERSE_OUTPUT = 1 << 11
 #: The library has state that all contexts share. For example, it lists sets with strtok(3), and aborts the
 #: process if two threads do that at once.
 _LOCK = threading.Lock()

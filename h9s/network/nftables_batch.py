@@ -1,9 +1,11 @@
 """Sends small nftables changes directly to the kernel, without libnftables.
 
 Before each transaction, the library reads the names of all sets from the kernel, so its cost grows with
-this table and all others. Here a change costs only what it changes. Supported are chains, elements of
-simple sets and maps, and one kind of rule, which selects a destination at random. `nft` lists it like its
-own.
+the size of all tables. Here the cost depends only on the change. This module supports chains, elements of
+simple sets and maps, and one kind of rule, which selects a destination at random. `nft` lists such a rule
+exactly like one that it has written itself.
+
+The numbers are those of the kernel's nf_tables.h, where the names of attributes begin with `NFTA_`.
 """
 
 from __future__ import annotations
@@ -18,23 +20,97 @@ from h9s.network.netlink import ACK, NESTED, NETLINK_NETFILTER, REQUEST, attribu
 from h9s.network.nftables import NftablesError
 
 _SUBSYSTEM = 10
-_BEGIN, _END = 0x10, 0x11
-_NEW_CHAIN, _DELETE_CHAIN, _NEW_RULE, _DELETE_RULE = 3, 5, 6, 8
-_NEW_SET, _NEW_ELEMENTS, _DELETE_ELEMENTS = 9, 12, 14
-_CREATE, _APPEND = 0x400, 0x800
+# The types of messages.
+_BEGIN = 0x10
+_END = 0x11
+_NEW_CHAIN = 3
+_DELETE_CHAIN = 5
+_NEW_RULE = 6
+_DELETE_RULE = 8
+_NEW_SET = 9
+_NEW_ELEMENTS = 12
+_DELETE_ELEMENTS = 14
+_CREATE = 0x400
+_APPEND = 0x800
 _ERROR = 2
 
 _PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
-_GOTO, _JUMP, _DROP = -4, -3, 0
-#: Elements of one message: its attributes are 64 KiB at most.
+# The codes of verdicts.
+_GOTO = -4
+_JUMP = -3
+_DROP = 0
+#: The most elements in one message, because an attribute can hold at most 64 KiB.
 _CHUNK = 150
 _SEND_BYTES = 8 << 20
 _SO_SNDBUFFORCE = 32
 
-# What `nft` writes down of a map from numbers to addresses and ports, so that it can show it.
+# How `nft` describes an anonymous map from numbers to addresses and ports. It needs this to list the map.
 _ANONYMOUS_NAME = b"__map%d\0"
-_ANONYMOUS_FLAGS, _INTEGER_TYPE, _ADDRESS_AND_PORT_TYPE = 0xB, 4, 0x1CD
+_ANONYMOUS_FLAGS = 0xB
+_INTEGER_TYPE = 4
+_ADDRESS_AND_PORT_TYPE = 0x1CD
 _ANONYMOUS_NOTES = struct.pack("=BBIBBIBBI", 0, 4, 1, 1, 4, 0, 6, 4, 0)
+
+
+# The numbers of attributes, by the object or expression that has them.
+_TABLE_NAME = 1
+_CHAIN_NAME = 3
+_RULE_CHAIN = 2
+_RULE_EXPRESSIONS = 4
+_LIST_ELEM = 1
+_EXPR_NAME = 1
+_EXPR_DATA = 2
+_DATA_VALUE = 1
+_DATA_VERDICT = 2
+_VERDICT_CODE = 1
+_VERDICT_CHAIN = 2
+_SET_NAME = 2
+_SET_FLAGS = 3
+_SET_KEY_TYPE = 4
+_SET_KEY_LEN = 5
+_SET_DATA_TYPE = 6
+_SET_DATA_LEN = 7
+_SET_DESC = 9
+_SET_ID = 10
+_SET_USERDATA = 13
+_SET_DESC_SIZE = 1
+_SET_ELEM_KEY = 1
+_SET_ELEM_DATA = 2
+_SET_ELEM_LIST_ELEMENTS = 3
+_SET_ELEM_LIST_SET_ID = 4
+_META_DREG = 1
+_META_KEY = 2
+_CMP_SREG = 1
+_CMP_OP = 2
+_CMP_DATA = 3
+_NG_DREG = 1
+_NG_MODULUS = 2
+_NG_TYPE = 3
+_NG_OFFSET = 4
+_LOOKUP_SET = 1
+_LOOKUP_SREG = 2
+_LOOKUP_DREG = 3
+_LOOKUP_SET_ID = 4
+_IMMEDIATE_DREG = 1
+_IMMEDIATE_DATA = 2
+_NAT_TYPE = 1
+_NAT_FAMILY = 2
+_NAT_REG_ADDR_MIN = 3
+_NAT_REG_PROTO_MIN = 5
+_NAT_FLAGS = 7
+
+# The values of attributes.
+_L4PROTO = 16
+_EQUAL = 0
+_RANDOM = 1
+_DNAT = 1
+_PORT_IS_SPECIFIED = 2
+
+# Expressions pass values in registers: they write to their DREG, and read from their SREG.
+_REGISTER_1 = 1
+_REGISTER_2 = 2
+#: The second four bytes of register 1, where a lookup leaves the port after the address.
+_REGISTER_AFTER_ADDRESS = 9
 
 
 class Batch:
@@ -42,22 +118,22 @@ class Batch:
 
     def __init__(self, family: int, table: str) -> None:
         self._family = family
-        self._table = attribute(1, _text(table))
+        self._table = attribute(_TABLE_NAME, _text(table))
         #: Type, flags and payload.
         self.messages: list[tuple[int, int, bytes]] = []
         self._sets = 0
 
     def add_chain(self, name: str) -> None:
         """Add an empty chain."""
-        self._add(_NEW_CHAIN, _CREATE, attribute(3, _text(name)))
+        self._add(_NEW_CHAIN, _CREATE, attribute(_CHAIN_NAME, _text(name)))
 
     def flush_chain(self, name: str) -> None:
         """Remove all rules of a chain."""
-        self._add(_DELETE_RULE, 0, attribute(2, _text(name)))
+        self._add(_DELETE_RULE, 0, attribute(_RULE_CHAIN, _text(name)))
 
     def delete_chain(self, name: str) -> None:
         """Delete a chain that no rule or element refers to."""
-        self._add(_DELETE_CHAIN, 0, attribute(3, _text(name)))
+        self._add(_DELETE_CHAIN, 0, attribute(_CHAIN_NAME, _text(name)))
 
     def add_pick(self, chain: str, protocol: str, endpoints: Sequence[tuple[str, int]]) -> None:
         """Add a rule that sends each connection to a random endpoint.
@@ -66,17 +142,20 @@ class Batch:
         ... }`.
         """
         expressions = [
-            _expression("meta", _number(2, 16) + _number(1, 1)),
+            _expression("meta", _number(_META_KEY, _L4PROTO) + _number(_META_DREG, _REGISTER_1)),
             _expression(
                 "cmp",
-                _number(1, 1) + _number(2, 0) + _nested(3, attribute(1, bytes([_PROTOCOLS[protocol]]))),
+                _number(_CMP_SREG, _REGISTER_1)
+                + _number(_CMP_OP, _EQUAL)
+                + _nested(_CMP_DATA, attribute(_DATA_VALUE, bytes([_PROTOCOLS[protocol]]))),
             ),
         ]
         if len(endpoints) == 1:
             expressions += _to_one(*endpoints[0])
         else:
             expressions += self._to_many(endpoints)
-        rule = attribute(2, _text(chain)) + _nested(4, b"".join(_nested(1, each) for each in expressions))
+        listed = b"".join(_nested(_LIST_ELEM, each) for each in expressions)
+        rule = attribute(_RULE_CHAIN, _text(chain)) + _nested(_RULE_EXPRESSIONS, listed)
         self._add(_NEW_RULE, _CREATE | _APPEND, rule)
 
     def add_elements(self, name: str, elements: Iterable[tuple[str, str]]) -> None:
@@ -85,44 +164,61 @@ class Batch:
         Keys are written as in `nft` ("10.0.0.1 . tcp . 80"), each with its verdict, "" in sets.
         """
         encoded = [_element(key_bytes(key), _verdict(verdict)) for key, verdict in elements]
-        self._elements(_NEW_ELEMENTS, _CREATE, attribute(2, _text(name)), encoded)
+        self._elements(_NEW_ELEMENTS, _CREATE, attribute(_SET_NAME, _text(name)), encoded)
 
     def delete_elements(self, name: str, keys: Iterable[str]) -> None:
         """Delete elements, which must exist."""
         encoded = [_element(key_bytes(key)) for key in keys]
-        self._elements(_DELETE_ELEMENTS, 0, attribute(2, _text(name)), encoded)
+        self._elements(_DELETE_ELEMENTS, 0, attribute(_SET_NAME, _text(name)), encoded)
 
     def _to_many(self, endpoints: Sequence[tuple[str, int]]) -> list[bytes]:
+        """Add a map from numbers to the endpoints, and return the expressions that pick one from it."""
         self._sets += 1
-        name, identity = attribute(2, _ANONYMOUS_NAME), self._sets
+        set_id = self._sets
+        name = attribute(_SET_NAME, _ANONYMOUS_NAME)
         description = (
-            _number(3, _ANONYMOUS_FLAGS)
-            + _number(4, _INTEGER_TYPE)
-            + _number(5, 4)
-            + _number(6, _ADDRESS_AND_PORT_TYPE)
-            + _number(7, 8)
-            + _number(10, identity)
-            + _nested(9, _number(1, len(endpoints)))
-            + attribute(13, _ANONYMOUS_NOTES)
+            _number(_SET_FLAGS, _ANONYMOUS_FLAGS)
+            + _number(_SET_KEY_TYPE, _INTEGER_TYPE)
+            + _number(_SET_KEY_LEN, 4)
+            + _number(_SET_DATA_TYPE, _ADDRESS_AND_PORT_TYPE)
+            + _number(_SET_DATA_LEN, 8)
+            + _number(_SET_ID, set_id)
+            + _nested(_SET_DESC, _number(_SET_DESC_SIZE, len(endpoints)))
+            + attribute(_SET_USERDATA, _ANONYMOUS_NOTES)
         )
         self._add(_NEW_SET, _CREATE, name + description)
         encoded = [
-            _element(struct.pack("=I", number), attribute(1, socket.inet_aton(address) + _padded_port(port)))
+            _element(
+                struct.pack("=I", number),
+                attribute(_DATA_VALUE, socket.inet_aton(address) + _padded_port(port)),
+            )
             for number, (address, port) in enumerate(endpoints)
         ]
-        self._elements(_NEW_ELEMENTS, _CREATE, name + _number(4, identity), encoded)
-        return [
-            _expression("numgen", _number(1, 1) + _number(2, len(endpoints)) + _number(3, 1) + _number(4, 0)),
-            _expression(
-                "lookup", _number(2, 1) + _number(3, 1) + attribute(1, _ANONYMOUS_NAME) + _number(4, identity)
-            ),
-            _expression("nat", _number(1, 1) + _number(2, socket.AF_INET) + _number(3, 1) + _number(5, 9)),
-        ]
+        self._elements(_NEW_ELEMENTS, _CREATE, name + _number(_SET_ELEM_LIST_SET_ID, set_id), encoded)
+        random_number = (
+            _number(_NG_DREG, _REGISTER_1)
+            + _number(_NG_MODULUS, len(endpoints))
+            + _number(_NG_TYPE, _RANDOM)
+            + _number(_NG_OFFSET, 0)
+        )
+        lookup = (
+            _number(_LOOKUP_SREG, _REGISTER_1)
+            + _number(_LOOKUP_DREG, _REGISTER_1)
+            + attribute(_LOOKUP_SET, _ANONYMOUS_NAME)
+            + _number(_LOOKUP_SET_ID, set_id)
+        )
+        nat = (
+            _number(_NAT_TYPE, _DNAT)
+            + _number(_NAT_FAMILY, socket.AF_INET)
+            + _number(_NAT_REG_ADDR_MIN, _REGISTER_1)
+            + _number(_NAT_REG_PROTO_MIN, _REGISTER_AFTER_ADDRESS)
+        )
+        return [_expression("numgen", random_number), _expression("lookup", lookup), _expression("nat", nat)]
 
     def _elements(self, kind: int, flags: int, head: bytes, encoded: list[bytes]) -> None:
         for start in range(0, len(encoded), _CHUNK):
-            chunk = b"".join(_nested(1, each) for each in encoded[start : start + _CHUNK])
-            self._add(kind, flags, head + _nested(3, chunk))
+            chunk = b"".join(_nested(_LIST_ELEM, each) for each in encoded[start : start + _CHUNK])
+            self._add(kind, flags, head + _nested(_SET_ELEM_LIST_ELEMENTS, chunk))
 
     def _add(self, kind: int, flags: int, payload: bytes) -> None:
         self.messages.append(((_SUBSYSTEM << 8) | kind, flags, self._table + payload))
@@ -163,7 +259,7 @@ class BatchSocket:
             raise NftablesError(f"nftables refuses: {error.strerror}") from error
 
     def _take_answer(self, last: int) -> None:
-        # The kernel has answered when `send` returns.
+        # The kernel has queued all its answers when `send` returns, so there is no need to wait.
         is_done = False
         failure = 0
         while True:
@@ -203,12 +299,24 @@ def _part(text: str) -> bytes:
 
 
 def _to_one(address: str, port: int) -> list[bytes]:
+    """Return the expressions that send a connection to this endpoint."""
+    load_address = _number(_IMMEDIATE_DREG, _REGISTER_1) + _nested(
+        _IMMEDIATE_DATA, attribute(_DATA_VALUE, socket.inet_aton(address))
+    )
+    load_port = _number(_IMMEDIATE_DREG, _REGISTER_2) + _nested(
+        _IMMEDIATE_DATA, attribute(_DATA_VALUE, struct.pack(">H", port))
+    )
+    nat = (
+        _number(_NAT_TYPE, _DNAT)
+        + _number(_NAT_FAMILY, socket.AF_INET)
+        + _number(_NAT_REG_ADDR_MIN, _REGISTER_1)
+        + _number(_NAT_REG_PROTO_MIN, _REGISTER_2)
+        + _number(_NAT_FLAGS, _PORT_IS_SPECIFIED)
+    )
     return [
-        _expression("immediate", _number(1, 1) + _nested(2, attribute(1, socket.inet_aton(address)))),
-        _expression("immediate", _number(1, 2) + _nested(2, attribute(1, struct.pack(">H", port)))),
-        _expression(
-            "nat", _number(1, 1) + _number(2, socket.AF_INET) + _number(3, 1) + _number(5, 2) + _number(7, 2)
-        ),
+        _expression("immediate", load_address),
+        _expression("immediate", load_port),
+        _expression("nat", nat),
     ]
 
 
@@ -217,16 +325,20 @@ def _verdict(verdict: str) -> bytes:
         return b""
     verb, _, chain = verdict.partition(" ")
     code = {"goto": _GOTO, "jump": _JUMP, "drop": _DROP}[verb]
-    content = attribute(1, struct.pack(">i", code)) + (attribute(2, _text(chain)) if chain else b"")
-    return _nested(2, content)
+    content = attribute(_VERDICT_CODE, struct.pack(">i", code)) + (
+        attribute(_VERDICT_CHAIN, _text(chain)) if chain else b""
+    )
+    return _nested(_DATA_VERDICT, content)
 
 
 def _element(key: bytes, data: bytes = b"") -> bytes:
-    return _nested(1, attribute(1, key)) + (_nested(2, data) if data else b"")
+    return _nested(_SET_ELEM_KEY, attribute(_DATA_VALUE, key)) + (
+        _nested(_SET_ELEM_DATA, data) if data else b""
+    )
 
 
 def _expression(name: str, content: bytes) -> bytes:
-    return attribute(1, _text(name)) + _nested(2, content)
+    return attribute(_EXPR_NAME, _text(name)) + _nested(_EXPR_DATA, content)
 
 
 def _message(kind: int, flags: int, sequence: int, body: bytes) -> bytes:

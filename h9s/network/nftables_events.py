@@ -24,9 +24,9 @@ _SO_RCVBUFFORCE = 33
 class TableChanges:
     """The changes since the last look."""
 
-    #: The netlink ports of those who changed something in it.
+    #: The netlink ports of the programs that changed the table.
     authors: set[int] = field(default_factory=set)
-    #: The netlink port of the last of them; 0: none.
+    #: The netlink port of the program that made the last change, or 0 if there was none.
     last_author: int = 0
     #: Events were lost, since they were not read in time.
     lost: bool = False

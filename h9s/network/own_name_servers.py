@@ -1,7 +1,8 @@
-"""How a howbelet tells the cluster's DNS on its machine that a pod has name servers of its own.
+"""Lets a howbelet tell the cluster's DNS on its machine that a pod has name servers of its own.
 
-The API would be too late: a pod's first query may come before its address is in its status. So the howbelet
-makes a link, named after the address, to a file among the pod's own, which goes when the pod does.
+The API would be too slow for this: a pod's first query may come before its address is in its status. So
+the howbelet writes the servers to a file in the pod's folder, and makes a symbolic link to it that is
+named after the pod's address. The file is deleted with the pod.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ FOLDER = Path("/run/h9s-name-servers")
 def announce(pod_ip: str, file: Path | None) -> None:
     """Tell the DNS which name servers the pod with this address has. Raises OSError.
 
-    `file` has the servers' addresses, one per line. None means that the pod has none, whichever pod had its
-    address before.
+    `file` has the servers' addresses, one per line. None means that the pod has none, and removes the link
+    that an earlier pod with this address may have left.
     """
     link = _link(pod_ip)
     if file is None:
@@ -44,6 +45,7 @@ def _link(pod_ip: str) -> Path:
 def _network() -> int:
     """Return the id of this network namespace.
 
-    Clusters in different ones may share /run, and have the same addresses.
+    It is part of each link's name, because clusters in different network namespaces may share /run and
+    have the same pod addresses.
     """
     return os.stat("/proc/self/ns/net").st_ino

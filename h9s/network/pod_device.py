@@ -29,8 +29,17 @@ _ADDRESS = struct.Struct("=BBBBI")
 #: rtmsg: family, lengths of destination and source, type of service, table, protocol, scope, type, flags.
 _ROUTE = struct.Struct("=BBBBBBBBI")
 
-_MAIN_TABLE, _UNICAST, _ON_LINK = 254, 1, 0x4
+_MAIN_TABLE = 254
+_UNICAST = 1
+_ON_LINK = 0x4
 _PERMANENT = 0x80
+# The numbers of the attributes of an address, a route and a neighbour entry.
+_IFA_ADDRESS = 1
+_IFA_LOCAL = 2
+_RTA_OIF = 4
+_RTA_GATEWAY = 5
+_NDA_DST = 1
+_NDA_LLADDR = 2
 
 
 def configure(
@@ -44,27 +53,26 @@ def configure(
 def _requests(
     index: int, address: IPv4Interface, gateway: IPv4Address, gateway_hardware_address: str
 ) -> list[Request]:
-    """Return the requests that configure the device, in their order.
-
-    Each type has its own attribute numbers.
-    """
-    family, own, there = socket.AF_INET, address.ip.packed, gateway.packed
+    """Return the requests that configure the device, in their order."""
+    family, own, via = socket.AF_INET, address.ip.packed, gateway.packed
     link = LINK.pack(socket.AF_UNSPEC, 0, index, UP, UP)
-    given = (
-        _ADDRESS.pack(family, address.network.prefixlen, 0, 0, index) + attribute(1, own) + attribute(2, own)
+    own_address = (
+        _ADDRESS.pack(family, address.network.prefixlen, 0, 0, index)
+        + attribute(_IFA_ADDRESS, own)
+        + attribute(_IFA_LOCAL, own)
     )
     route = (
         _ROUTE.pack(family, 0, 0, 0, _MAIN_TABLE, 0, 0, _UNICAST, _ON_LINK)
-        + attribute(4, struct.pack("=I", index))
-        + attribute(5, there)
+        + attribute(_RTA_OIF, struct.pack("=I", index))
+        + attribute(_RTA_GATEWAY, via)
     )
     neighbour = (
         NEIGHBOUR.pack(family, index, _PERMANENT, 0, 0)
-        + attribute(1, there)
-        + attribute(2, bytes.fromhex(gateway_hardware_address.replace(":", "")))
+        + attribute(_NDA_DST, via)
+        + attribute(_NDA_LLADDR, bytes.fromhex(gateway_hardware_address.replace(":", "")))
     )
     return [
-        Request(NEW_ADDRESS, CREATE_OR_REPLACE, given),
+        Request(NEW_ADDRESS, CREATE_OR_REPLACE, own_address),
         Request(NEW_LINK, 0, link),
         Request(NEW_ROUTE, CREATE_OR_REPLACE, route),
         Request(NEW_NEIGHBOUR, CREATE_OR_REPLACE, neighbour),

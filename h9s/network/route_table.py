@@ -19,6 +19,7 @@ class MainRoute:
 def main_routes() -> list[MainRoute]:
     """Return all routes, the most specific ones first. Raises OSError."""
     lines = Path("/proc/thread-self/net/route").read_text(encoding="utf-8", errors="replace").splitlines()
+    # After the heading, the columns 0, 1 and 7 are the device, the destination and the mask.
     routes = [
         MainRoute(IPv4Network((_address(words[1]), int(words[7], 16).bit_count())), words[0])
         for words in map(str.split, lines[1:])

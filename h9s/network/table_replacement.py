@@ -1,8 +1,8 @@
 """Replaces the contents of an nftables table and keeps its base chains on their hooks.
 
-Deleting the table and creating it again lets packets through, even in one transaction. The kernel takes a
-hook's list of base chains once for a packet. If the packet is held up while the transaction takes effect, it
-meets only the deleted chains, which are empty by then and accept it.
+Deleting the table and creating it again would let packets through, even in one transaction. For each
+packet, the kernel reads a hook's list of base chains only once. If the packet is delayed while the
+transaction takes effect, it meets only the deleted chains, which are empty by then and accept it.
 """
 
 from __future__ import annotations
@@ -16,8 +16,9 @@ from h9s.network.nftables import Nftables, NftablesError
 
 logger = logging.getLogger(__name__)
 
-#: The tables' family, and its number.
-FAMILY, FAMILY_NUMBER = "ip", 2
+# The family of all tables of h9s, by its name and its number.
+FAMILY = "ip"
+FAMILY_NUMBER = 2
 _BASE_CHAIN = re.compile(r"chain (\S+) \{\s+type \w+ hook ")
 
 
@@ -53,7 +54,8 @@ def _contents(nftables: Nftables, table: str) -> dict[str, list[Mapping[str, Any
 
 def _emptying(table: str, contents: Mapping[str, list[Mapping[str, Any]]], kept: Iterable[str]) -> str:
     """Return commands that delete all of `contents` but the base chains in `kept`."""
-    full_name, staying = f"{FAMILY} {table}", set(kept)
+    full_name = f"{FAMILY} {table}"
+    staying = set(kept)
     lines = [f"add table {full_name}", f"flush table {full_name}"]
     for kind in ("map", "set"):
         for each in contents[kind]:

@@ -23,21 +23,41 @@ from h9s.network.netlink import (
     exchange,
 )
 
-#: Attributes of a link, its kind, a veth device, a bridge port and a neighbour.
-_ADDRESS, _NAME, _MTU, _MASTER, _PORT, _OPERSTATE, _INFO, _NAMESPACE, _MASK = 1, 3, 4, 10, 12, 16, 18, 28, 29
-_KIND, _DATA = 1, 2
+# The attributes of a link.
+_ADDRESS = 1
+_NAME = 3
+_MTU = 4
+_MASTER = 10
+_PORT = 12
+_OPERSTATE = 16
+_INFO = 18
+_NAMESPACE = 28
+_MASK = 29
+# The attributes inside `_INFO`.
+_KIND = 1
+_DATA = 2
+#: The attribute of a veth device that describes its other end.
 _PEER = 1
+#: The attribute of a bridge port for hairpin mode.
 _HAIRPIN = 4
-_DESTINATION, _HARDWARE_ADDRESS = 1, 2
+# The attributes of a neighbour entry.
+_DESTINATION = 1
+_HARDWARE_ADDRESS = 2
 
+#: The value of `_OPERSTATE` when both ends are up.
 _IS_UP = 6
+#: The value of `_MASK` that leaves the statistics out of an answer.
 _WITHOUT_STATISTICS = 0x8
-#: After a link's own header, of which netlink has taken the first four bytes.
+#: Where the attributes begin in a message's payload, which lacks the first four bytes of the link's
+#: header.
 _ATTRIBUTES_AT = LINK.size - 4
 
 
 def add(name: str, *, bridge: int, mtu: int, namespace: int, inner_name: str, inner_address: str) -> None:
-    """Create a veth pair from the bridge, an index, into the namespace, an open file. Raises OSError."""
+    """Create a veth pair from a bridge into a network namespace. Raises OSError.
+
+    `bridge` is the bridge's index, and `namespace` a file descriptor of the namespace.
+    """
     inner = (
         LINK.pack(socket.AF_UNSPEC, 0, 0, 0, 0)
         + attribute(_NAME, _text(inner_name))

@@ -1,6 +1,7 @@
-"""Creates and configures a WireGuard device: the kernel's, else one of the program `wireguard-go`. Blocks.
+"""Creates and configures a WireGuard device, with the kernel's WireGuard or else with `wireguard-go`.
 
-Works in the network namespace of the calling thread. Keys are in base64, as WireGuard's tools print them.
+All calls block, and work in the network namespace of the calling thread. Keys are in base64, as
+WireGuard's tools print them.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from h9s.network.links import Link, LinkError, Links
 from h9s.programs.runner import run_blocking
 
 PORT = 8473
-#: Often enough for the shortest time that a NAT usually remembers a UDP flow, 30 s.
+#: Shorter than 30 s, which is the shortest time for which a NAT usually remembers a UDP flow.
 KEEPALIVE_SECONDS = 25
 _PROGRAM = "wireguard-go"
 _SOCKETS = Path("/var/run/wireguard")
@@ -103,7 +104,7 @@ def _start(program: str, name: str) -> None:
     The program goes to the background when the device exists, and ends when the device is removed. So it
     outlives this process, as a device of the kernel does.
     """
-    # With a log level, it would keep its output open in the background.
+    # The environment is not inherited, because with LOG_LEVEL set the program would keep its output open.
     environment = {"PATH": f"{Path(program).parent}:/usr/bin"}
     with _doing(f"start {_PROGRAM}"), tempfile.TemporaryFile("w+") as output:
         done = run_blocking(
@@ -126,19 +127,19 @@ class _KernelDevice:
         self._name = name
 
     def read(self) -> Configuration:
-        found = Configuration()
+        configuration = Configuration()
         with _doing(f"read {self._name}"), closing(WireGuard()) as kernel:
             # A long list comes in several messages, which may divide a peer.
             for message in kernel.info(self._name):
-                found.private_key = (message.get_attr("WGDEVICE_A_PRIVATE_KEY") or b"").decode() or (
-                    found.private_key
-                )
-                found.port = message.get_attr("WGDEVICE_A_LISTEN_PORT") or found.port
+                if private_key := message.get_attr("WGDEVICE_A_PRIVATE_KEY"):
+                    configuration.private_key = private_key.decode()
+                configuration.port = message.get_attr("WGDEVICE_A_LISTEN_PORT") or configuration.port
                 for entry in message.get_attr("WGDEVICE_A_PEERS") or ():
-                    key, peer = entry.get_attr("WGPEER_A_PUBLIC_KEY").decode(), _kernel_peer(entry)
-                    first = found.peers.get(key, peer)
-                    found.peers[key] = replace(first, ranges=first.ranges | peer.ranges)
-        return found
+                    key = entry.get_attr("WGPEER_A_PUBLIC_KEY").decode()
+                    peer = _kernel_peer(entry)
+                    first = configuration.peers.get(key, peer)
+                    configuration.peers[key] = replace(first, ranges=first.ranges | peer.ranges)
+        return configuration
 
     def listen(self, private_key: str) -> None:
         self._set(private_key=private_key, listen_port=PORT)
@@ -160,7 +161,8 @@ class _KernelDevice:
 
 
 def _kernel_peer(entry: Any) -> WireGuardPeer:
-    endpoint, time = entry.get_attr("WGPEER_A_ENDPOINT"), entry.get_attr("WGPEER_A_LAST_HANDSHAKE_TIME")
+    endpoint = entry.get_attr("WGPEER_A_ENDPOINT")
+    time = entry.get_attr("WGPEER_A_LAST_HANDSHAKE_TIME")
     return WireGuardPeer(
         frozenset(IPv4Network(one["addr"]) for one in entry.get_attr("WGPEER_A_ALLOWEDIPS") or ()),
         (endpoint["addr"], endpoint["port"]) if endpoint else None,
@@ -178,24 +180,24 @@ class _ProgramDevice:
         self._name = name
 
     def read(self) -> Configuration:
-        found, key = Configuration(), ""
+        configuration, key = Configuration(), ""
         for name, value in self._exchange("get=1"):
-            peer = found.peers.get(key, WireGuardPeer())
+            peer = configuration.peers.get(key, WireGuardPeer())
             if name == "private_key":
-                found.private_key = b64encode(bytes.fromhex(value)).decode()
+                configuration.private_key = b64encode(bytes.fromhex(value)).decode()
             elif name == "listen_port":
-                found.port = int(value)
+                configuration.port = int(value)
             elif name == "public_key":
                 key = b64encode(bytes.fromhex(value)).decode()
-                found.peers[key] = WireGuardPeer()
+                configuration.peers[key] = WireGuardPeer()
             elif name == "allowed_ip":
-                found.peers[key] = replace(peer, ranges=peer.ranges | {IPv4Network(value)})
+                configuration.peers[key] = replace(peer, ranges=peer.ranges | {IPv4Network(value)})
             elif name == "endpoint":
                 host, _, port = value.rpartition(":")
-                found.peers[key] = replace(peer, endpoint=(host, int(port)))
+                configuration.peers[key] = replace(peer, endpoint=(host, int(port)))
             elif name == "last_handshake_time_sec":
-                found.peers[key] = replace(peer, handshake=int(value))
-        return found
+                configuration.peers[key] = replace(peer, handshake=int(value))
+        return configuration
 
     def listen(self, private_key: str) -> None:
         self._exchange("set=1", f"private_key={b64decode(private_key).hex()}", f"listen_port={PORT}")

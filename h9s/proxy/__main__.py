@@ -134,14 +134,15 @@ def main(**options: Any) -> Daemon | None:
 async def _serve(arguments: Arguments, config: ClientConfig) -> None:
     label = _label(config, arguments)
     nodes = arguments.node_name or (socket.gethostname().lower(),)
-    clock, rng = SystemClock(), system_random()
+    clock = SystemClock()
+    rng = system_random()
     raise_file_limit()
     with _exclusive(label):
         if arguments.metrics_address:
             serve_metrics(arguments.metrics_address)
 
         mode: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        names = ClusterDns(nodes=nodes, clock=clock, rng=rng)
+        dns = ClusterDns(nodes=nodes, clock=clock, rng=rng)
 
         async def open_for(machine: Machine) -> Backend:
             backend = await open_backend(
@@ -149,9 +150,10 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
             )
             mode.set_result(backend.mode)
             if backend.mode != "nftables":
-                names.bypass_cluster_ips()
+                dns.bypass_cluster_ips()
                 # In userspace mode the kernel does not let this process take a port that is in use.
                 return backend
+            # No Service may take the ports of the apiservers and gateways.
             reserved = {int(server.rpartition(":")[2]) for server in config.servers}
             reserved |= {port + GATEWAY_OFFSET for port in reserved}
             return LocalPortFilter(backend, reserved=reserved, on_conflict=report_conflict)
@@ -192,8 +194,8 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
                 group.create_task(renewal.run(), name="certificate")
                 group.create_task(recorder.run(), name="events")
                 if arguments.dns:
-                    group.create_task(names.follow(proxy.informers, proxy.ready), name="names")
-                    group.create_task(names.follow_pods(policies.informers, policies.ready), name="askers")
+                    group.create_task(dns.follow(proxy.informers, proxy.ready), name="names")
+                    group.create_task(dns.follow_pods(policies.informers, policies.ready), name="askers")
                 if arguments.local_api_port:
                     local_api = LocalApi(arguments.local_api_port, rng=rng)
                     gateways = GatewayWatch(client, on_change=local_api.set_gateways)

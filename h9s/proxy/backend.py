@@ -8,7 +8,7 @@ from typing import NoReturn, Protocol, TypeAlias
 from h9s.errors import H9sError
 from h9s.proxy.service_rules import Changes, ServiceKey
 
-#: Tells a Service's owner why clients are not forwarded whose addresses cannot be kept.
+#: Warns a Service's owner that some clients are not forwarded, because their addresses cannot be kept.
 Warn: TypeAlias = Callable[[ServiceKey, str], None]
 
 

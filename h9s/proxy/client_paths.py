@@ -1,7 +1,9 @@
-"""Finds the endpoints that can see a client's own address, for Services with `h9s.io/client-address`. No I/O.
+"""Finds the endpoints that can see a client's own address, for Services with `h9s.io/client-address`. No
+I/O.
 
-These are the endpoints on this machine, and the pods that the client tunnel leads to. Clients from outside
-get no others: an allow-list would take a node's address for one of the local network.
+These are the endpoints on this machine, and the pods that the client tunnel leads to (see
+`nftables.client_chains`). Clients from outside are not forwarded to any other endpoint. It would see a
+node's address, and its allow-list could mistake the client for one in the local network.
 """
 
 from __future__ import annotations
@@ -22,12 +24,14 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
     nodes = sorted(nodes, key=lambda node: node.metadata.name)
     others = [node for node in nodes if node.metadata.name not in own_names]
     own: IPv4Address | None = None
-    peers, ends = [], dict[str, IPv4Address]()
+    peers = []
+    ends: dict[str, IPv4Address] = {}
     for node in nodes:
         if "." not in node.spec.pod_cidr or not connects_pods(node):
             continue
         name, pods = node.metadata.name, IPv4Network(node.spec.pod_cidr)
-        # The nodes of one machine share its end. With WireGuard, two machines may have the same address.
+        # A machine's end of the tunnel is the gateway of its first node's pod range. Nodes with the same
+        # address are on one machine, except with WireGuard, where two machines may have the same address.
         address = next((each.address for each in node.status.addresses if each.type == "InternalIP"), name)
         end = ends.setdefault(name if transport == WIREGUARD else address, pods[1])
         if name in own_names:

@@ -1,8 +1,8 @@
-"""An address of this machine that leads to all gateways, because a kubeconfig names only one.
+"""Forwards a local port to all gateways, because a kubeconfig can name only one address.
 
-TLS is passed through. The kernel accepts connections even for a frozen gateway, so the client's first TLS
-record goes to one gateway after the other, and the first that answers gets the connection. That record
-contains no request, so nothing is done twice.
+TLS is passed through. The kernel accepts connections even for a frozen gateway, so a connection proves
+nothing. Instead, the client's first TLS record is sent to one gateway after the other, and the first that
+answers gets the connection. That record contains no request, so nothing is done twice.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from h9s.concurrency.time_limit import time_limit
 
 logger = logging.getLogger(__name__)
 
-_TLS_HANDSHAKE, _TLS_HEADER_BYTES = 22, 5
+_TLS_HANDSHAKE = 22
+_TLS_HEADER_BYTES = 5
 _BUFFER_BYTES = 256 << 10
 _BACKLOG = 1024
 
@@ -34,12 +35,12 @@ class Timings:
 
     #: How long a gateway may be silent before the next one is asked too.
     next_gateway: float = 0.25
-    #: For the client's first record and the first answer to it.
+    #: How long the client's first record and the first answer to it may take.
     handshake: float = 30.0
     #: How long a gateway that is no longer listed keeps its connections. If it is frozen or its machine is
     #: off, nothing else ends them.
     drain: float = 10.0
-    #: Between attempts to listen at a port that is taken.
+    #: The pause between attempts to listen at a port that is taken.
     listen: float = 5.0
 
 
@@ -212,7 +213,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def _send(writer: asyncio.StreamWriter, data: bytes) -> None:
-    # uvloop would raise RuntimeError.
+    # For a write to a closed connection, uvloop would raise RuntimeError.
     if writer.is_closing():
         raise ConnectionResetError
     writer.write(data)

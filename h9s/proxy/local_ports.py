@@ -81,7 +81,7 @@ def has_listener(lines: Iterable[str], key: FrontendKey) -> bool:
     for line in islice(lines, 1, None):
         _, own, _, state, _ = line.split(maxsplit=4)
         if key.protocol == "TCP" and state != _LISTENING["TCP"]:
-            # Listeners come first.
+            # The kernel lists all TCP listeners before any connection.
             return False
         host, _, port = own.partition(":")
         is_ours = host.endswith(address) or not host.strip("0")
@@ -165,6 +165,7 @@ class LocalPortFilter:
                     logger.error("cannot update %d services yet: %s", len(changed), error.message)
 
     def _allowed(self, service: ServiceKey) -> ServiceRules:
+        """Return a Service's rules without the frontends that it may not take, and report new conflicts."""
         rules = self._wanted[service]
         known = self._conflicts.get(service, frozenset())
         conflicts = frozenset(frontend.key for frontend in rules.frontends if self._is_in_use(frontend))

@@ -55,6 +55,7 @@ class Proxy:
 
         self._state = ProxyState(nodes)
         self._health_checks = HealthChecks()
+        #: For the metrics: the numbers of frontends and endpoints of each Service.
         self._counts: dict[ServiceKey, tuple[int, int]] = {}
         self._node_addresses: frozenset[str] = frozenset()
         self._changed = asyncio.Event()
@@ -100,7 +101,8 @@ class Proxy:
 
     async def _sync(self) -> NoReturn:
         await self.ready.wait()
-        revision, changes = self._revision(), self._state.take_changes()
+        revision = self._revision()
+        changes = self._state.take_changes()
         backend = await self._open_backend(changes.machine or Machine())
         logger.info("forwarding services with %s", backend.mode)
         try:
@@ -120,7 +122,8 @@ class Proxy:
         while True:
             await self._changed.wait()
             self._changed.clear()
-            revision, changes = self._revision(), self._state.take_changes()
+            revision = self._revision()
+            changes = self._state.take_changes()
             if changes:
                 await self._apply(backend, changes)
             self._report(revision)
@@ -146,14 +149,16 @@ class Proxy:
         metrics.SYNC_SECONDS.observe(self._clock.monotonic() - started)
 
     def _revision(self) -> int:
-        """Return the revision up to which the state has all changes of EndpointSlices; 0 while it comes from
-        the checkpoint, which does not know of pods that stop now."""
+        """Return the revision up to which the state has all changes of EndpointSlices.
+
+        It is 0 while the state comes from the checkpoint, which does not know of pods that are stopping
+        now.
+        """
         return self.informers.of(services_pb2.EndpointSlice).revision if self.informers.has_synced else 0
 
     def _report(self, revision: int) -> None:
-        """Report that all changes up to `revision` are applied.
-
-        Newer ones, which arrived meanwhile, are not.
+        """Report that all changes up to `revision` are applied. Changes that have arrived since are not
+        covered.
         """
         if revision:
             self._reporter.applied(revision)

@@ -46,7 +46,7 @@ class EndpointGroup(NamedTuple):
 
     #: Whether the policy is Local: only endpoints on this machine.
     only_local: bool
-    #: Sorted.
+    #: The endpoints, sorted.
     endpoints: tuple[EndpointAddress, ...]
 
 
@@ -58,16 +58,17 @@ class Frontend:
     key: FrontendKey
     #: The name of the Service's port; "" if it has none.
     port_name: str
-    #: For clients outside the cluster.
+    #: The endpoints for clients outside the cluster.
     external: EndpointGroup
-    #: For pods and this machine itself; differs from `external` if the external traffic policy is Local.
+    #: The endpoints for pods and this machine itself. They differ from `external` if the external traffic
+    #: policy is Local.
     internal: EndpointGroup
-    #: Session affinity: how long a client gets the same endpoint; 0: no affinity.
+    #: For how long a client gets the same endpoint, or 0 without session affinity.
     affinity_seconds: int = 0
     #: Whether to masquerade connections of external clients: the endpoint may be on another machine, but its
     #: answers must come back through this one.
     masquerades: bool = False
-    #: The only source ranges that may connect; empty: all.
+    #: The only source ranges that may connect. If there are none, all may.
     source_ranges: tuple[str, ...] = ()
     #: Without an endpoint, drop packets instead of rejecting them, so that the client may try another
     #: machine.
@@ -88,7 +89,7 @@ class OtherPorts(NamedTuple):
     """Where the ports of a cluster IP go that its Service does not list: to the same port of an endpoint."""
 
     address: str
-    #: Sorted, and not empty.
+    #: The addresses of the endpoints, sorted. There is at least one.
     endpoints: tuple[str, ...]
 
 
@@ -102,7 +103,7 @@ class ServiceRules:
     #: the Service ("hairpin").
     local_addresses: frozenset[str] = frozenset()
     other_ports: OtherPorts | None = None
-    #: Why some clients are not forwarded, whose addresses would be lost.
+    #: The warning that some clients are not forwarded because their addresses would be lost, or "".
     client_warning: str = ""
 
     @property
@@ -144,7 +145,7 @@ class Machine:
     #: The entries of `node_addresses` that are virtual or beyond a NAT, so that the machine may not have
     #: them.
     external_addresses: frozenset[str] = frozenset()
-    #: None unless a Service keeps clients' addresses.
+    #: The paths to other machines' pods, or None if no Service keeps clients' addresses.
     client_paths: ClientPaths | None = None
 
 
@@ -153,7 +154,7 @@ class Changes:
     """New rules of the changed Services. A deleted Service has `NO_RULES`."""
 
     services: dict[ServiceKey, ServiceRules]
-    #: None: unchanged.
+    #: The machine's new addresses, or None if they are unchanged.
     machine: Machine | None = None
 
     def __bool__(self) -> bool:

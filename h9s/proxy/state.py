@@ -66,7 +66,8 @@ def rules_of(
             continue
         known = candidates(slices, port.name, protocol, nodes)
         if has_all_ports(service) and not choose(known):
-            # As in Docker, a container is reached before it is healthy: that may be how it gets healthy.
+            # With no ready endpoint, a stack's Service uses the others. As in Docker, a container can be
+            # reached before it is healthy, because it may need connections to become healthy.
             known = [replace(each, ready=not each.terminating) for each in known]
         local_addresses.update(each.endpoint.address for each in known if each.local or each.has_no_node)
         here.update(each.endpoint.address for each in known if each.local)
@@ -74,6 +75,7 @@ def rules_of(
         ready_here.update(each.endpoint.address for each in known if each.local and each.ready)
         frontends.extend(_frontends(service, port, protocol, known))
     has_check = spec.external_traffic_policy == "Local" and spec.health_check_node_port
+    # If two frontends have the same key, the first one wins.
     rules = ServiceRules(
         frontends=tuple({each.key: each for each in reversed(frontends)}.values()),
         health_check=HealthCheck(spec.health_check_node_port, len(ready_here)) if has_check else None,
@@ -95,7 +97,8 @@ def _frontends(
 ) -> Iterable[Frontend]:
     spec = service.spec
     affinity = _affinity_seconds(spec)
-    everywhere, local = EndpointGroup(False, choose(known)), EndpointGroup(True, choose_local(known))
+    everywhere = EndpointGroup(False, choose(known))
+    local = EndpointGroup(True, choose_local(known))
     inside = local if spec.internal_traffic_policy == "Local" else everywhere
     only_local = spec.external_traffic_policy == "Local"
     for address in spec.cluster_ips or [spec.cluster_ip]:
@@ -156,14 +159,15 @@ class ProxyState:
         self._slices: defaultdict[ServiceKey, dict[str, services_pb2.EndpointSlice]] = defaultdict(dict)
         self._all_nodes: dict[str, core_pb2.Node] = {}
         self._network = network_pb2.ClusterNetwork()
-        #: The rules of each Service without regard to others, and the Services that claim each address and
-        #: port.
+        #: The rules that each Service would have if no other one claimed its addresses and ports.
         self._computed: dict[ServiceKey, ServiceRules] = {}
+        #: The Services that claim each address and port.
         self._claims: defaultdict[FrontendKey, set[ServiceKey]] = defaultdict(set)
         #: The Services that forward all ports, by their cluster IPs.
         self._reserved: dict[str, ServiceKey] = {}
-        #: The Services that keep clients' addresses, and the paths while there are any.
+        #: The Services that keep clients' addresses.
         self._keeping: set[ServiceKey] = set()
+        #: The client paths, or None while there is no such Service.
         self._paths: ClientPaths | None = None
         #: What `take_changes` has returned so far.
         self._returned: dict[ServiceKey, ServiceRules] = {}
@@ -288,8 +292,10 @@ class ProxyState:
         return rivals
 
     def _without_dns(self, rules: ServiceRules) -> ServiceRules:
-        """Return the rules without the cluster's DNS address, where this proxy's DNS server listens; unless
-        the Service has endpoints."""
+        """Return the rules without frontends at the cluster's DNS address that have no endpoints.
+
+        They would refuse the queries for this proxy's own DNS server, which listens at that address.
+        """
         address = self._network.spec.dns_address
         kept = tuple(
             each for each in rules.frontends if each.internal.endpoints or each.key.address != address

@@ -25,10 +25,11 @@ def interface_of(address: str) -> str:
 
 
 def virtual_ip_error(address: str, *, interface: str, is_new: bool, clock: Clock | None = None) -> str:
-    """Return why the machine cannot hold the virtual address on this interface; "" if it can.
+    """Return why the machine cannot hold the virtual address on this interface, or "" if it can. Raises
+    OSError.
 
-    With `is_new`, the machine founds a cluster, so nobody may use the address yet; otherwise another server
-    may hold it. With `is_new`, the call needs root, and blocks for 0.3 s. Raises OSError.
+    `is_new` says that the machine founds a cluster, so that no other machine may use the address yet. That
+    check needs root, and blocks for 0.3 s. In an existing cluster, another server may hold the address.
     """
     with Links() as links:
         link = links.link(interface)
@@ -51,13 +52,13 @@ def subnet_error(address: str, own: Collection[IPv4Interface], *, interface: str
         wanted = IPv4Address(address)
     except ValueError:
         return f"{address} is not an IPv4 address"
-    # A virtual address that the machine holds already is no subnet.
-    subnets = [found for found in own if found.network.prefixlen < _WHOLE_ADDRESS]
-    if any(found.ip == wanted for found in subnets):
+    # A /32 is a virtual address that the machine already holds, and says nothing about the subnet.
+    subnets = [subnet for subnet in own if subnet.network.prefixlen < _WHOLE_ADDRESS]
+    if any(subnet.ip == wanted for subnet in subnets):
         return f"{address} is this machine's own address: choose one that no machine has"
-    for found in subnets:
-        network = found.network
+    for subnet in subnets:
+        network = subnet.network
         if wanted in network and wanted not in (network.network_address, network.broadcast_address):
             return ""
-    known = ", ".join(str(found.network) for found in subnets) or "none"
+    known = ", ".join(str(subnet.network) for subnet in subnets) or "none"
     return f"{address} is not an address for machines in the subnet of {interface} ({known})"

@@ -9,20 +9,27 @@ from ipaddress import IPv4Address
 
 from h9s.clock import Clock
 
-_ETHERTYPE_ARP, _ETHERTYPE_IPV4 = 0x0806, 0x0800
-_REQUEST, _REPLY = 1, 2
+_ETHERTYPE_ARP = 0x0806
+_ETHERTYPE_IPV4 = 0x0800
+_REQUEST = 1
+_REPLY = 2
 _ETHERNET = 1
-_BROADCAST, _UNKNOWN = b"\xff" * 6, b"\0" * 6
+_BROADCAST = b"\xff" * 6
+_UNKNOWN = b"\0" * 6
 _NOBODY = IPv4Address(0)
-#: The header of Ethernet: target, sender, type. That of ARP: types and lengths of addresses, operation.
-#: Then hardware and IP address of the sender, and of the target.
+#: A frame has three parts: Ethernet's header (target, sender, type), ARP's header (types and lengths of
+#: addresses, operation), and the hardware and IP addresses of the sender and the target.
 _FRAME = struct.Struct("!6s6sH HHBBH 6s4s6s4s")
-#: An address is in use if somebody answers one of the probes.
-_PROBES, _PROBE_SECONDS = 2, 0.15
+# An address is in use if a machine answers any of this many probes, each within this time.
+_PROBES = 2
+_PROBE_SECONDS = 0.15
 
 
 def probe(own: bytes, address: IPv4Address) -> bytes:
-    """Return the packet that asks who has the address, without claiming it."""
+    """Return the packet that asks who has the address, without claiming it.
+
+    `own` is this machine's hardware address.
+    """
     return _frame(own, _REQUEST, _NOBODY, address, _UNKNOWN)
 
 
@@ -36,8 +43,10 @@ def announcements(own: bytes, address: IPv4Address) -> list[bytes]:
 
 
 def claim_in(frame: bytes) -> tuple[IPv4Address, str] | None:
-    """Return the address that the sender of an ARP packet has, and its hardware address; None for other
-    packets."""
+    """Return the IP address and the hardware address of the sender of an ARP packet.
+
+    Returns None for other packets, and for probes, whose sender claims no address.
+    """
     if len(frame) < _FRAME.size:
         return None
     _, _, kind, hardware, protocol, *_, sender, address, _, _ = _FRAME.unpack_from(frame)

@@ -1,7 +1,8 @@
 """Decides whether another server would serve the control plane's virtual address better than this one.
 
 That address leads to the gateway, to Ingresses and to published ports. Moving it breaks every open
-connection. So a server leaves it only to one that lacks nothing: if all have a fault, it stays where it is.
+connection. So a server with a fault gives it up only for a server on which all of these work. If every
+server has a fault, the address stays where it is.
 """
 
 from __future__ import annotations

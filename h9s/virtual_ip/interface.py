@@ -22,10 +22,17 @@ _DELETE_ADDRESS = 21
 _ADDRESS = struct.Struct("=BBBBI")
 #: ifa_cacheinfo: preferred and valid lifetime in seconds, and two times that the kernel sets.
 _LIFETIME = struct.Struct("=IIII")
+# The numbers of an address's attributes.
+_IFA_ADDRESS = 1
+_IFA_LOCAL = 2
 _LIFETIME_ATTRIBUTE = 6
-#: ifreq: the interface's name, and its flags or an address.
-_FLAGS, _SOCKET_ADDRESS = struct.Struct("16sH14x"), struct.Struct("16s4x4s8x")
-_GET_FLAGS, _GET_ADDRESS, _GET_MASK = 0x8913, 0x8915, 0x891B
+# The layouts of ifreq: the interface's name, and then its flags or an address.
+_FLAGS = struct.Struct("16sH14x")
+_SOCKET_ADDRESS = struct.Struct("16s4x4s8x")
+# The requests of ioctl(2).
+_GET_FLAGS = 0x8913
+_GET_ADDRESS = 0x8915
+_GET_MASK = 0x891B
 _RUNNING = 0x40
 
 
@@ -110,6 +117,7 @@ class KernelInterface:
                 raise
 
     def _body(self, address: IPv4Address) -> bytes:
-        # As a /32, it brings no route, and the kernel does not choose it as a source towards the subnet.
+        # As a /32, the address adds no route, and the kernel does not choose it as a source towards the
+        # subnet.
         header = _ADDRESS.pack(socket.AF_INET, 32, 0, 0, socket.if_nametoindex(self._name))
-        return header + attribute(1, address.packed) + attribute(2, address.packed)
+        return header + attribute(_IFA_ADDRESS, address.packed) + attribute(_IFA_LOCAL, address.packed)

@@ -1,11 +1,12 @@
 """Decides, by the Leases of the cluster, which virtual addresses a machine may take. No I/O.
 
-An address's Lease names its holder, and changes only when the holder does. A machine that holds addresses
-renews one Lease of its own, however many they are.
+There are two kinds of Leases. An address's Lease names the machine that holds it, and changes only when
+the holder does. A machine's Lease shows that the machine is alive. It renews only this one, however many
+addresses it holds.
 
-Whoever takes an address from a machine that has stopped renewing ends that machine's Lease in the same
-transaction. Each transaction names the revisions that it is based on, so one of two fails: either the old
-holder's next renewal, and then it gives its addresses up, or the transaction that would take them.
+A machine that takes an address from one that has stopped renewing ends that machine's Lease in the same
+transaction. Each transaction names the revisions that it is based on. So if the old holder renews at the
+same time, only one of the two succeeds. If the renewal fails, the old holder gives its addresses up.
 """
 
 from __future__ import annotations
@@ -24,8 +25,8 @@ from h9s.client.operations import Operation
 
 #: How long a machine keeps its addresses after it began its last successful renewal, in seconds.
 HOLD_SECONDS = 4.25
-#: After how long without a renewal another machine may take them. The kernel removes an address up to a
-#: second after the end of its lifetime.
+#: After how long without a renewal another machine may take the addresses. This is over a second more than
+#: HOLD_SECONDS, because the kernel removes an address up to a second after the end of its lifetime.
 EXPIRY_SECONDS = 5.5
 
 
@@ -84,17 +85,18 @@ class AddressLeases:
             # The Lease was deleted, and whoever held the address may not know that yet.
             return record.seen_at + EXPIRY_SECONDS
         if not record.holder:
+            # The holder has given the address up.
             return record.seen_at
-        holder = self._records.get(holder_lease(record.holder))
-        if holder is None:
+        machine_lease = self._records.get(holder_lease(record.holder))
+        if machine_lease is None:
             return record.seen_at + EXPIRY_SECONDS
-        if holder.revision and not holder.holder:
-            return max(record.seen_at, holder.seen_at)
-        return holder.seen_at + EXPIRY_SECONDS
+        if machine_lease.revision and not machine_lease.holder:
+            # The holder's own Lease was ended.
+            return max(record.seen_at, machine_lease.seen_at)
+        return machine_lease.seen_at + EXPIRY_SECONDS
 
     def former_holder(self, address: str) -> str:
-        """Return the machine that has left a free address behind; "" if it gave the address up, or is this
-        one."""
+        """Return the other machine that a free address's Lease still names, or "" if there is none."""
         holder = self._holder(address_lease(address))
         return "" if holder == self._machine else holder
 
@@ -137,11 +139,13 @@ class AddressLeases:
         return record.holder if record is not None else ""
 
     def _addresses(self) -> dict[str, _Record]:
-        prefix, machines = address_lease(""), holder_lease("")
+        """Return the Leases of addresses, without those of machines, by address."""
+        prefix = address_lease("")
+        machine_prefix = holder_lease("")
         return {
             name.removeprefix(prefix): record
             for name, record in self._records.items()
-            if not name.startswith(machines)
+            if not name.startswith(machine_prefix)
         }
 
     def _end(self, name: str, *, wall: float) -> Operation:

@@ -20,11 +20,12 @@ from h9s.client.informer import Informer, Key, key_of
 
 
 def possible_holders(nodes: Iterable[core_pb2.Node], subnet: IPv4Network, *, own_name: str) -> set[str]:
-    """Return the nodes that may hold addresses of Services in this subnet: ready ones that have a
-    howbe-proxy.
+    """Return the nodes that may hold addresses of Services in this subnet.
 
-    Where the subnet is not that of the node `own_name`, the machines have one network for the cluster and one
-    for its users; then the nodes' addresses do not tell which of them are in the subnet.
+    These are the ready nodes with a howbe-proxy and an internal address in the subnet. If the node
+    `own_name` is not among them, the machines may have one network for the cluster and another for its
+    users. The nodes' addresses then do not tell which nodes are in the subnet, so all ready nodes are
+    returned.
     """
     ready = [node for node in nodes if _is_ready(node)]
     near = {node.metadata.name for node in ready if _is_in(node, subnet)}
@@ -42,9 +43,11 @@ def nodes_with_endpoints(slices: Iterable[services_pb2.EndpointSlice]) -> set[st
 
 
 def turns(candidates: Mapping[str, Collection[str]], counts: Counter[str], node: str) -> dict[str, int]:
-    """Return how many other nodes come before this one, for each free address that it may hold. Nodes with
-    fewer addresses come first. `candidates` has the possible holders of each address, and `counts` the number
-    of addresses of each node. All nodes get the same result from the same data."""
+    """Return, for each free address that `node` may hold, how many other nodes come before it.
+
+    Nodes with fewer addresses come first. `candidates` has the possible holders of each address, and
+    `counts` the number of addresses of each node. All nodes get the same order from the same data.
+    """
     counts = counts.copy()
     found: dict[str, int] = {}
     for address in sorted(candidates):
@@ -80,8 +83,11 @@ def _digest(address: str, node: str) -> bytes:
 
 
 class LoadBalancers:
-    """Follows the Services with addresses of the cluster's pools, and what decides on their holders. Without
-    pools, it only follows the ClusterNetwork."""
+    """The informers for Services with addresses from the cluster's pools, and for their nodes and
+    endpoints.
+
+    While the cluster has no address pools, only the ClusterNetwork is watched.
+    """
 
     def __init__(self, client: Client, *, node_name: str, on_change: Callable[[], None]) -> None:
         self._client = client
@@ -90,7 +96,8 @@ class LoadBalancers:
         self._networks = Informer(client, network_pb2.ClusterNetwork)
         self._services = Informer(client, services_pb2.Service, field_selector="spec.type=LoadBalancer")
         self._nodes = Informer(client, core_pb2.Node)
-        #: The endpoints of Services that are only served where these are, each with its task.
+        #: An informer and its task for the endpoints of each Service with the external traffic policy
+        #: Local.
         self._slices: dict[Key, tuple[Informer[services_pb2.EndpointSlice], asyncio.Task[NoReturn]]] = {}
         self._has_pools = asyncio.Event()
 

@@ -32,28 +32,36 @@ from h9s.virtual_ip.load_balancers import LoadBalancers, turns
 
 logger = logging.getLogger(__name__)
 
-#: Between two renewals.
+#: The time between two renewals of this machine's Lease.
 _RENEW_SECONDS = 1.0
 #: How long a free address waits for the node whose turn it is, before the next one takes it.
 _TURN_SECONDS = 1.0
-#: The pauses after another machine was faster, after other failures, and after a refusal.
-_CONFLICT_SECONDS, _RETRY_SECONDS, _REFUSED_SECONDS = 0.1, 1.0, 10.0
+#: The pause after another machine was faster, or after an error of the API that a retry may fix.
+_CONFLICT_SECONDS = 0.1
+#: The pause after an error of the kernel, and while this server may not hold the control plane's address.
+_RETRY_SECONDS = 1.0
+#: The pause after a refusal.
+_REFUSED_SECONDS = 10.0
 #: When to look again whether an address is still in use by a machine outside the cluster.
 _IN_USE_SECONDS = 5.0
 _STOP_SECONDS = 1.0
 #: How often to look whether the interface is connected again.
 _LINK_SECONDS = 0.2
-#: How long this machine's apiserver may take to answer, and how many times in a row it may fail before the
-#: machine gives the control plane's address up.
-_API_SECONDS, _API_FAILURES = 1.0, 2
-#: The same if it was too slow, which takes about five seconds. A move breaks every open connection, also
-#: those to Ingresses, so a busy apiserver gets about as long as a machine that stops renewing its Lease.
+#: How long this machine's apiserver may take to answer.
+_API_SECONDS = 1.0
+#: After this many failures of its apiserver in a row, the machine gives the control plane's address up.
+_API_FAILURES = 2
+#: That limit if the apiserver timed out, which is reached in about five seconds. Moving the address breaks
+#: every open connection, also those to Ingresses. So a busy apiserver gets about as long as a machine that
+#: stops renewing its Lease.
 _SLOW_API_FAILURES = 3
 #: How long a server leaves the control plane's address to others that would serve it better. If none has
 #: taken it by then, for example because they were installed without it, this server is better than none.
 _YIELD_SECONDS = 4.0
-#: An address is announced at each of the first renewals, then at every so many.
-_FIRST_ANNOUNCEMENTS, _ANNOUNCEMENT_INTERVAL = 5, 30
+#: A new address is announced by ARP at each of this many renewals.
+_FIRST_ANNOUNCEMENTS = 5
+#: After that, it is announced once in this many renewals.
+_ANNOUNCEMENT_INTERVAL = 30
 
 
 class VirtualAddresses:
@@ -201,7 +209,8 @@ class VirtualAddresses:
 
     async def _due(self) -> dict[str, float]:
         """Return the addresses that this machine may hold, and from when on (monotonic)."""
-        # A virtual address is the first one only if the machine has lost its own, and would then stay so.
+        # If the interface's first address is a virtual one, the machine has lost its own address. That counts
+        # as disconnected, or the virtual address would stay in its place.
         own = self._interface.own_address()
         self._is_connected = (
             self._interface.is_connected() and own is not None and str(own.ip) not in self._held
@@ -229,24 +238,26 @@ class VirtualAddresses:
         due = {address: self._leases.free_at(address) for address in candidates}
         free = {address for address, at in due.items() if at <= now} - self._leases.assigned()
         self._free_since = {address: self._free_since.get(address, now) for address in free}
-        before = turns(
+        nodes_ahead = turns(
             {address: candidates[address] - {self._leases.former_holder(address)} for address in free},
             self._leases.counts(),
             self._node_name,
         )
-        for address, count in before.items():
+        for address, count in nodes_ahead.items():
             due[address] = self._free_since[address] + count * _TURN_SECONDS
         return {address: at for address, at in due.items() if self._node_name in candidates[address]}
 
     async def _why_not_vip(self) -> str:
         """Return why this server may not hold the control plane's address, or "". The apiserver is asked only
         when that matters."""
-        preference, now = self._why_prefer_others(), self._clock.monotonic()
+        preference = self._why_prefer_others()
+        now = self._clock.monotonic()
         if preference != self._preference:
             self._preference, self._preference_since = preference, now
         if preference and now < self._preference_since + _YIELD_SECONDS:
             return preference
         is_held = self._vip in self._held
+        # While all is well, the holder asks its apiserver only at every second renewal.
         if is_held and not self._api_failures and self._held[self._vip] % 2:
             return ""
         if not is_held and self._leases.free_at(self._vip) > self._clock.monotonic():
@@ -296,7 +307,8 @@ class VirtualAddresses:
     async def _commit(self, operations: Sequence[Operation]) -> None:
         """Write Leases. Raises TimeoutExpiredError when the addresses of this machine expire."""
         started = self._clock.monotonic()
-        # Renewals that reach the leader together cost it and all disks only one write.
+        # All machines renew at the same moments of the wall clock, so that the leader can store their
+        # renewals with one write to disk.
         pause = until_beat(_RENEW_SECONDS, now=self._clock.wall())
         limit = self._renewed_at + HOLD_SECONDS - started if self._held else HOLD_SECONDS
         response = await self._client.commit(operations, timeout=max(limit, 0.0))
@@ -329,6 +341,7 @@ class VirtualAddresses:
             self._drop(list(self._held), "could not renew the lease and lost")
 
     def _drop(self, addresses: Collection[str], what: str, *, why: str = "") -> None:
+        """Stop holding the addresses. `what` and `why` are the words for the log."""
         for address in addresses:
             logger.info("%s %s%s", what, address, f": {why}" if why else "")
             del self._held[address]

@@ -1,7 +1,7 @@
-"""The ACME protocol, by certbot's library, whose calls run in a thread.
+"""Speaks the ACME protocol through certbot's library, whose calls run in a thread.
 
-Its ClientV2 cannot continue an order from its URL, and sleeps while it polls. So orders are made of the
-library's messages and signed requests.
+The library's ClientV2 cannot continue an order from its URL, and sleeps while it polls. So this module
+carries out orders itself, with the library's messages and signed requests.
 """
 
 from __future__ import annotations
@@ -46,7 +46,8 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: The library itself repeats each of them once.
+#: How often a step is tried if the authority rejects its nonce. The library repeats each attempt once
+#: itself.
 _NONCE_ATTEMPTS = 5
 _MAX_DETAIL = 400
 _MAX_URL = 1000
@@ -58,7 +59,7 @@ _GARBAGE = (
     *(ValueError, TypeError, LookupError, AttributeError, RecursionError),
 )
 #: Refusals after which the same order may still succeed.
-_PASSING = ("badNonce", "rateLimited", "serverInternal", "orderNotReady")
+_TEMPORARY_REFUSALS = ("badNonce", "rateLimited", "serverInternal", "orderNotReady")
 
 
 @asynccontextmanager
@@ -71,8 +72,8 @@ async def connect(
     except UsageError as error:
         raise AuthorityError(error.message, affects_all=True) from error
     transport = Transport(tls, clock, seconds=seconds)
-    # This thread waits for the event loop, which resolves the authority's name in its shared threads. If
-    # sessions took all of those, no request could go out.
+    # The session has a thread of its own. That thread waits for the event loop, which resolves the
+    # authority's name in its shared threads. If sessions occupied all of those, no request could go out.
     thread = ThreadPoolExecutor(1, thread_name_prefix="acme")
     try:
         yield _Session(settings, transport, thread, account_key or new_key())
@@ -122,7 +123,7 @@ class _Session:
         return await self._call(lambda: self._authorization(url))
 
     async def validate(self, challenge: str) -> None:
-        # The message is empty for every type.
+        # This message is an empty object, so it serves for every type of challenge.
         await self._call(lambda: self._post(challenge, challenges.HTTP01Response()))
 
     async def finalize(self, url: str, request: x509.CertificateSigningRequest) -> None:
@@ -167,7 +168,8 @@ class _Session:
             client.new_account(messages.NewRegistration.from_data(email=email, terms_of_service_agreed=True))
         except errors.ConflictError as existing:
             known = messages.RegistrationResource(uri=existing.location, body=messages.Registration())
-            # Let's Encrypt keeps no addresses.
+            # The account exists, and its email address is updated if it differs. Let's Encrypt stores no
+            # email addresses, so a missing one needs no update.
             if client.query_registration(known).body.emails not in ((), (email,)):
                 self._post(existing.location, messages.UpdateRegistration.from_data(email=email))
 
@@ -191,7 +193,8 @@ class _Session:
         if body.wildcard:
             host = "*." + host.removeprefix("*.")
         offered = {}
-        for one in body.challenges if body.status.name == PENDING else ():
+        open_challenges = body.challenges if body.status.name == PENDING else ()
+        for one in open_challenges:
             if isinstance(one.chall, challenges.HTTP01 | challenges.DNS01):
                 if not KEY_AUTHORIZATION.fullmatch(one.chall.key_authorization(self._key)):
                     raise ValueError("not a token")
@@ -224,7 +227,7 @@ class _Session:
     def _refusal(self, problem: messages.Error, hosts: Sequence[str]) -> AuthorityError:
         code = _code(problem)
         error = self._failure(_describe(problem), code)
-        error.ends_order &= code not in _PASSING
+        error.ends_order &= code not in _TEMPORARY_REFUSALS
         if hosts and error.ends_order:
             error.hosts = _blamed(problem, hosts)
         return error

@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol, TypeAlias
 
 from cryptography import x509
 
-#: The states of orders, authorizations and challenges that need an action (RFC 8555, 7.1.6).
+# The states of orders, authorizations and challenges that h9s acts on (RFC 8555, 7.1.6).
 PENDING, READY, PROCESSING, VALID = "pending", "ready", "processing", "valid"
 #: The types of challenges.
 HTTP_01, DNS_01 = "http-01", "dns-01"
@@ -118,5 +118,5 @@ class Session(Protocol):
         ...
 
 
-#: Opens a session for the account with this key (PEM); without a key, for no account.
+#: Opens a session for the account with this key (PEM). With an empty key, the session has no account.
 Connect: TypeAlias = Callable[[bytes], AbstractAsyncContextManager[Session]]

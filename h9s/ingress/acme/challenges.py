@@ -1,7 +1,8 @@
-"""How every howbe-ingress learns of the pending challenges, and says that it answers them.
+"""Passes the pending HTTP-01 challenges to every howbe-ingress, and reports which machines answer them.
 
-The one that orders publishes the challenges in a Lease. Each howbe-ingress, also one without --acme-email,
-gives them to its HAProxy, and then writes the revision of that Lease into an annotation of its Node.
+The howbe-ingress that orders a certificate publishes the challenges in a Lease. Each howbe-ingress, also
+one without --acme-email, gives them to its HAProxy, and then writes the revision of that Lease into an
+annotation of its Node.
 """
 
 from __future__ import annotations
@@ -85,11 +86,12 @@ class ChallengeResponder:
         self._client = client
         self._objects = objects
         self._node_name = node_name
-        #: The revision of `answers`, and of those that HAProxy has; 0: there are none.
+        #: The revision of the Lease that `answers` come from, or 0 if there are no answers.
         self._revision = 0
+        #: The revision of the answers that HAProxy has, or None before its first configuration.
         self._applied: int | None = None
         self._changed = asyncio.Event()
-        #: By the path of the request.
+        #: The answers to the pending challenges, by the path of the request.
         self.answers: Mapping[str, str] = {}
 
     async def read(self) -> None:

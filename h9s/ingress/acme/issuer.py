@@ -1,7 +1,8 @@
 """Gets and renews the certificates that Ingresses ask for.
 
-Every howbe-ingress with --acme-email works out what is due. Only then does it ask for the Lease, and it gives
-that back when nothing is left: a cluster whose certificates are in order writes nothing.
+Every howbe-ingress with --acme-email works out what is due: orders, new warnings, and TXT records to
+remove. Only if there is any does it compete for the Lease. The holder does the work, and gives the Lease
+back when nothing is left. So a cluster whose certificates are in order writes nothing.
 """
 
 from __future__ import annotations
@@ -43,10 +44,12 @@ logger = logging.getLogger(__name__)
 _PARALLEL_ORDERS = 4
 #: Changes within this time are taken together. Meanwhile, machines write their addresses into a new Ingress.
 _BATCH_SECONDS = 1.0
-#: After an error of the API, in seconds: at first, and at most.
-_RETRY_SECONDS, _LONGEST_RETRY_SECONDS = 2.0, 60.0
-#: Each takes room in the state.
-_MAX_NOTICES, _MAX_NOTICES_OF_INGRESS = 3000, 20
+# The first and the longest pause after an error of the API.
+_RETRY_SECONDS = 2.0
+_LONGEST_RETRY_SECONDS = 60.0
+# The number of warnings is limited, because each one takes room in the stored state.
+_MAX_NOTICES = 3000
+_MAX_NOTICES_OF_INGRESS = 20
 
 
 class _Agenda(NamedTuple):
@@ -153,7 +156,8 @@ class Issuer:
         removing: asyncio.Task[None] | None = None
 
         def busy() -> set[Key]:
-            # An order that waits for its turn may be a predecessor's, which the authority validates now.
+            # Orders that are due but not yet running count too. The last holder of the Lease may have
+            # begun one, and the authority may be validating its records now.
             return {wanted.secret for wanted in (*running.values(), *(one for one, _ in agenda.due))}
 
         async with asyncio.TaskGroup() as group:
@@ -190,7 +194,7 @@ class Issuer:
                 self._recorder.record(ingress, "Warning", "CertificateRecordLeft", message)
 
     async def _wait(self, until: float) -> None:
-        # The wall clock may jump.
+        # The wall clock may jump, so look again after an hour at the latest.
         await is_set_within(self._changed, min(until - self._clock.wall(), HOUR))
         await asyncio.sleep(_BATCH_SECONDS)
 
@@ -208,7 +212,8 @@ class Issuer:
             del self._stored[secret]
         steps, expiries = [], {}
         for wanted in demand.certificates:
-            stored, now = await self._read(wanted.secret), self._clock.wall()
+            stored = await self._read(wanted.secret)
+            now = self._clock.wall()
             suggested = self._renewals.time_for(stored.certificate_id)
             step = next_step(
                 wanted,
@@ -232,10 +237,13 @@ class Issuer:
             if ingress is not None and counts[key] <= _MAX_NOTICES_OF_INGRESS and len(notices) < _MAX_NOTICES:
                 notices[digest(ingress.metadata.uid, notice)] = ingress.metadata.uid, notice.problem
         placed = Counter(use.key for use in state.placed)
-        due = sorted(
-            (one for one in steps if one[1].hosts),
-            key=lambda one: (one[1].failures, placed[one[0].secret[0]]),
-        )
+
+        def precedence(entry: tuple[Wanted, Step]) -> tuple[int, int]:
+            wanted, step = entry
+            namespace, _ = wanted.secret
+            return step.failures, placed[namespace]
+
+        due = sorted(((wanted, step) for wanted, step in steps if step.hosts), key=precedence)
         return _Agenda(demand, due, notices, min((step.next_time for _, step in steps), default=float("inf")))
 
     async def _dns_settings(self) -> DnsSettings | None:
@@ -262,7 +270,8 @@ class Issuer:
         try:
             secret = await self._secrets.get(config_pb2.Secret, *name, user="/".join(name))
         except H9sError:
-            # The controller reports it, and the watch says when it can be read. Other Secrets go on.
+            # Leave this Secret alone, and go on with the others. The controller reports the error, and the
+            # watch signals when the Secret can be read again.
             return Stored(is_foreign=True)
         version = "" if secret is None else secret.metadata.resource_version
         if version != parsed:

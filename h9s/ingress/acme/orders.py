@@ -1,9 +1,9 @@
-"""One order, from the account to the Secret.
+"""Carries out one order: registers the account, places the order, has its hosts validated, and stores the
+result.
 
-The key and the order's URL are stored before the certificate is asked for, and the Secret is written in the
-transaction that ends the order. So whoever holds the Lease next continues, and gets the same certificate.
-
-They are stored before the validation too: an order whose URL could not be stored is never validated, and is
+The key and the order's URL are stored right after the order is placed. The Secret is written in the
+transaction that ends the order. So if this process dies in between, the next holder of the Lease continues
+the order, and gets the same certificate. An order whose URL could not be stored is never validated, and is
 placed again.
 """
 
@@ -52,7 +52,7 @@ logger = logging.getLogger(__name__)
 
 #: The time for one attempt. The next one continues the same order.
 ATTEMPT_SECONDS = 300.0
-#: More for each host that is proven by DNS, beside the wait for the name servers.
+#: The extra time for each host that is proven by DNS, besides the wait for the name servers.
 _RECORD_SECONDS = 10.0
 
 
@@ -162,7 +162,9 @@ class Orders:
             try:
                 return await session.place_order(hosts, stored.certificate_id)
             except AuthorityError as error:
-                # An order that was given up has replaced it already, or it is another account's.
+                # The authority refuses to replace a certificate of another account, or one that an
+                # abandoned order has already replaced. Such a refusal blames no host, and the order is
+                # placed without the certificate.
                 if not error.ends_order or error.hosts:
                     raise
                 logger.info(
@@ -174,22 +176,22 @@ class Orders:
         self, session: Session, wanted: Wanted, order: AcmeOrder, dns: DnsSettings | None
     ) -> bytes:
         """Take the order from whatever state it has to its certificate."""
-        before = ""
+        previous_status = ""
         while True:
-            found = await session.order(order.url)
-            if found.status == VALID:
-                return await session.certificate(found.certificate)
-            if found.status in (before, PROCESSING):
-                await pause(found.retry_after)
-            elif found.status == PENDING:
+            current = await session.order(order.url)
+            if current.status == VALID:
+                return await session.certificate(current.certificate)
+            if current.status in (previous_status, PROCESSING):
+                await pause(current.retry_after)
+            elif current.status == PENDING:
                 warn = partial(self._record, wanted, "Warning", DELAYED)
-                await self._validator.validate(session, found.authorizations, wanted, dns, warn)
-            elif found.status == READY:
-                await self._finalize(session, wanted, order, found.finalize)
+                await self._validator.validate(session, current.authorizations, wanted, dns, warn)
+            elif current.status == READY:
+                await self._finalize(session, wanted, order, current.finalize)
             else:
                 await self._uncount(wanted)
-                raise await _cause_of(session, found)
-            before = found.status
+                raise await _cause_of(session, current)
+            previous_status = current.status
 
     async def _finalize(self, session: Session, wanted: Wanted, order: AcmeOrder, url: str) -> None:
         """Ask for the order's certificate. It is counted first, because it counts for the authority even if
@@ -217,6 +219,7 @@ class Orders:
                 order.finalized = 0.0
 
     async def _keep(self, wanted: Wanted, order: AcmeOrder, chain: bytes) -> None:
+        """Check the certificate, and store it in its Secret in the transaction that ends the order."""
         expiry = checked_expiry(chain, order.key, order.hosts, self._clock.wall())
         before, stored = await self._read(wanted)
         if stored.is_foreign:
@@ -231,6 +234,8 @@ class Orders:
                     state.host_failures.pop(host, None)
                     state.holders[host] = wanted.secret[0]
         except H9sError as error:
+            # Operation 0 of the transaction writes the certificate's Secret. Any other error concerns the
+            # state.
             if error.operation != 0:
                 raise
             raise AuthorityError(f"it cannot be written: {error.message[:400]}", kind=error.reason) from error

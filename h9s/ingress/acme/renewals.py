@@ -19,15 +19,16 @@ from h9s.monitoring.certificates import date_of
 
 logger = logging.getLogger(__name__)
 
-#: Between two questions about a certificate, unless the authority says otherwise; and after an error.
-_USUAL_PAUSE, _PAUSE_AFTER_ERROR = 6 * HOUR, HOUR
+#: The time between two questions about a certificate, unless the authority names another.
+_USUAL_PAUSE = 6 * HOUR
+_PAUSE_AFTER_ERROR = HOUR
 _NEVER = float("inf")
 
 
 class _Advice(NamedTuple):
     """When the authority wants one certificate renewed, and when to ask it again."""
 
-    #: None: the authority has named none.
+    #: This is None if the authority has named no time.
     renewal_time: float | None
     next_question: float
 
@@ -81,7 +82,7 @@ class Renewals:
                 await self._ask_about(due)
                 self._on_change()
             else:
-                # The wall clock may jump.
+                # The wall clock may jump, so look again after an hour at the latest.
                 await is_set_within(self._changed, min([now + HOUR, *times.values()]) - now)
 
     async def _ask_about(self, due: list[str]) -> None:

@@ -16,33 +16,47 @@ from h9s.ingress.acme.wanted import Wanted, digest
 from h9s.ingress.certificate_list import is_among
 from h9s.monitoring.certificates import date_of
 
-MINUTE, HOUR, DAY, WEEK = 60.0, 3600.0, 86_400.0, 604_800.0
+MINUTE = 60.0
+HOUR = 3600.0
+DAY = 86_400.0
+WEEK = 604_800.0
 FAILED, DELAYED = "CertificateFailed", "CertificateDelayed"
 
-#: The authority allows 300 orders in 3 hours. One namespace, and repeated attempts, leave room for others.
+# The authority allows 300 orders in 3 hours. The limits for one namespace, and for retries, are lower, so
+# that these leave room for other orders.
 ORDER_WINDOW = 3 * HOUR
-_MAX_ORDERS, _MAX_ORDERS_OF_NAMESPACE = 250, 100
-_MAX_ORDERS_FOR_RETRY, _MAX_ORDERS_OF_NAMESPACE_FOR_RETRY = 125, 50
-#: It allows 5 certificates a week for the same hosts. After 3, only 2 more fit into the week with this gap.
-_QUICK_DUPLICATES, _DUPLICATE_GAP = 3, 60 * HOUR
-#: The least time between two renewals, as a part of the lifetime: by a wrong clock, a new certificate is due.
+_MAX_ORDERS = 250
+_MAX_ORDERS_OF_NAMESPACE = 100
+_MAX_ORDERS_FOR_RETRY = 125
+_MAX_ORDERS_OF_NAMESPACE_FOR_RETRY = 50
+#: The authority allows 5 certificates a week for the same hosts. This many are ordered without a delay.
+_QUICK_DUPLICATES = 3
+#: The time between further ones. With it, only 2 more fit into the week.
+_DUPLICATE_GAP = 60 * HOUR
+#: The least time between two renewals, as a fraction of the certificate's lifetime. Without it, a machine
+#: with a wrong clock would find each new certificate due at once.
 _RENEWAL_GAP = 1 / 50
-#: The same in seconds, at first, if the authority asks for the renewal: it may be about to revoke.
+#: A shorter gap, in seconds, for the first renewals that the authority asks for: it may be about to revoke
+#: the certificate.
 _SUGGESTED_GAP = HOUR
-#: Begins the kind of a host's failure that the authority has not seen, and so does not count.
+#: The prefix of the kinds of failures in publishing a TXT record. The authority does not see these
+#: failures, so they do not count against its limits.
 DNS_FAILURE = "dns:"
 
 
 class Backoff(NamedTuple):
-    """The seconds to wait after a failure. The wait is doubled with each failure, up to `longest`. It is
-    `changed` if the input has changed."""
+    """The seconds to wait after a failure.
+
+    The wait begins at `first`, and doubles with each failure up to `longest`. It is at most `changed` if
+    the configuration that failed has changed since.
+    """
 
     first: float
     longest: float
     changed: float
 
     def retry_time(self, failure: AcmeFailure | None, version: str) -> float:
-        """Return the earliest time for the next attempt."""
+        """Return the earliest time for the next attempt. `version` identifies the present configuration."""
         if failure is None or not failure.count:
             return 0.0
         delay = min(self.first * 2.0 ** min(failure.count - 1, 20), self.longest)
@@ -142,7 +156,8 @@ def _notices_about_hosts(
     """Return the warnings about hosts that cannot be ordered, or have failed."""
     notices = tuple(Notice(problem) for problem in wanted.problems)
     for host, failure in failed.items():
-        # A fault of the settings for DNS may be mended by their change; the next attempt tells soon.
+        # A DNS failure is not reported once the settings have changed: they may be right now, which the
+        # next attempt will soon show.
         if failure.version == versions[host] or not failure.kind.startswith(DNS_FAILURE):
             notices += _warn(wanted, FAILED, f"{host}: {failure.message}", failure.described)
     return notices
@@ -192,7 +207,11 @@ def _backoff_of(failure: AcmeFailure) -> Backoff:
 
 
 def _due_time(wanted: Wanted, usable: Sequence[str], stored: Stored, suggested: float | None) -> float:
-    """Return the time from which the Secret needs a certificate for the usable hosts."""
+    """Return the time from which the Secret needs a certificate for the usable hosts.
+
+    A certificate is renewed when the authority suggests, or else when a third of its lifetime is left. At
+    the latest, it is renewed when a sixth is left.
+    """
     if not usable:
         return float("inf")
     lifetime = stored.not_after - stored.not_before

@@ -1,4 +1,4 @@
-"""The account, the orders in progress and the back-off, in a Secret for each authority."""
+"""Stores the ACME account, the orders in progress and the failures, in one Secret for each authority."""
 
 from __future__ import annotations
 
@@ -21,9 +21,11 @@ from h9s.monitoring.certificates import date_of
 logger = logging.getLogger(__name__)
 
 _ENTRY = "state"
-#: A Secret holds 1 MiB.
+#: The largest state, with a margin below the 1 MiB that a Secret holds.
 MAX_BYTES = 900_000
 _SHORT_MESSAGE = 80
+#: How many entries `shrink` removes before it measures the state again.
+_SHRINK_STEP = 100
 
 
 def secret_name(directory_url: str) -> str:
@@ -70,7 +72,10 @@ def forget_old(state: AcmeState, now: float) -> None:
 
 
 def shrink(state: AcmeState) -> None:
-    """Make the state fit into a Secret. What keeps the authority's limits goes last."""
+    """Drop details until the state fits into a Secret.
+
+    The failures of hosts are dropped last, because they keep orders within the authority's limits.
+    """
     if state.ByteSize() <= MAX_BYTES:
         return
     for failure in (*state.host_failures.values(), *state.certificate_failures.values()):
@@ -79,20 +84,23 @@ def shrink(state: AcmeState) -> None:
         state.holders.clear()
     left = sorted((one.added, key) for key, one in state.records.items() if one.failure.count)
     while left and state.ByteSize() > MAX_BYTES:
-        for _, key in left[:100]:
+        for _, key in left[:_SHRINK_STEP]:
             logger.warning("giving up removing the TXT record %s", state.records[key].name)
             del state.records[key]
-        del left[:100]
+        del left[:_SHRINK_STEP]
     oldest = sorted(state.host_failures, key=lambda host: state.host_failures[host].time)
     while oldest and state.ByteSize() > MAX_BYTES:
-        for host in oldest[:100]:
+        for host in oldest[:_SHRINK_STEP]:
             del state.host_failures[host]
-        del oldest[:100]
+        del oldest[:_SHRINK_STEP]
 
 
 class StateStore:
-    """The state, for the holder of the Lease. Each write fails if anybody else has written since, so a
-    holder that was replaced without knowing it can begin nothing."""
+    """The state, as the holder of the Lease reads and writes it.
+
+    Each write fails if another process has written since. So a process that has lost the Lease without
+    knowing it cannot begin anything.
+    """
 
     def __init__(self, client: Client, name: str, secret: config_pb2.Secret | None) -> None:
         """Begin with the state in `secret`, which is the Secret as it is stored now, or None."""
@@ -101,7 +109,7 @@ class StateStore:
             metadata=meta_pb2.ObjectMeta(name=name, namespace=NAMESPACE)
         )
         self._lock = asyncio.Lock()
-        #: As it is stored; only `change` may change it.
+        #: The state as it is stored. Only `change` may change it.
         self.state = state_in(secret)
 
     @asynccontextmanager

@@ -21,14 +21,17 @@ from h9s.pki import UNREADABLE, is_pair
 
 
 class Stored(NamedTuple):
-    """What a Secret has. It has no hosts if the Secret is missing or damaged. With `is_foreign`, h9s must not
-    touch it."""
+    """The certificate in a Secret.
+
+    `hosts` is empty if the Secret is missing or damaged. `is_foreign` says that h9s must leave the Secret
+    alone, for example because it has not issued the certificate.
+    """
 
     hosts: frozenset[str] = frozenset()
     not_before: float = 0.0
     not_after: float = 0.0
     is_foreign: bool = False
-    #: How the authority knows the certificate (RFC 9773, 4.1), if it can.
+    #: The id by which the authority knows the certificate (RFC 9773, 4.1), or "" if it has none.
     certificate_id: str = ""
 
 

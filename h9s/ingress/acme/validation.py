@@ -73,7 +73,8 @@ class Validator:
             for url, one in pending.items():
                 if challenge := one.challenges[types[url]].url:
                     await _start(session, url, challenge)
-            # Go on after one has failed, because a failure that nobody sees would be repeated at once.
+            # Wait for all hosts even if one has failed. A failure that is not recorded would be repeated
+            # at once.
             while pending:
                 await pause(max(one.retry_after for one in pending.values()))
                 pending = await _pending_of(session, list(pending))
@@ -104,7 +105,7 @@ class Validator:
                 one.ip for ingress in found for one in ingress.status.load_balancer.ingress if one.ip
             ]
             answered = partial(challenges.answered_revision, annotation=self._annotation)
-            # A lost machine has left a virtual address to others.
+            # A lost machine does not count, because other machines have taken over its virtual address.
             alive = [
                 one for one in tracker.nodes.items() if is_ready(one) or (answered(one) or 0) >= revision
             ]
@@ -141,7 +142,8 @@ async def _start(session: Session, url: str, challenge: str) -> None:
     try:
         await session.validate(challenge)
     except AuthorityError as error:
-        # The authority refuses if a predecessor has started the validation meanwhile.
+        # The authority refuses if the last holder of the Lease has started this validation meanwhile. That
+        # is no error, and shows in that the challenge no longer waits.
         if not error.ends_order:
             raise
         if any(one.url == challenge for one in (await session.authorization(url)).challenges.values()):

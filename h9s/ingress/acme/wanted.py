@@ -44,7 +44,8 @@ class Demand:
     problems: tuple[Problem, ...]
     #: The namespace that may get certificates for a host.
     holders: Mapping[str, str]
-    #: By host: changes with every Ingress that asks for it, and with the way to prove it.
+    #: A hash for each host, which changes with any Ingress that asks for the host, and with its DNS
+    #: settings. A host that has failed is retried sooner when its version changes.
     versions: Mapping[str, str]
     dns: DnsSettings | None
 
@@ -74,7 +75,7 @@ def demand_of(
     )
     served = set(served) - {key_of(one) for one in by_age if canary_annotation(one)}
     holders = _holders(by_age, recorded)
-    users: dict[Key, dict[Key, Ingress]] = defaultdict(dict)
+    ingresses_by_secret: dict[Key, dict[Key, Ingress]] = defaultdict(dict)
     versions: dict[str, str] = {}
     problems = []
     for ingress in by_age:
@@ -82,7 +83,7 @@ def demand_of(
         version = digest(metadata.uid, metadata.generation, sorted(metadata.annotations.items()))
         for tls in ingress.spec.tls:
             if tls.secret_name:
-                users[key[0], tls.secret_name][key] = ingress
+                ingresses_by_secret[key[0], tls.secret_name][key] = ingress
             elif key in served and wants_certificates(ingress):
                 problems.append(
                     Problem(key, NO_CERTIFICATE, "an entry of tls has no secretName to keep it in")
@@ -95,7 +96,7 @@ def demand_of(
     proofs = _Proofs(dns, namespaces, holders)
     certificates = tuple(
         _wanted(secret, named, holders, served, proofs)
-        for secret, named in users.items()
+        for secret, named in ingresses_by_secret.items()
         if any(key in served for key in named) and all(map(wants_certificates, named.values()))
     )
     return Demand(certificates, tuple(problems), holders, versions, dns)
@@ -123,8 +124,11 @@ def _holders(by_age: Sequence[Ingress], recorded: Mapping[str, str]) -> dict[str
 
 
 class _Proofs:
-    """Which hosts can be proven for a namespace. HTTP proves only names that lead to the cluster, but the
-    provider's credentials prove any. So a confined namespace gets only those that are set aside for it."""
+    """Decides which hosts a namespace may prove to the authority.
+
+    HTTP can prove only names that lead to the cluster, but the DNS provider's credentials can prove any
+    name of their zones. So a confined namespace may prove by DNS only the hosts that are set aside for it.
+    """
 
     def __init__(
         self, dns: DnsSettings | None, namespaces: Iterable[ObjectMeta], holders: Mapping[str, str]
@@ -146,7 +150,8 @@ class _Proofs:
             missing = f"there is no {SECRET}" if self._dns is None else f"{SECRET} does not list its domain"
             return f"only DNS can validate a wildcard, and {missing}"
         confined, own = self._set_aside.get(namespace, (True, ()))
-        # Nor by HTTP: the authority would accept what DNS has lately proven for another namespace.
+        # HTTP is no way out for such a host: the authority would reuse a recent DNS proof of another
+        # namespace.
         if confined and host not in own and _wildcard_for(host) not in own:
             return (
                 f"DNS validates it for a confined namespace only if its annotation {INGRESS_HOSTS} lists it"
@@ -162,7 +167,7 @@ def _wildcard_for(host: str) -> str:
 
 def _wanted(
     secret: Key,
-    users: Mapping[Key, Ingress],
+    ingresses: Mapping[Key, Ingress],
     holders: Mapping[str, str],
     served: Collection[Key],
     proofs: _Proofs,
@@ -170,7 +175,7 @@ def _wanted(
     hosts: set[str] = set()
     unprovable: set[str] = set()
     problems = []
-    for key, ingress in users.items():
+    for key, ingress in ingresses.items():
         for tls in ingress.spec.tls:
             if tls.secret_name != secret[1]:
                 continue
@@ -188,8 +193,9 @@ def _wanted(
                     hosts.add(host)
     if len(hosts) > MAX_HOSTS:
         message = f"secret {secret[1]!r} is for {len(hosts)} hosts; the limit is {MAX_HOSTS}"
-        problems, hosts = [Problem(key, NO_CERTIFICATE, message) for key in users], set()
-    own = tuple(key for key in users if key in served)
+        problems = [Problem(key, NO_CERTIFICATE, message) for key in ingresses]
+        hosts = set()
+    own = tuple(key for key in ingresses if key in served)
     # Let's Encrypt refuses an order with a host and a wildcard for it.
     covered = {host for host in hosts if _wildcard_for(host) in hosts - {host}}
     reported = tuple(one for one in problems if one.ingress in served)

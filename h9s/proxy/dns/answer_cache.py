@@ -15,7 +15,7 @@ from dns.rdatatype import OPT, RdataType
 from h9s.clock import Clock
 from h9s.proxy.dns.messages import negative_ttl
 
-#: Limits for the TTL, in seconds: other domains change too, and this cache cannot be flushed by hand.
+# The longest times in the cache, in seconds. They are short because nobody can flush this cache by hand.
 _MAX_TTL = 300
 _MAX_NEGATIVE_TTL = 30
 
@@ -25,8 +25,9 @@ class Question(NamedTuple):
 
     name: Name
     kind: RdataType
-    #: Whether signatures are requested, and whether the client checks them itself.
+    #: Whether the client asks for DNSSEC signatures.
     dnssec: bool = False
+    #: Whether the client checks the signatures itself.
     checking_disabled: bool = False
 
 

@@ -39,7 +39,7 @@ _RESOLV_CONF = Path("/etc/resolv.conf")
 _SYSTEMD_RESOLV_CONF = Path("/run/systemd/resolve/resolv.conf")
 #: How often to check that the machine has the address, and to retry if listening has failed.
 _CHECK_SECONDS = 5.0
-#: For how many lists of servers that pods have named answers are cached.
+#: Pods may name their own name servers. Each such list of servers has a cache, up to this many.
 _MAX_OWN_UPSTREAMS = 32
 
 #: (namespace, name) of a service.
@@ -93,12 +93,13 @@ class ClusterDns:
             behind_systemd=self._behind_systemd,
         )
         self._new_upstream = partial(Upstream, clock=clock, rng=rng, exchange=exchange)
-        #: For pods with servers of their own, by those servers; the one that was used last is the last.
+        #: The upstreams for pods with their own name servers, by those servers. The least recently used is
+        #: first.
         self._own_upstreams: dict[tuple[str, ...], Upstream] = {}
         zone = Zone(domain="cluster.local", dns_address="")
         self.shared = SharedNames(nodes)
         self._resolver = Resolver(zone, self._upstream, self._own_upstream, self.shared)
-        #: Where it listens; None while it does not.
+        #: The address and port at which the server listens, or None while it does not.
         self.address: tuple[str, int] | None = None
 
     def service_changed(self, old: services_pb2.Service | None, new: services_pb2.Service | None) -> None:
@@ -144,9 +145,10 @@ class ClusterDns:
         self._has_work.set()
 
     def bypass_cluster_ips(self) -> None:
-        """Let the names of Services that want all ports lead to their endpoints.
+        """Resolve the names of Services that forward all ports to their endpoints, not to their cluster
+        IPs.
 
-        This is for a proxy that forwards only the listed ports.
+        A proxy in userspace mode needs this, because it forwards only the ports that a Service lists.
         """
         self._forwards_all_ports = False
         for service in list(self._services.values()):
@@ -226,6 +228,9 @@ class ClusterDns:
             self._mark(*service)
 
     def _own_upstream(self, client: str) -> Upstream | None:
+        """Return the upstream for the pod with this address if it has its own name servers, and otherwise
+        None.
+        """
         hosts = own_name_servers.servers_of(client)
         if not hosts:
             return None

@@ -29,7 +29,11 @@ _MIN_PAYLOAD = 512
 _HEADER_BYTES = 12
 #: In bytes: a compressed name, type, class, TTL and length.
 _MIN_RECORD_BYTES = 12
+# Bits in the third and the fourth byte of the header.
 _RESPONSE_BIT = 0x80
+_OPCODE_AND_RD_BITS = 0x79
+_RECURSION_AVAILABLE_BIT = 0x80
+_RCODE_BITS = 0x0F
 _REFUSED_TYPES = (AXFR, IXFR, OPT, TSIG)
 
 
@@ -45,7 +49,8 @@ class RefusedError(Exception):
 def read_query(wire: bytes) -> Message:
     """Return a query with one question of class IN. Raises RefusedError for everything else."""
     if len(wire) < _HEADER_BYTES or wire[2] & _RESPONSE_BIT:
-        # Two servers that answer each other's responses would never stop.
+        # A response gets no reply, because two servers that answer each other's responses would never
+        # stop.
         raise RefusedError(b"", dns.rcode.FORMERR)
     try:
         query = dns.message.from_wire(wire, continue_on_error=False)
@@ -89,8 +94,8 @@ def to_wire(reply: Message, *, limit: int) -> bytes:
     TCP.
     """
     # Do not serialize records that cannot fit: a Service may have thousands of endpoints.
-    most = limit // _MIN_RECORD_BYTES
-    if sum(map(len, reply.answer)) <= most:
+    max_records = limit // _MIN_RECORD_BYTES
+    if sum(map(len, reply.answer)) <= max_records:
         try:
             return reply.to_wire(max_size=limit)
         except dns.exception.TooBig:
@@ -103,9 +108,9 @@ def to_wire(reply: Message, *, limit: int) -> bytes:
     reply.additional, reply.authority = [], []
     if reply.answer:
         last = reply.answer.pop()
-        size = min(len(last), most)
+        size = min(len(last), max_records)
         while size > 1:
-            # Records of one type have similar lengths.
+            # Try again with three quarters of the records.
             size = size * 3 // 4
             reply.answer.append(record_set(last.name, last.rdtype, last.ttl, islice(last, size)))
             try:
@@ -139,4 +144,10 @@ def _refused(query: Message, wire: bytes, rcode: Rcode) -> RefusedError:
 
 def bare_reply(wire: bytes, rcode: Rcode) -> bytes:
     """Return a response that is only a header, with the query's id, opcode and RD flag."""
-    return wire[:2] + bytes([_RESPONSE_BIT | wire[2] & 0x79, 0x80 | rcode & 0x0F]) + bytes(8)
+    return (
+        wire[:2]
+        + bytes(
+            [_RESPONSE_BIT | wire[2] & _OPCODE_AND_RD_BITS, _RECURSION_AVAILABLE_BIT | rcode & _RCODE_BITS]
+        )
+        + bytes(8)
+    )

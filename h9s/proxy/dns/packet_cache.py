@@ -16,9 +16,11 @@ from dns.message import Message
 from h9s.proxy.dns import metrics
 from h9s.proxy.dns.resolver import Resolver
 
+#: The most orders of its records in which one response is stored.
 _ORDERS = 8
 _MAX_QUERIES = 4_096
-#: Programs make no longer queries; an attacker could fill the memory with them.
+#: Longer queries are not cached. Ordinary programs send none, and an attacker could fill the memory with
+#: them.
 _MAX_QUERY_BYTES = 512
 
 
@@ -55,7 +57,10 @@ class PacketCache:
         return wire[:2] + found.variants[self._turn % found.orders]
 
     def put(self, query: bytes, response: bytes, message: Message) -> None:
-        """Store a response, if it is authoritative. Others depend on who asks, or their TTL decreases."""
+        """Store a response if it is authoritative.
+
+        Other responses cannot be reused: they depend on who asks, or their TTL decreases.
+        """
         if not message.flags & dns.flags.AA or len(query) > _MAX_QUERY_BYTES:
             return
         found = self._responses.get(query[2:])

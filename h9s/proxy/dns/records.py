@@ -1,12 +1,12 @@
-"""The DNS records of a Service, by Kubernetes' DNS specification 1.1. No I/O.
+"""Computes the DNS records of a Service, by Kubernetes' DNS specification 1.1. No I/O.
 
-Two additions, because programs rely on them: SRV records of all ports at the Service's own name, and names of
-endpoints with a hostname even if the Service is not headless. Services of stacks also have aliases, and
-Swarm's name for their endpoints, `tasks.NAME`.
+There are two additions, because programs rely on them. The Service's own name has SRV records for all
+ports, and endpoints with a hostname have names even if the Service is not headless. Services of stacks
+also have aliases, and Swarm's name for their endpoints, `tasks.NAME`.
 
-A stack's Service forwards all ports from its cluster IP. A headless Service would also reach every port, but
-programs that resolve a name once, such as nginx, would lose a pod that moves. Only the proxy's mode
-`userspace` answers as for a headless Service.
+The name of a stack's Service resolves to its cluster IP, which forwards all ports. A headless Service
+would reach every port too, but programs that resolve a name only once, such as nginx, would lose a pod
+that moves. Only a proxy in userspace mode answers as for a headless Service.
 """
 
 from __future__ import annotations
@@ -64,18 +64,18 @@ def service_records(service: services_pb2.Service, *, domain: Name) -> Records:
     objects may come from a damaged checkpoint.
     """
     name = service_name(service, domain)
-    found = _Collector()
+    collector = _Collector()
     if service.spec.type == "ExternalName":
         if (target := _external(service.spec.external_name)) is not None:
-            found.add(name, CNAME, dns.rdtypes.ANY.CNAME.CNAME(IN, CNAME, target))
+            collector.add(name, CNAME, dns.rdtypes.ANY.CNAME.CNAME(IN, CNAME, target))
     elif service.spec.cluster_ip != _HEADLESS and (addresses := _cluster_addresses(service)):
         for address in addresses:
             for each in (name, *_aliases(service, name)):
-                found.add_address(each, address)
-            found.add_reverse(address, name)
+                collector.add_address(each, address)
+            collector.add_reverse(address, name)
         for port in service.spec.ports:
-            _add_srv(found, name, port.name, port.protocol, port.port, name)
-    return found.records()
+            _add_srv(collector, name, port.name, port.protocol, port.port, name)
+    return collector.records()
 
 
 def slice_records(
@@ -85,34 +85,37 @@ def slice_records(
 
     A large Service has many slices, which change one at a time.
     """
-    found = _Collector()
+    collector = _Collector()
     is_headless = service.spec.cluster_ip == _HEADLESS
     has_names = service.spec.type != "ExternalName" and (is_headless or _cluster_addresses(service))
     if not has_names or endpoint_slice.address_type not in ("", "IPv4", "IPv6"):
         return {}
     name = service_name(service, domain)
     aliases = _aliases(service, name)
-    further = aliases if is_headless else []
+    # These names resolve to the addresses of all endpoints.
+    extra_names = aliases if is_headless else []
     if stack_labels.has_all_ports(service):
-        further = [*further, *filter(None, (_try_below(each, "tasks") for each in (name, *aliases)))]
-    everybody = _Collector()
+        extra_names = [*extra_names, *filter(None, (_try_below(each, "tasks") for each in (name, *aliases)))]
+    all_addresses = _Collector()
     for endpoint in _published(service, endpoint_slice):
-        if further:
+        if extra_names:
             for address in endpoint.addresses:
-                everybody.add_address(name, address)
+                all_addresses.add_address(name, address)
         target = _target(endpoint, name) if is_headless or endpoint.hostname else None
         if target is None:
             continue
         for address in target.addresses:
-            found.add_address(target.name, address)
-            found.add_reverse(address, target.name)
+            collector.add_address(target.name, address)
+            collector.add_reverse(address, target.name)
         if is_headless:
             for address in target.addresses:
-                found.add_address(name, address)
+                collector.add_address(name, address)
             for port in endpoint_slice.ports:
-                _add_srv(found, name, port.name, port.protocol, port.port, target.name)
+                _add_srv(collector, name, port.name, port.protocol, port.port, target.name)
     # The names share one set of records, so that many aliases cost little.
-    return {each: kinds for kinds in everybody.records().values() for each in further} | found.records()
+    return {
+        each: kinds for kinds in all_addresses.records().values() for each in extra_names
+    } | collector.records()
 
 
 def as_headless(service: services_pb2.Service) -> services_pb2.Service:
@@ -144,7 +147,7 @@ def dashed(address: str) -> str:
 def _aliases(service: services_pb2.Service, name: Name) -> list[Name]:
     """Return the Service's further names.
 
-    They are below its namespace, so it cannot take those of another.
+    They lie below the Service's namespace, so it cannot take a name of another namespace.
     """
     found = (_try_below(name.parent(), *alias.split(".")) for alias in stack_labels.aliases(service))
     return [each for each in found if each is not None]

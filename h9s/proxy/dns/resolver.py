@@ -1,8 +1,8 @@
-"""Answers queries: from the cluster's zone if the name is in it, else from upstream servers.
+"""Answers queries: from the cluster's zone if the name is in it, and otherwise from upstream servers.
 
-Of the names on stacks' networks, those without a dot are answered at once. Those with a dot come last, after
-a pod has tried its search domains and upstream servers have been asked: so no stack takes over a name of the
-cluster or of the world.
+The names of services on the networks of stacks (see `stack_networks`) are a third source. Those without a
+dot are answered at once. Those with a dot are tried last, after the pod has tried its search domains and
+the upstream servers have been asked. So no stack can take over a name of the cluster or of the internet.
 """
 
 from __future__ import annotations
@@ -45,7 +45,8 @@ class Resolver:
     ) -> None:
         """Make a resolver.
 
-        `own_upstream` returns what takes the place of `upstream` for the client with an address.
+        `own_upstream` takes a client's address. If that pod has its own name servers, it returns them, and
+        they replace `upstream`.
         """
         self._upstream_of: Callable[[str], Upstream] = lambda client: own_upstream(client) or upstream
         #: The cluster's records; may be replaced.
@@ -92,13 +93,14 @@ class Resolver:
         )
 
     def _answer_bare(self, query: Message, client: str, found: LookupResult) -> Message | None:
-        """Return the response if a stack has the name, alone or below a namespace.
+        """Return the response if the query is for the name of a stack's service, and otherwise None.
 
-        `found` is what the zone says.
+        The name may stand alone, or have the pod's first search domain appended. `found` is what the zone
+        says.
         """
         question = query.question[0]
         bare, namespace = self.zone.searched(question.name)
-        # The root is a label too.
+        # A name without a dot has two labels, because the root counts as one.
         if len(question.name) == 2 and question.rdtype in (A, AAAA):
             bare = _text(question.name)
         if not self.shared.knows(bare):
@@ -112,7 +114,8 @@ class Resolver:
     def _after_upstream(self, query: Message, client: str, answer: Answer) -> Message:
         question = query.question[0]
         if answer.rcode != dns.rcode.NOERROR and not answer.answer and self.is_ready and self.shared.is_ready:
-            # An alias can be any name of the world, so it is not enough that no server answers.
+            # An alias with a dot can be any name of the internet. So it counts only if an upstream server
+            # says that the name does not exist, and not if the servers merely fail.
             is_free = answer.rcode == dns.rcode.NXDOMAIN
             if targets := self.shared.find(_text(question.name), client, dotted_aliases=is_free):
                 return self._for_one_client(query, self._lookup_all(targets, question.rdtype))

@@ -45,7 +45,7 @@ class DnsServer:
         self._transport: asyncio.DatagramTransport | None = None
         self._listener: asyncio.Server | None = None
         self._connections = 0
-        #: Where it listens.
+        #: The address and port at which the server listens.
         self.address: tuple[str, int] = ("", 0)
 
     @classmethod
@@ -90,10 +90,10 @@ class DnsServer:
         try:
             answer = self._resolver.answer_now(query, client)
             if answer is not None:
-                made = to_wire(answer, limit=limit)
-                self._packet_cache.put(wire, made, answer)
+                response = to_wire(answer, limit=limit)
+                self._packet_cache.put(wire, response, answer)
                 metrics.QUERIES.labels("udp", dns.rcode.to_text(answer.rcode())).inc()
-                reply(made)
+                reply(response)
                 return
         except Exception:
             logger.exception(_FAILED, wire.hex())
@@ -151,19 +151,19 @@ class DnsServer:
         try:
             query = read_query(wire)
             client = (writer.get_extra_info("peername") or ("",))[0]
-            made = to_wire(await self._answer(query, "tcp", client), limit=_MAX_MESSAGE_BYTES)
+            response = to_wire(await self._answer(query, "tcp", client), limit=_MAX_MESSAGE_BYTES)
         except RefusedError as error:
             _count("tcp", error)
             if not error.reply:
                 return False
-            made = error.reply
+            response = error.reply
         except Exception:
             logger.exception(_FAILED, wire.hex())
-            made = _failure(wire, "tcp")
+            response = _failure(wire, "tcp")
         if writer.is_closing():
             # The client has reset the connection meanwhile. uvloop would raise RuntimeError for a write.
             return False
-        writer.write(len(made).to_bytes(2, "big") + made)
+        writer.write(len(response).to_bytes(2, "big") + response)
         async with time_limit(_IDLE_SECONDS):
             await writer.drain()
         return True

@@ -1,10 +1,12 @@
-"""Which Services a name means for a pod on the networks of stacks. No I/O.
+"""Decides which Services a name stands for when a pod on the networks of stacks asks for it. No I/O.
 
-These names depend on who asks, so they are not in the zone. The names of the asker's namespace win. Another
-stack's name counts if only that stack has it on the asker's networks.
+The answer depends on the pod that asks, the *asker*, so these names are not in the zone. A Service in the
+asker's own namespace wins. Another stack's Service counts only if no third stack has the same name on the
+asker's networks.
 
-Services have the labels of their shared networks, so their names stay while they have no pod. Those that an
-earlier version has deployed lack them, and are on the networks of their latest pods.
+Services have the labels of their shared networks, so their names resolve even while they have no pod.
+Services that an earlier version of h9s has deployed lack these labels. They count as being on the networks
+of their latest pods.
 """
 
 from __future__ import annotations
@@ -58,12 +60,16 @@ class SharedNames:
         self._by_name: dict[str, dict[Key, Service]] = {}
         self._services: dict[_Member, dict[Key, Service]] = {}
         self._pods: dict[_Member, dict[Key, Pod]] = {}
+        #: The networks that the latest pods of each service were on.
         self._latest: dict[_Member, set[_Network]] = {}
+        #: The pods on this machine, which are the possible askers.
         self._local: dict[Key, PodInfo] = {}
         self._confined: dict[str, bool] = {}
         #: The shared networks that a namespace may join; None if it may join all.
         self._allowed_networks: dict[str, frozenset[str] | None] = {}
-        #: By namespace, the stacks that the policies of restored copies select; "": all.
+        #: A copy of a stack that is restored from a backup is isolated by a NetworkPolicy. These are the
+        #: stacks that such policies select, by namespace and policy. "" stands for all stacks of the
+        #: namespace.
         self._isolated: dict[str, dict[Key, str]] = {}
 
     def service_changed(self, old: Service | None, new: Service | None) -> None:
@@ -115,7 +121,9 @@ class SharedNames:
         for prefix, plain, network in _readings(name):
             if self.knows(plain) and (dotted_aliases or "." not in plain):
                 found = (self._meant(plain, network, pod) for pod in self._askers(client, namespace))
-                # If it may be a pod of any stack, it must not get what only another one would.
+                # If the client may be one of several pods, they must agree on the answer, so that no pod
+                # learns a name that is meant only for another. Within one namespace, pods that get no
+                # answer do not count.
                 answers = set(filter(None, found) if namespace else found)
                 if len(answers) == 1 and all(answers):
                     return [f"{prefix}{service}.{space}" for space, service in sorted(answers.pop())]
@@ -124,8 +132,8 @@ class SharedNames:
     def _askers(self, client: str, namespace: str) -> list[PodInfo]:
         """Return the pods that may have sent a query from this address.
 
-        A pod asks before the API has its address, and without a majority the API learns no new one. So an
-        unknown address stands for the pods that may have it.
+        A new pod may ask before its address is in the API, and without a quorum the address does not get
+        there at all. So an unknown address in the pod range stands for all pods that may have it.
         """
         pods = [pod for pod in self._local.values() if namespace in ("", pod.namespace)]
         if any(pod.address == client for pod in self._local.values()):
@@ -135,37 +143,50 @@ class SharedNames:
         return [pod for pod in pods if not pod.address] or pods
 
     def _meant(self, name: str, network: str, pod: PodInfo) -> frozenset[Key]:
+        """Return the Services that a name stands for when this pod asks. `network` is "" for any of its
+        networks.
+        """
         labels = effective_labels(pod.labels, self._allowed_networks.get(pod.namespace))
         joined = [each for each in _networks(pod.namespace, labels) if network in ("", each.name)]
         if not joined:
             return frozenset()
         named = self._by_name[name].values()
         near = [each for each in named if _is_of_stack(each) and self._is_on(each, joined)]
-        if own := [each for each in (near if network else named) if each.metadata.namespace == pod.namespace]:
+        candidates = near if network else named
+        if own := [each for each in candidates if each.metadata.namespace == pod.namespace]:
             return frozenset(map(key_of, own))
         asker = _member(pod.namespace, pod.labels)
         others = [each for each in near if self._is_offered(_selected(each), asker)]
-        return frozenset(map(key_of, others) if len({_selected(each)[:2] for each in others}) == 1 else ())
+        stacks = {(member.namespace, member.stack) for member in map(_selected, others)}
+        return frozenset(map(key_of, others)) if len(stacks) == 1 else frozenset()
 
     def _is_on(self, service: Service, networks: list[_Network]) -> bool:
         member = _selected(service)
         found = self._latest.get(member, set()).union(
             *(_networks(member.namespace, each.metadata.labels) for each in self._services[member].values())
         )
-        return any(
-            one == other or (one.name == other.name and not (one.namespace and other.namespace))
-            for one in found
-            for other in networks
-        )
+        for one in found:
+            for other in networks:
+                # A shared network has no namespace, and matches a network of its name in any namespace.
+                is_shared = not one.namespace or not other.namespace
+                if one.name == other.name and (is_shared or one.namespace == other.namespace):
+                    return True
+        return False
 
     def _is_offered(self, member: _Member, asker: _Member) -> bool:
+        """Return whether an asker in another namespace may resolve the service's names.
+
+        Services of confined namespaces and of restored copies are hidden. A copy does not see its original
+        either.
+        """
         is_original = member.stack == asker.stack and self._is_copy(asker)
         return not (self._confined.get(member.namespace, True) or self._is_copy(member) or is_original)
 
     def _is_copy(self, member: _Member) -> bool:
-        """Return whether the service belongs to a restored copy.
+        """Return whether the service belongs to a copy that was restored from a backup.
 
-        Those of an earlier version are known only by their policy.
+        Copies that an earlier version of h9s has restored lack the annotation, and are known only by their
+        policy.
         """
         isolated = self._isolated.get(member.namespace, {}).values()
         return not {"", member.stack}.isdisjoint(isolated) or any(

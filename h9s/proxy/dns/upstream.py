@@ -50,13 +50,15 @@ class Server(NamedTuple):
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-#: systemd-resolved knows the servers of VPNs and speaks DNS over TLS, so it is asked. But it answers the
-#: machine's own names with loopback addresses, and never forwards a name without a dot.
+#: The address of systemd-resolved. It is asked first, because it knows the servers of VPNs and speaks DNS
+#: over TLS. But it answers the machine's own names with loopback addresses, and never forwards a name
+#: without a dot. In these two cases, the servers behind it are asked directly.
 _SYSTEMD_STUB = Server("127.0.0.53")
-#: For such a name: /etc/hosts and neighbours answer at once, but it waits long for LLMNR before it fails.
+#: How long systemd-resolved gets for a name without a dot. It answers at once from /etc/hosts or a
+#: neighbour, but waits long for LLMNR before it fails.
 _SHORT_NAME_TIMEOUT = 0.5
 _LOCALHOST = Question(dns.name.from_text("localhost"), A)
-#: Two replies that arrive together are read in any order.
+#: The extra wait for a reply that has arrived together with another, because they are read in any order.
 _TOGETHER_SECONDS = 0.01
 
 
@@ -219,8 +221,9 @@ class Upstream:
     async def _ask_stub_briefly(self, query: Message) -> Message:
         """Ask systemd-resolved's stub without waiting for LLMNR. Raises as an Exchange does.
 
-        The stub may also just be late on a busy machine. It reads queries in order, so its answer to a later
-        one tells the two apart.
+        If there is no quick answer, the stub either waits for LLMNR or is just slow on a busy machine. To
+        tell which, it is also asked for `localhost`. It reads queries in order, so if it answers that one
+        first, it is waiting for LLMNR.
         """
         asking = asyncio.ensure_future(self._exchange(query, _SYSTEMD_STUB, timeout=self._timeout))
         try:
@@ -247,6 +250,7 @@ class Upstream:
 
 
 def _is_short(question: Question) -> bool:
+    """Return whether the name has no dot."""
     # The root is a label too.
     return len(question.name) == 2
 

@@ -70,7 +70,9 @@ class Zone:
         self._domain_key = _key(self.domain)
         self._reverse = frozenset(key for text in ranges for key in _reverse_domains(text))
         self._owned: dict[Owner, dict[_Key, _Kinds]] = {}
+        #: The records at each name, by their owners.
         self._at: defaultdict[_Key, dict[Owner, _Kinds]] = defaultdict(dict)
+        #: For each domain, the number of names below it that have records. Such a domain exists too.
         self._names_below: Counter[_Key] = Counter()
         self._pods = Name((b"pod", *self.domain.labels))
         #: Names that exist even if there is nothing below them.
@@ -128,11 +130,11 @@ class Zone:
             SOA,
             self._server,
             Name((b"hostmaster", *self.domain.labels)),
-            self.version & 0xFFFFFFFF,
-            7200,
-            1800,
-            86400,
-            TTL_SECONDS,
+            serial=self.version & 0xFFFFFFFF,
+            refresh=7200,
+            retry=1800,
+            expire=86400,
+            minimum=TTL_SECONDS,
         )
 
     def apex(self, name: Name) -> Name | None:
@@ -156,10 +158,12 @@ class Zone:
         return LookupResult(Outcome.NO_DATA if self._names_below[key] else Outcome.NX_DOMAIN)
 
     def _without_aliases(self, key: _Key, there: dict[Owner, _Kinds]) -> Iterable[_Kinds]:
-        """Return the records of the Service whose name this is, if it has any: then aliases do not count."""
+        """Return the records at a name. If it is the name of one Service and an alias of others, that
+        Service wins.
+        """
         if len(there) == 1:
             return there.values()
-        # SERVICE.NAMESPACE.svc.DOMAIN
+        # This is the label SERVICE of a name that ends in SERVICE.NAMESPACE.svc.DOMAIN.
         service = tuple(label.decode("ascii", "replace") for label in key[: -len(self._domain_key) - 2][-1:])
         return [kinds for owner, kinds in there.items() if owner[1:2] == service] or there.values()
 
@@ -234,7 +238,7 @@ def _undashed(label: str) -> Rdata | None:
 def _reverse_domains(text: str) -> list[_Key]:
     """Return the reverse domains of an address range.
 
-    They consist of whole bytes, so there may be up to 128.
+    A reverse domain stands for whole bytes of an address, so one range may need up to 128 domains.
     """
     try:
         network = ipaddress.ip_network(text, strict=False)

@@ -39,7 +39,7 @@ from h9s.proxy.service_rules import Changes, Machine
 logger = logging.getLogger(__name__)
 
 _TABLE_PREFIX = "h9s-services-"
-#: A machine that is there answers a new connection sooner.
+#: An endpoint on a working machine answers a new connection within this time.
 _HANDSHAKE_SECONDS = 0.5
 _RETRY_SECONDS = 10.0
 _ROUTE_LOOPBACK = Path("/proc/sys/net/ipv4/conf/all/route_localnet")
@@ -128,7 +128,7 @@ class NftablesBackend:
         self._conntrack = Conntrack()
         #: The session affinity in the kernel when it was last read, by the name of the map.
         self._affinities: dict[str, AffinityMap] = {}
-        self._kept = ManagedTable(
+        self._managed_table = ManagedTable(
             table,
             lambda: self._desired.full_ruleset(self._affinities),
             survey=self._read_affinities,
@@ -136,13 +136,13 @@ class NftablesBackend:
         )
         #: Flows to clean up once the table is updated.
         self._stale: list[StaleFlows] = []
-        #: The same for connections that may still be answered.
+        #: The same flows, queued for `_redirect_unanswered`, which handles the TCP connections among them.
         self._opening: asyncio.Queue[list[StaleFlows]] = asyncio.Queue()
 
     @property
     def restores(self) -> int:
         """How often the complete table was written."""
-        return self._kept.restores
+        return self._managed_table.restores
 
     async def apply(self, changes: Changes) -> None:
         async with self._applying:
@@ -154,14 +154,14 @@ class NftablesBackend:
         old_affinities = self._desired.affinity_endpoints(existing)
         if changes.machine is not None:
             machine = changes.machine
-            await self._kept.ask(lambda _: _prepare(machine))
+            await self._managed_table.ask(lambda _: _prepare(machine))
             if machine.client_paths is None:
                 # The tunnel exists only while the table protects it.
                 await self._update_tunnel(machine)
         try:
-            await self._kept.change(partial(self._take, changes))
+            await self._managed_table.change(partial(self._take, changes))
         except NftablesError as error:
-            raise BackendError(f"cannot write table {self._kept.table}: {error.message}") from error
+            raise BackendError(f"cannot write table {self._managed_table.table}: {error.message}") from error
         if self._tunnel_for != self._desired.machine:
             await self._update_tunnel(self._desired.machine)
         if self._tunnel_for is None:
@@ -175,10 +175,10 @@ class NftablesBackend:
             self._opening.put_nowait(stale)
 
     def _take(self, changes: Changes) -> str | Batch | None:
-        """Add the changes to the desired table, and return the transaction, or None to have the whole table
-        written.
+        """Add the changes to the desired table, and return the transaction.
 
-        That happens when the paths of clients change, which is as seldom as the nodes do.
+        Returns None, which has the whole table written, if the client paths have changed. That happens
+        only as seldom as nodes change.
         """
         paths = self._desired.machine.client_paths
         transaction = self._desired.update(changes)
@@ -190,7 +190,9 @@ class NftablesBackend:
         A failure is only reported, because the other Services must not wait for it.
         """
         try:
-            devices = await self._kept.ask(lambda _: client_tunnel.reconcile(self._kept.table, machine))
+            devices = await self._managed_table.ask(
+                lambda _: client_tunnel.reconcile(self._managed_table.table, machine)
+            )
         except (LinkError, OSError) as error:
             self._tunnel_for = None
             logger.warning("cannot update the client tunnel: %s", error)
@@ -203,7 +205,7 @@ class NftablesBackend:
 
     async def run(self) -> NoReturn:
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._kept.run(), name="restore the table")
+            group.create_task(self._managed_table.run(), name="restore the table")
             group.create_task(self._redirect_unanswered(), name="unanswered connections")
             group.create_task(self._keep_route(), name="route to Services")
         raise AssertionError("the table is kept until this is cancelled")
@@ -216,18 +218,24 @@ class NftablesBackend:
         Network managers remove routing rules that they do not know.
         """
         changed = self._routes_changed
-        with closing(await self._kept.ask(lambda _: NetlinkWatch(self._watched))) as watch:
+        with closing(await self._managed_table.ask(lambda _: NetlinkWatch(self._watched))) as watch:
             watch.start(changed.set)
             while True:
-                await (changed.wait() if self._tunnel_for else is_set_within(changed, _RETRY_SECONDS))
+                if self._tunnel_for:
+                    await changed.wait()
+                else:
+                    # The last update of the tunnel may have failed, so it is retried.
+                    await is_set_within(changed, _RETRY_SECONDS)
                 changed.clear()
-                await self._kept.ask(lambda _: _prepare(self._desired.machine))
+                await self._managed_table.ask(lambda _: _prepare(self._desired.machine))
                 async with self._applying:
                     if self._desired.machine.client_paths is not None:
                         await self._update_tunnel(self._desired.machine)
 
     async def _redirect_unanswered(self) -> NoReturn:
-        """Let the connections that removed endpoints have not answered begin anew, after each removal."""
+        """After endpoints are removed, let the TCP connections that they have not answered go to other
+        endpoints.
+        """
         while True:
             stale = await self._opening.get()
             while not self._opening.empty():
@@ -239,12 +247,14 @@ class NftablesBackend:
 
     async def _redirect(self, stale: list[StaleFlows]) -> None:
         conntrack, machine = self._conntrack, self._desired.machine
-        if found := await self._kept.ask(lambda _: unanswered_connections(conntrack, stale, machine)):
+        if found := await self._managed_table.ask(
+            lambda _: unanswered_connections(conntrack, stale, machine)
+        ):
             await asyncio.sleep(_HANDSHAKE_SECONDS)
-            await self._kept.ask(lambda _: delete_unanswered(conntrack, found))
+            await self._managed_table.ask(lambda _: delete_unanswered(conntrack, found))
 
     async def close(self) -> None:
-        await self._kept.close()
+        await self._managed_table.close()
         self._conntrack.close()
 
     def _read_affinities(self, nftables: Nftables) -> None:
@@ -258,7 +268,7 @@ class NftablesBackend:
                 continue
 
     def _elements(self, name: str, nftables: Nftables) -> AffinityMap:
-        listed = nftables.list_json(f"list map {FAMILY} {self._kept.table} {name}")
+        listed = nftables.list_json(f"list map {FAMILY} {self._managed_table.table} {name}")
         elements: list[Any] = next((each["map"].get("elem", []) for each in listed if "map" in each), [])
         return {
             key["elem"]["val"]: (" . ".join(str(part) for part in endpoint["concat"]), key["elem"]["expires"])
@@ -272,25 +282,27 @@ class NftablesBackend:
 
         A failure is only logged: it delays the affected clients, but must not prevent further changes.
         """
-        now = self._desired.affinity_endpoints(services)
+        new_affinities = self._desired.affinity_endpoints(services)
         shrunk = {
-            name: now[name]
+            name: new_affinities[name]
             for name, endpoints in old_affinities.items()
-            if name in now and endpoints - now[name]
+            if name in new_affinities and endpoints - new_affinities[name]
         }
         try:
             if stale:
                 machine = self._desired.machine
-                await self._kept.ask(lambda _: delete_stale_flows(self._conntrack, stale, machine))
+                await self._managed_table.ask(lambda _: delete_stale_flows(self._conntrack, stale, machine))
             for name, endpoints in shrunk.items():
-                await self._kept.ask(partial(self._delete_affinity, name, endpoints))
+                await self._managed_table.ask(partial(self._delete_affinity, name, endpoints))
         except (OSError, NftablesError) as error:
             logger.warning("some clients may use removed endpoints for a while: %s", error)
 
     def _delete_affinity(self, name: str, endpoints: set[str], nftables: Nftables) -> None:
         gone = [client for client, (to, _) in self._elements(name, nftables).items() if to not in endpoints]
         if gone:
-            nftables.run(f"delete element {FAMILY} {self._kept.table} {name} {{ {', '.join(gone)} }}\n")
+            nftables.run(
+                f"delete element {FAMILY} {self._managed_table.table} {name} {{ {', '.join(gone)} }}\n"
+            )
 
 
 def _check(table: str) -> None:

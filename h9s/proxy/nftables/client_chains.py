@@ -1,9 +1,11 @@
-"""The part of the table that keeps clients' addresses. It exists only while a Service asks for that. No I/O.
+"""The part of the table that keeps clients' addresses. It exists only while a Service asks for that. No
+I/O.
 
-The machine that a client calls changes only the destination, and so the answers must return through it. If
-the pod is elsewhere, both directions take the *client tunnel*: a VXLAN between the gateways of the pod
-ranges, which every transport carries like the traffic of pods. The mark of a connection says where it has
-entered the cluster, and `client_tunnel` routes by that mark.
+The machine that a client connects to rewrites only the destination, and keeps the source. The answers must
+therefore return through that machine. If the pod is on another one, both directions take the *client
+tunnel*: a VXLAN between the gateways of the pod ranges, which every transport carries like the traffic of
+pods. A connection's mark says at which machine it has entered the cluster, and `client_tunnel` routes by
+that mark.
 """
 
 from __future__ import annotations
@@ -23,9 +25,9 @@ from h9s.proxy.nftables.service_chains import (
 )
 from h9s.proxy.service_rules import ClientPaths
 
-#: The pods' overlay has the same port, and another number.
+#: The tunnel's UDP port. The pods' overlay uses the same port, with another VXLAN id.
 PORT = 8472
-#: The bits that the marks of all these connections have in common.
+#: The bits of a mark that equal ENTERED_HERE for every connection that keeps its client's address.
 MARK_MASK = 0xFF000000
 #: TCP segments of this size pass the tunnel inside any transport unfragmented, if the MTU is 1450 or more.
 _SEGMENT_BYTES = 1280
@@ -53,6 +55,7 @@ def mark_of(end: IPv4Address, pod_range: str) -> int:
     go."""
     # A node's range has at least four addresses.
     number = (int(end) - int(IPv4Network(pod_range).network_address)) // 4 + 1
+    # The number skips the WireGuard bit, which must stay clear.
     high, low = divmod(number, _WIREGUARD_BIT)
     return ENTERED_HERE + high * 2 * _WIREGUARD_BIT + low
 

@@ -1,7 +1,8 @@
-"""Makes the device, routes and routing rules of the client tunnel (see `client_chains`). Blocks.
+"""Makes the device, routes and routing rules of the client tunnel (see `client_chains`). All calls block.
 
-Each end of the tunnel has a routing table, whose number is its address. This machine's table leads to the
-pods of the others, and that of another machine leads back to it.
+There is a routing table for each end of the tunnel, whose number is the address of that end. The table of
+this machine's end leads to the pods of the other machines. The table of another machine's end leads
+answers back to that machine.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ def reconcile(table: str, machine: Machine) -> set[int]:
             kernel.remove_link(device_name(table))
             _set_rules(kernel, table, set())
             return set()
-        own, ends = paths.own_end, {end for _, end in paths.peers}
+        own = paths.own_end
+        ends = {end for _, end in paths.peers}
         index = _ensure_device(kernel, device_name(table), own, machine.pod_range).index
         kernel.set_overlay_entries(
             index,
@@ -47,24 +49,26 @@ def reconcile(table: str, machine: Machine) -> set[int]:
             kernel.remove_route(route, protocol=PROTOCOL)
         for route in routes - present:
             kernel.replace_route(route, protocol=PROTOCOL)
-        answers = {
+        return_rules = {
             MarkRule(mark_of(end, machine.pod_range), IPv4Network(pods), int(end))
             for end in ends
             for pods in machine.own_pod_ranges
         }
-        _set_rules(kernel, table, {MarkRule(ENTERED_HERE, _ANYWHERE, int(own)), *answers})
+        _set_rules(kernel, table, {MarkRule(ENTERED_HERE, _ANYWHERE, int(own)), *return_rules})
         return {index}
 
 
 def _ensure_device(kernel: Links, name: str, own: IPv4Address, pod_range: str) -> Link:
-    number, address = client_chains.tunnel_number(pod_range), hardware_address(own)
+    number = client_chains.tunnel_number(pod_range)
+    address = hardware_address(own)
     link = kernel.link(name)
     if link is None or (link.number, link.hardware_address) != (number, address):
         kernel.remove_link(name)
         kernel.add_overlay(name, number=number, port=PORT, local=own, hardware_address=address, mtu=_MTU)
         if (link := kernel.link(name)) is None:
             raise LinkError(f"cannot create {name}: another device has the VXLAN id {number}", 0)
-    # The reverse path filter then finds that the way back is the tunnel.
+    # This lets the reverse path filter see the mark, and so find that the way back to the client is the
+    # tunnel.
     Path(f"/proc/sys/net/ipv4/conf/{name}/src_valid_mark").write_text("1\n", encoding="ascii")
     if (ipv6 := Path(f"/proc/sys/net/ipv6/conf/{name}/disable_ipv6")).exists():
         ipv6.write_text("1\n", encoding="ascii")

@@ -59,7 +59,8 @@ def find_stale_flows(before: Mapping[ServiceKey, ServiceRules], changes: Changes
         changed |= _other_ports(before.get(service, NO_RULES), rules)
         for key, (was, now) in changed.items():
             protocol = _PROTOCOLS.get(key.protocol)
-            if protocol is not None and (was - now or (protocol == UDP and now and not was)):
+            has_first_udp_endpoint = protocol == UDP and now and not was
+            if protocol is not None and (was - now or has_first_udp_endpoint):
                 found.append(StaleFlows(key.address, key.port, now, protocol))
     return found
 
@@ -109,18 +110,19 @@ def _stale(
 def _other_ports(
     old: ServiceRules, new: ServiceRules
 ) -> dict[FrontendKey, tuple[frozenset[EndpointAddress], frozenset[EndpointAddress]]]:
-    """Return the old and new endpoints of all ports."""
+    """Return the old and new endpoints for the ports that a Service forwards without listing them."""
     either = old.other_ports or new.other_ports
     if either is None:
         return {}
-    was, now = (
-        frozenset(
-            EndpointAddress(address, 0)
-            for address in (rules.other_ports.endpoints if rules.other_ports else ())
-        )
-        for rules in (old, new)
-    )
+    was = _other_port_endpoints(old)
+    now = _other_port_endpoints(new)
     return {FrontendKey(either.address, protocol, 0): (was, now) for protocol in _PROTOCOLS}
+
+
+def _other_port_endpoints(rules: ServiceRules) -> frozenset[EndpointAddress]:
+    if rules.other_ports is None:
+        return frozenset()
+    return frozenset(EndpointAddress(address, 0) for address in rules.other_ports.endpoints)
 
 
 def _endpoints(frontend: Frontend | None) -> frozenset[EndpointAddress]:

@@ -81,6 +81,7 @@ class DesiredTable:
     def affinity_endpoints(self, services: set[ServiceKey] | None = None) -> dict[str, set[str]]:
         """Return the valid endpoints in each session affinity map, of all Services or only of `services`."""
         found: dict[str, set[str]] = {}
-        for service in self.rules if services is None else self.rules.keys() & services:
+        chosen = self.rules.keys() if services is None else self.rules.keys() & services
+        for service in chosen:
             found.update(affinity_endpoints(service, self.rules[service]))
         return found

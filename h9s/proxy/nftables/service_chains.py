@@ -25,8 +25,11 @@ REFUSE_INSIDE = "refuse-inside"
 MASQUERADE_OUTSIDE = "masquerade-outside"
 #: A set of the table: the address ranges of pods.
 POD_RANGES = "pod-ranges"
-#: A chain and a set of `client_chains`, and the mark of connections whose client keeps its address.
-KEEP_OUTSIDE, NODE_SOURCES = "keep-outside", "node-sources"
+#: The chain of `client_chains` that keeps the addresses of clients from outside.
+KEEP_OUTSIDE = "keep-outside"
+#: The set of `client_chains` with the addresses from which other nodes send.
+NODE_SOURCES = "node-sources"
+#: The mark of a connection that has entered the cluster at this machine, and keeps its client's address.
 ENTERED_HERE = 0x68000000
 
 
@@ -104,8 +107,9 @@ class _ChainBuilder:
         self._result = result
         self._protocol = frontend.key.protocol.lower()
         self._name = "/".join((*service, self._protocol, frontend.port_name or "-"))
-        #: With the policy Local, nothing is masqueraded anyway.
-        self._keeps = frontend.keeps_client_address and frontend.masquerades
+        #: Whether keeping the client's address needs extra rules. With the policy Local, it is kept
+        #: anyway.
+        self._keeps_address = frontend.keeps_client_address and frontend.masquerades
 
     def build(self) -> None:
         frontend = self._frontend
@@ -115,8 +119,8 @@ class _ChainBuilder:
             )
             return
         entry = self._pick_from(frontend.internal)
-        if self._keeps or frontend.external != frontend.internal:
-            mark = f"ct mark set {ENTERED_HERE} " if self._keeps else ""
+        if self._keeps_address or frontend.external != frontend.internal:
+            mark = f"ct mark set {ENTERED_HERE} " if self._keeps_address else ""
             entry = self._by_origin("from", entry, mark + (self._pick_from(frontend.external) or "drop"))
         if frontend.source_ranges:
             ranges = ", ".join(frontend.source_ranges)
@@ -149,17 +153,21 @@ class _ChainBuilder:
         """Return a verdict that depends on the client: `internal` for pods and this machine, else
         `external`."""
         name = f"{prefix}/{self._name}"
-        # A pod's machine would not pass on answers that go to its own address.
-        nodes = f"ip saddr @{NODE_SOURCES} {internal}" if self._keeps else ""
+        # Other nodes count as internal clients, and are masqueraded. Otherwise, if the pod were on the
+        # client's own machine, the answer would be delivered there and never come back through this one.
+        nodes = f"ip saddr @{NODE_SOURCES} {internal}" if self._keeps_address else ""
         rules = (f"ip saddr @{POD_RANGES} {internal}", f"fib saddr type local {internal}", nodes, external)
         self._result.chains[name] = tuple(rule for rule in rules if rule)
         return f"goto {name}"
 
     def _afterwards(self) -> str:
+        """Return the verdict that records the session affinity and masquerades, or "" if neither is
+        needed.
+        """
         frontend = self._frontend
-        outside = (
-            f"goto {KEEP_OUTSIDE if self._keeps else MASQUERADE_OUTSIDE}" if frontend.masquerades else ""
-        )
+        outside = ""
+        if frontend.masquerades:
+            outside = f"goto {KEEP_OUTSIDE if self._keeps_address else MASQUERADE_OUTSIDE}"
         if not frontend.affinity_seconds:
             return outside.replace("goto", "jump")
         learn = self._learn(frontend.internal)
@@ -196,6 +204,7 @@ class _ChainBuilder:
             self._result.elements[f"after-{self._protocol}-ports", f"{port}"] = verdict
 
     def _scope(self, group: EndpointGroup) -> str:
+        """Return the word that distinguishes the chains and maps of a frontend's endpoint groups."""
         if group.only_local:
             return "local"
         return "cluster" if group == self._frontend.internal else "kept"

@@ -220,7 +220,7 @@ class Transaction:
 
     @property
     def change(self) -> str | Batch:
-        """The changes in the faster form that is possible."""
+        """The changes as a netlink batch if possible, which is faster, and otherwise as commands of nft."""
         batch = self.batch
         return self.text if batch is None else batch
 

@@ -84,7 +84,7 @@ class PolicyEnforcement:
         self._open_table = open_table
         self._state = PolicyState(self._nodes)
         self._checkpoint = checkpoint
-        #: They run in every mode, because the DNS needs them too.
+        #: The informers run even if policies are not enforced, because the DNS needs them too.
         self.informers = SharedInformers(client, _CLASSES, checkpoint=checkpoint, reduce=_reduce)
         self._recorder = EventRecorder(client, "howbe-proxy", host=",".join(sorted(self._nodes)))
         self._has_changes = asyncio.Event()

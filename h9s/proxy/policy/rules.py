@@ -99,7 +99,7 @@ class Policy:
     pods: Selector
     ingress: RuleList | None
     egress: RuleList | None
-    #: Whether its pods need a rule to reach their own machine.
+    #: Whether the egress rules also apply to connections from its pods to their own machine.
     protects_machine: bool = False
 
     def rules(self, direction: Direction) -> RuleList | None:
@@ -138,10 +138,12 @@ def _rule_list(
         tuple[Iterable[networking_pb2.NetworkPolicyPeer], Iterable[networking_pb2.NetworkPolicyPort]]
     ],
 ) -> RuleList:
+    """Compile the rules of one direction. `side` is `saddr` or `daddr`: the address that is the peer's."""
     rules: list[str] = []
     sets: set[NamedSet] = set()
     for peers, ports in given:
-        peer_matches, ports_matches = _peers(side, namespace, peers, sets), _ports(ports, sets)
+        peer_matches = _peers(side, namespace, peers, sets)
+        ports_matches = _ports(ports, sets)
         rules += [
             " ".join(part for part in (peer, port, "accept") if part)
             for peer in peer_matches
@@ -166,6 +168,7 @@ def _peers(
         pods = _selector(peer.pod_selector)
         namespaces = _selector(peer.namespace_selector) if peer.HasField("namespace_selector") else None
         if pods is None or (namespaces is None and peer.HasField("namespace_selector")):
+            # An invalid selector allows nobody.
             continue
         own = "" if peer.HasField("namespace_selector") else namespace
         wanted = AddressSet(own, namespaces, pods)

@@ -56,9 +56,11 @@ class PolicyState:
         self._allowed_networks: dict[str, frozenset[str] | None] = {}
         self._policies: dict[str, dict[Key, Policy]] = {}
         self._ranges: frozenset[str] = frozenset()
-        #: The addresses from which howbelets try the paths of pods; no pod starts there.
+        #: The addresses from which howbelets test the pod network. No pod gets them, and they are never
+        #: blocked.
         self._probes: set[str] = set()
-        # What the table's entries are used for.
+        # Reference counts: an address uses a set of policies, which uses its policies, which use named
+        # sets. A chain or set is in the table while something uses it.
         self._policies_of: dict[tuple[Direction, str], PolicySet] = {}
         self._policy_set_uses: Counter[tuple[Direction, PolicySet]] = Counter()
         self._policy_uses: Counter[tuple[Direction, Key]] = Counter()
@@ -154,7 +156,8 @@ class PolicyState:
         for address in self._dirty_addresses:
             if not self._by_address[address]:
                 del self._by_address[address]
-        self._dirty_addresses, self._dirty_policies = set(), set()
+        self._dirty_addresses = set()
+        self._dirty_policies = set()
         return self.table.take_changes(table)
 
     def selected_policies(self) -> set[Key]:
@@ -193,6 +196,7 @@ class PolicyState:
         return tuple(sorted(found))
 
     def _use(self, direction: Direction, policies: PolicySet) -> None:
+        """Count one more address that these policies select, and add their chains if it is the first."""
         if not policies:
             return
         self._policy_set_uses[direction, policies] += 1
@@ -208,6 +212,9 @@ class PolicyState:
         self.table.chain(_chain(direction, policies), (*jumps, "drop"))
 
     def _release(self, direction: Direction, policies: PolicySet) -> None:
+        """Count one address less that these policies select, and remove the chains that are no longer
+        used.
+        """
         if not policies:
             return
         self._policy_set_uses[direction, policies] -= 1
@@ -237,6 +244,7 @@ class PolicyState:
         self.table.chain(policy.chain(direction), rules.rules)
 
     def _update_sets(self) -> None:
+        # The unary plus removes the sets whose count is 0.
         self._set_uses = +self._set_uses
         for gone in self._members.keys() - self._set_uses.keys():
             del self._members[gone]

@@ -109,31 +109,38 @@ class PolicyTable:
     def take_changes(self, table: str) -> str:
         """Return the commands for the changes since the last call, or "" if there are none."""
         full_name = f"{FAMILY} {table}"
-        start: list[str] = []
-        end: list[str] = []
+        creations: list[str] = []
+        set_deletions: list[str] = []
         flushes: list[str] = []
         for name, old_kind in self._old_sets.items():
             kind = self.sets.get(name)
             if kind is not None and old_kind is None:
-                start.append(f"add set {full_name} {name} {{ type {kind}; }}")
+                creations.append(f"add set {full_name} {name} {{ type {kind}; }}")
             elif kind is None and old_kind is not None:
-                end.append(f"delete set {full_name} {name}")
+                set_deletions.append(f"delete set {full_name} {name}")
         rules: list[str] = []
-        deletions: list[str] = []
+        chain_deletions: list[str] = []
         for name, old_rules in self._old_chains.items():
             now = self.chains.get(name)
             if now == old_rules:
                 continue
             if now is None:
                 flushes.append(f"flush chain {full_name} {name}")
-                deletions.append(f"delete chain {full_name} {name}")
+                chain_deletions.append(f"delete chain {full_name} {name}")
                 continue
             if old_rules is None:
-                start.append(f"add chain {full_name} {name}")
+                creations.append(f"add chain {full_name} {name}")
             else:
                 rules.append(f"flush chain {full_name} {name}")
             rules += [f"add rule {full_name} {name} {rule}" for rule in now]
-        lines = [*start, *rules, *self._changed_elements(full_name), *flushes, *deletions, *end]
+        lines = [
+            *creations,
+            *rules,
+            *self._changed_elements(full_name),
+            *flushes,
+            *chain_deletions,
+            *set_deletions,
+        ]
         self._old_chains, self._old_sets, self._old_elements = {}, {}, {}
         return _text(lines)
 

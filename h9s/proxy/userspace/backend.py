@@ -51,9 +51,10 @@ class UserspaceBackend:
         #: The Services that claim each address and port: a node port may collide with an external address.
         self._claims: dict[FrontendKey, dict[ServiceKey, Frontend]] = {}
         self._of_service: dict[ServiceKey, set[FrontendKey]] = {}
-        #: The frontend of each key, its listener, and the error if it has none.
+        #: The frontend that has won each address and port.
         self._wanted: dict[FrontendKey, Frontend] = {}
         self._listeners: dict[FrontendKey, Listener] = {}
+        #: Why an address and port has no listener.
         self._errors: dict[FrontendKey, str] = {}
         #: Closed listeners that still have open connections.
         self._draining: set[Listener] = set()

@@ -74,7 +74,8 @@ class LoadBalancer:
         ranges = tuple(each for each in (machine.pod_range, "127.0.0.0/8") if each)
         is_internal = client in machine.node_addresses or _is_in(client, ranges)
         if keeps and not is_internal:
-            # The endpoint would see this machine in place of the client.
+            # The endpoint would see this machine's address and not the client's. So clients from outside are
+            # refused. Other nodes are served, because their addresses need not be kept.
             return (
                 self._frontend.external
                 if client in machine.other_node_addresses

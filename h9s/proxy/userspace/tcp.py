@@ -122,6 +122,9 @@ class _Side(asyncio.Protocol):
             there.write(data)
 
     def eof_received(self) -> bool:
+        """Pass the end of this direction on, and return whether the connection stays open for the other
+        one.
+        """
         self.has_ended = True
         if self.other is None:
             return True

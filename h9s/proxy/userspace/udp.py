@@ -52,7 +52,7 @@ class UdpListener(_Datagrams):
         self.key = key
         self.load_balancer = load_balancer
         self._clock = clock
-        #: By client; the most recent one is last.
+        #: The flows by client. The most recently active one is last.
         self._flows: OrderedDict[_Address, _Flow] = OrderedDict()
 
     async def open(self) -> None:

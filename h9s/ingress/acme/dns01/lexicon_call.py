@@ -1,7 +1,8 @@
-"""The process of `lexicon_provider`: reads a request from its input, and prints why it has failed, if so.
+"""The process that `lexicon_provider` starts. It reads a request from its input, and prints why it failed,
+if so.
 
-It never passes on a text of Lexicon or the provider. Those quote URLs and bodies, with credentials in any
-encoding and with tokens that were made from them.
+It never passes on an error message of Lexicon or the provider. Those messages quote URLs and bodies, which
+may contain the credentials in any encoding, or tokens that were made from them.
 """
 
 from __future__ import annotations
@@ -54,7 +55,8 @@ def _remove(client: Any, name: str, value: str) -> None:
         if client.delete_record(rtype="TXT", name=name, content=value) is False:
             raise DnsError(f"{client.provider_name} has not removed the record")
     except Exception:
-        # Some providers fail for a record that is missing.
+        # Some providers fail to delete a record that is already gone. So it is an error only if the record
+        # is left.
         if any(value in str(one.get("content")) for one in client.list_records("TXT", name)):
             raise
 

@@ -1,7 +1,7 @@
 """Changes records through dns-lexicon, which knows the providers' APIs.
 
-It runs in a process of its own, `lexicon_call`: its requests have no time limit, and it prints and logs what
-it sends. The credentials go there through a pipe.
+Lexicon runs in a process of its own, `lexicon_call`, because its requests have no time limit, and it
+prints and logs what it sends. The credentials reach that process through a pipe.
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ from h9s.api.ingress.acme_dns import DnsError, DnsSettings
 from h9s.ingress.acme.dns01.zones import Record
 from h9s.programs.runner import run_program
 
-_SECONDS, _SECONDS_FOR_RECORD = 60, 5
+# The time limit of the process is a fixed part plus a part for each record.
+_SECONDS = 60
+_SECONDS_FOR_RECORD = 5
 
 
 async def change(settings: DnsSettings, zone: str, records: Sequence[Record], *, remove: bool) -> None:
@@ -36,5 +38,5 @@ async def change(settings: DnsSettings, zone: str, records: Sequence[Record], *,
     except OSError as error:
         raise DnsError(f"cannot start Lexicon: {error.strerror}") from None
     if done.code:
-        # Its standard error may contain credentials.
+        # The process's standard error is left out, because it may contain credentials.
         raise DnsError(done.output or f"Lexicon exited with {done.code}")

@@ -1,7 +1,7 @@
-"""Makes the records for an order, waits until they are served, and removes them.
+"""Adds the TXT records for an order, waits until the name servers show them, and removes them afterwards.
 
-Each record is stored in the state before it is made, and until it is removed. So whoever holds the Lease next
-removes what was left.
+Each record is noted in the state before it is added, and stays there until it is removed. So if this
+process dies, the next holder of the Lease removes the records that are left.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from h9s.ingress.acme.wanted import Wanted, digest
 logger = logging.getLogger(__name__)
 
 _LOOK_SECONDS = 2.0
-#: A server that has not answered so many looks in a row is down, and is not waited for.
+#: A name server that has not answered this many queries in a row counts as down, and is not waited for.
 _SILENT_LOOKS = 3
 
 
@@ -110,12 +110,14 @@ class Prover:
             async with self._store.change() as state:
                 for name, value in records:
                     stored = AcmeRecord(zone=zone, name=name, value=value, added=self._clock.wall())
-                    (stored.namespace, stored.secret), stored.ingress = wanted.secret, wanted.ingresses[0][1]
+                    stored.namespace, stored.secret = wanted.secret
+                    _, stored.ingress = wanted.ingresses[0]
                     state.records[digest(name, value)].CopyFrom(stored)
             try:
                 await zones.add(zone, records)
             except DnsError:
-                # Some may exist. But the same cause will fail their removal, which needs no second event.
+                # Some records may have been added, so all stay in the state. Their removal will fail for the
+                # same reason. Without an Ingress, that causes no second event.
                 async with self._store.change() as state:
                     for record in records:
                         state.records[digest(*record)].ingress = ""
@@ -170,6 +172,7 @@ class Prover:
 
 
 def _raise_for(failures: Mapping[str, str]) -> None:
+    """Raise AuthorityError if any host has failed. `failures` has the reasons by host."""
     if failures:
         host, reason = next(iter(failures.items()))
         raise AuthorityError(f"{host}: {reason}", kind=DNS_FAILURE + digest(reason), hosts=failures)

@@ -1,4 +1,4 @@
-"""Asks name servers, and has the provider change records."""
+"""Implements `Zones`: it reads records from name servers, and changes them through the DNS provider."""
 
 from __future__ import annotations
 
@@ -29,8 +29,10 @@ _LABEL = "_acme-challenge"
 #: Nobody has this name, so only a wildcard answers for it.
 _UNUSED_LABEL = "_h9s-no-such"
 _ALIAS = re.compile(r"[a-z0-9_.-]+")
-_MAX_CNAMES, _MAX_SERVERS = 8, 13
-_QUERY_SECONDS, _RESOLVE_SECONDS = 3.0, 10.0
+_MAX_CNAMES = 8
+_MAX_SERVERS = 13
+_QUERY_SECONDS = 3.0
+_RESOLVE_SECONDS = 10.0
 
 
 class ZoneClient:
@@ -80,9 +82,10 @@ class ZoneClient:
         """Return the name that the CNAME of `name` leads to, or "". The CNAME of a wildcard delegates
         nothing, because a record of the name itself will take its place."""
         aliases = await self._resolve(name, "CNAME")
-        if not aliases or aliases == await self._resolve(
-            f"{_UNUSED_LABEL}.{name.partition('.')[2]}", "CNAME"
-        ):
+        if not aliases:
+            return ""
+        unused_sibling = f"{_UNUSED_LABEL}.{name.partition('.')[2]}"
+        if aliases == await self._resolve(unused_sibling, "CNAME"):
             return ""
         return _text(aliases[0].target)
 
@@ -112,7 +115,8 @@ class ZoneClient:
     async def _zone_of(self, name: str) -> str:
         zone = name
         while zone:
-            # A resolver would follow a CNAME, which may fail.
+            # A name with a CNAME is not asked for its SOA: the resolver would follow the CNAME, which may
+            # fail.
             if not await self._resolve(zone, "CNAME") and await self._resolve(zone, "SOA"):
                 return zone
             zone = zone.partition(".")[2]
@@ -156,7 +160,7 @@ class ZoneClient:
         except (dns.exception.DNSException, OSError, EOFError) as error:
             logger.debug("%s does not answer for %s: %r", server, name, error)
             return None
-        # With neither flag, it only refers to other servers.
+        # A server that is neither authoritative nor recursive only refers to other servers.
         knows = answer.flags & (dns.flags.AA | dns.flags.RA)
         if not knows or answer.rcode() not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN):
             return None
