@@ -179,13 +179,13 @@ def _make_example_image(progress: Progress) -> None:
 def _start(cluster: LocalCluster, progress: Progress) -> None:
     with progress.step("processes") as step:
         started = cluster.start_all()
-        present = [name for name in cluster.components if name not in started]
-        for name in present:
-            # It may be frozen.
+        already_running = [name for name in cluster.components if name not in started]
+        for name in already_running:
+            # `h9s component` may have frozen it, or made it hang.
             cluster.resume(name)
         parts = [f"started {' '.join(started)}"] if started else []
-        if present:
-            parts.append(f"already running {' '.join(present)}")
+        if already_running:
+            parts.append(f"already running {' '.join(already_running)}")
         step.result = "; ".join(parts)
 
 
@@ -195,7 +195,8 @@ async def _await_cluster(cluster: LocalCluster, client: Client, progress: Progre
     leader_id = await await_replicas(client, layout.api_addresses, progress, wait)
 
     async def missing_workers() -> str:
-        # After a restart, the condition of a node may be old, but a howbelet that listens is new.
+        # After a restart, a node may still be marked as Ready from before. So first check that its new
+        # howbelet listens.
         for name in names:
             if missing := await missing_listener(
                 layout.ports(name).howbelet, f"the howbelet of {name} to listen"
@@ -254,6 +255,7 @@ async def _await_example(
         try:
             await client.commit([operations.create(one) for one in _example_objects()])
         except AlreadyExistsError:
+            # Keep what is there. An earlier start may have ended before it could save `example_applied`.
             pass
         save_settings(replace(cluster.settings, example_applied=True), cluster.layout.state_dir)
     answers: tuple[PodAnswer, ...] = ()

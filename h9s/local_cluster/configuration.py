@@ -29,7 +29,7 @@ from h9s.machine_parts.kubeconfigs.user_context import UserContext
 from h9s.machine_parts.layout import APISERVER
 
 _CLOCK = SystemClock()
-#: Settings that newer versions have added. If an old file does not have them, no user has removed them.
+#: Earlier versions did not write these fields, so their absence from a file does not count as a user's edit.
 _ADDED = frozenset({"network", "secretKeys"})
 
 
@@ -43,14 +43,14 @@ def write_configuration(layout: Layout, settings: Settings, *, before: Settings 
     layout.state_dir.chmod(0o700)
     for folder in (layout.pki_dir, layout.log_dir, layout.run_dir, layout.clients_dir):
         folder.mkdir(exist_ok=True)
-    found = machines(layout, settings)
-    ca_files = found[0].layout.ca_files
+    all_machines = machines(layout, settings)
+    ca_files = all_machines[0].layout.ca_files
     if not all(map(Path.exists, ca_files)):
         pki.create_ca("h9s").save(*ca_files)
     ca = pki.Credential.load(*ca_files)
     if not layout.secret_keys.exists():
         add_key(layout.secret_keys, clock=_CLOCK, rng=system_random())
-    for machine in found:
+    for machine in all_machines:
         if APISERVER in machine.kinds and not all(map(Path.exists, machine.layout.replica_files)):
             issue_replica(machine, ca, clock=_CLOCK).save(*machine.layout.replica_files)
         for file in inventory_of(machine).clients:
@@ -58,10 +58,13 @@ def write_configuration(layout: Layout, settings: Settings, *, before: Settings 
                 write_client(file, machine, ca, clock=_CLOCK)
             elif not set(machine.servers) <= set((kept := ClientConfig.load(file.path)).servers):
                 replace(kept, servers=machine.servers, ca=ca.certificate).save(file.path)
-    notes = [_write_apiserver(found[index], index, before or settings) for index in range(len(REPLICA_IDS))]
+    notes = [
+        _write_apiserver(all_machines[index], index, before or settings) for index in range(len(REPLICA_IDS))
+    ]
     if settings.gateways:
         write_gateways(layout, settings)
-        admin, name = ClientConfig.load(layout.admin_config), context_name(layout.state_dir)
+        admin = ClientConfig.load(layout.admin_config)
+        name = context_name(layout.state_dir)
         UserContext(layout.state_dir).write_own(layout.kubeconfig, admin, layout.local_api_address, name=name)
     return [note for note in notes if note]
 
@@ -75,7 +78,9 @@ def write_gateways(
 
 
 def _write_apiserver(machine: MachineSpec, index: int, before: Settings) -> str:
-    path, wanted = machine.layout.apiserver_config, _document(machine)
+    """Write an apiserver's configuration, and keep the user's edits. Return a note about those, or ""."""
+    path = machine.layout.apiserver_config
+    wanted = _document(machine)
     path.parent.mkdir(exist_ok=True)
     if not path.exists():
         path.write_text(yaml.safe_dump(wanted, sort_keys=False))
@@ -87,8 +92,8 @@ def _write_apiserver(machine: MachineSpec, index: int, before: Settings) -> str:
     document = keep_edits(wanted, existing=existing, written=written)
     if document != existing:
         path.write_text(yaml.safe_dump(document, sort_keys=False))
-    own = [key for key in {**wanted, **document} if document.get(key) != wanted.get(key)]
-    return f"{path} keeps its own {', '.join(own)}" if own else ""
+    edited = [key for key in {**wanted, **document} if document.get(key) != wanted.get(key)]
+    return f"{path} keeps its own {', '.join(edited)}" if edited else ""
 
 
 def _document(machine: MachineSpec) -> dict[str, Any]:

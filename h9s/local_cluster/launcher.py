@@ -1,6 +1,6 @@
 """A process that forks components of a local cluster, so that they share their modules, and then ends.
 
-Nothing supervises them: one that is killed stays away until somebody starts it.
+Nothing supervises the components, so one that is killed is not restarted automatically.
 """
 
 from __future__ import annotations
@@ -40,5 +40,6 @@ def _become(command: Sequence[str], log: int) -> None:
 
 
 if __name__ == "__main__":
-    # The first argument only makes room for the command lines of the components.
+    # The first argument is padding. `name_process` overwrites this process's command line with a component's,
+    # which must not be longer.
     main(sys.argv[2], sys.argv[3:])

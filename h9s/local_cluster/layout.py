@@ -85,7 +85,8 @@ class Layout:
     base_port: int = DEFAULT_BASE_PORT
 
     def ports(self, name: str = "r1") -> Ports:
-        """Return the ports of the machine that has `r1`, `g1` or `n1`, `r2`, ..."""
+        """Return the ports of the machine that runs a component, such as `r1`, `g2` or `n3`. The number in
+        the name is that of the machine, and the base ports of the machines are 10 apart."""
         return Ports(self.base_port + 10 * (int(name[1:]) - 1))
 
     def gateway_address(self, name: str) -> str:

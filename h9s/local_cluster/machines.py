@@ -1,6 +1,7 @@
 """The machines of a local cluster, which share this host, and their processes. Pure.
 
-The first has everything. Two more have an apiserver and a gateway, and each further worker has a howbelet.
+The first machine runs the whole control plane, the proxy and the first howbelet. Two more run an apiserver
+and a gateway each, and every further machine runs only a howbelet.
 """
 
 from __future__ import annotations
@@ -29,10 +30,15 @@ from h9s.machine_parts.settings import MachineSettings
 
 #: Lets users of a gateway kill the leader.
 KILL_OPTION = "--kill-command"
-#: The pod addresses of 1024 clusters, each with 64 nodes of 126 pods, and the addresses of their services.
-_PODS, _PODS_PREFIX, _NODE_PREFIX = IPv4Address("10.128.0.0"), 19, 25
-_SERVICES, _SERVICES_PREFIX = IPv4Address("10.64.0.0"), 20
+#: The address ranges below are divided into this many blocks, one for each cluster on this host.
 _CLUSTERS = 1024
+#: The first pod address. A cluster's block has room for 64 nodes with 126 pods each.
+_PODS = IPv4Address("10.128.0.0")
+_PODS_PREFIX = 19
+_NODE_PREFIX = 25
+#: The first address for Services.
+_SERVICES = IPv4Address("10.64.0.0")
+_SERVICES_PREFIX = 20
 #: Pods that are plain processes run on the machine itself, so their services need local addresses: the upper
 #: half of 127.0.0.0/8, which such pods do not use.
 _LOCAL_SERVICES = IPv4Address("127.128.0.0")
@@ -49,9 +55,9 @@ def machines(layout: Layout, settings: Settings) -> list[MachineSpec]:
     names[0] |= {HOWBELET: first}
     names[0] |= {INGRESS: INGRESS} if settings.ingress else {}
     names += [{HOWBELET: worker} for worker in workers]
-    found = [_machine(layout, settings, each) for each in names]
-    replicas = [machine.replica for machine in found[: len(REPLICA_IDS)]]
-    return [replace(machine, replicas=replicas) for machine in found]
+    specs = [_machine(layout, settings, each) for each in names]
+    replicas = [machine.replica for machine in specs[: len(REPLICA_IDS)]]
+    return [replace(machine, replicas=replicas) for machine in specs]
 
 
 def _machine(layout: Layout, settings: Settings, names: dict[str, str]) -> MachineSpec:
@@ -61,7 +67,7 @@ def _machine(layout: Layout, settings: Settings, names: dict[str, str]) -> Machi
         node_name=names.get(HOWBELET, "localhost"),
         devices=settings.devices if is_first else (),
         gpus=is_first,
-        # The engine's other images are the developer's.
+        # Remove only images that h9s has pulled. The engine's other images belong to the developer.
         image_gc={"image_gc_scope": "pulled"},
         runtime=settings.runtime,
         pod_network="auto",
@@ -85,28 +91,34 @@ def _machine(layout: Layout, settings: Settings, names: dict[str, str]) -> Machi
 def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[str, Component]:
     """Return all processes by name, in start order. `programs` is the folder of the executables."""
     first, *others = machines(layout, settings)
-    own = inventory_of(first).components
-    # The first node passes on the metrics of all that is not a node.
-    own[HOWBELET] = own[HOWBELET].with_options(*(one for other in others for one in passed_on_metrics(other)))
-    # One proxy serves all nodes, and there is no machine controller that leads to the gateways.
-    own[PROXY] = own[PROXY].with_options(
+    on_first = inventory_of(first).components
+    # The first howbelet also passes on the metrics of the other machines' apiservers and gateways.
+    on_first[HOWBELET] = on_first[HOWBELET].with_options(
+        *(one for other in others for one in passed_on_metrics(other))
+    )
+    # One proxy serves all nodes.
+    on_first[PROXY] = on_first[PROXY].with_options(
         *(f"--node-name={name}" for name in node_names(settings.workers)[1:])
     )
     if settings.gateways:
+        # On an installed machine, the machine controller forwards this port. A local cluster has none.
         port = layout.local_api_port
-        own[PROXY] = own[PROXY].with_options(f"--local-api-port={port}", ports={port: "REST API"})
+        on_first[PROXY] = on_first[PROXY].with_options(f"--local-api-port={port}", ports={port: "REST API"})
     if settings.ingress:
         http, https = layout.ingress_ports
         options = (f"--bind={HOST}", f"--http-port={http}", f"--https-port={https}")
-        own[INGRESS] = own[INGRESS].with_options(*options, ports={http: "HTTP", https: "HTTPS"})
-    further = {
+        on_first[INGRESS] = on_first[INGRESS].with_options(*options, ports={http: "HTTP", https: "HTTPS"})
+    extra_options = {
         GATEWAY: (KILL_OPTION, shlex.join(restart_command(layout, programs))),
         # A laptop may be offline, and without root there is no DNS to wait for.
         HOWBELET: ("--allow-cached-images", "--dns-patience=3"),
     }
-    found = [*own.values(), *(one for other in others for one in inventory_of(other).components.values())]
-    found.sort(key=lambda one: list(PROGRAMS).index(one.kind))
-    return {one.name: one.with_options(*further.get(one.kind, ())) for one in found}
+    all_components = [
+        *on_first.values(),
+        *(one for other in others for one in inventory_of(other).components.values()),
+    ]
+    all_components.sort(key=lambda one: list(PROGRAMS).index(one.kind))
+    return {one.name: one.with_options(*extra_options.get(one.kind, ())) for one in all_components}
 
 
 def restart_command(layout: Layout, programs: Path) -> tuple[str, ...]:

@@ -39,7 +39,7 @@ from h9s.programs.processes import (
 from h9s.programs.runner import ProcessError, run_to_end
 
 _STOP_GRACE_SECONDS = 10.0
-#: Killing or starting one replica holds the lock for less.
+#: How long to wait for the cluster's lock. That outlasts a command that only kills or starts one replica.
 _LOCK_SECONDS = 0.5
 
 
@@ -120,6 +120,7 @@ class LocalCluster:
 
     def _launch(self, names: list[str]) -> None:
         """Have the launcher start these components, and wait for its end. Raises ProcessError."""
+        # The launcher overwrites its command line with each component's, so it needs this much padding.
         room = " " * max(len(os.fsencode(" ".join(self.command(name)))) for name in names)
         command = [
             sys.executable,
@@ -145,7 +146,9 @@ class LocalCluster:
 
     def check_alive(self, names: Iterable[str] | None = None) -> None:
         """Raise ProcessError, with the end of its log, if a component has died."""
-        for name in self.components if names is None else names:
+        if names is None:
+            names = self.components
+        for name in names:
             if self.record(name) is None:
                 last = tail(self.layout.log_file(name)) or "(it logged nothing)"
                 raise ProcessError(f"{name} has died; {self.layout.log_file(name)} ends with:\n{last}")
@@ -198,8 +201,8 @@ class LocalCluster:
         """Stop all components. The apiservers come last, and the controllers first, so that nothing
         restarts what is stopped."""
         recorded = [path.stem for path in sorted(self.layout.run_dir.glob("*.pid"))]
-        acting = [name for name in recorded if name not in REPLICA_IDS]
-        stopped = self.stop(SCHEDULER, CONTROLLER_MANAGER, *acting)
+        non_replicas = [name for name in recorded if name not in REPLICA_IDS]
+        stopped = self.stop(SCHEDULER, CONTROLLER_MANAGER, *non_replicas)
         self._stop_haproxy()
         return stopped + self.stop(*REPLICA_IDS)
 
@@ -231,12 +234,11 @@ class LocalCluster:
             )
             for name in workers
         }
-        said = {name: removal.communicate()[0].strip() for name, removal in removals.items()}
+        output = {name: removal.communicate()[0].strip() for name, removal in removals.items()}
         for name, removal in removals.items():
             if removal.returncode != 0:
-                raise ProcessError(
-                    f"the pods of {name} could not be removed (exit code {removal.returncode}):\n{said[name]}"
-                )
+                failure = f"the pods of {name} could not be removed (exit code {removal.returncode})"
+                raise ProcessError(f"{failure}:\n{output[name]}")
         return workers
 
     def clean_up_network(self) -> None:

@@ -9,11 +9,11 @@ import socket
 from h9s.errors import UsageError
 from h9s.local_cluster.layout import HOST
 
-#: Below the ports of services on nodes, and those that the kernel gives to outgoing connections. Clusters
-#: whose base ports differ by 10,000 or more may get the same addresses.
+#: This range is below the node ports of Services and the kernel's ephemeral ports. It is no wider, because
+#: clusters whose base ports differ by 10,000 or more may get the same pod addresses.
 PORTS = range(15_000, 25_000)
-#: Names those of them that a process and its children keep to, as "FIRST-LAST", where several look for ports
-#: at the same time.
+#: This variable restricts a process and its children to a part of `PORTS`, given as "FIRST-LAST". Processes
+#: that look for ports at the same time then cannot choose the same ones.
 PORTS_VARIABLE = "H9S_TEST_PORTS"
 
 

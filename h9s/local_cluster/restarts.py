@@ -17,7 +17,7 @@ from h9s.programs.runner import ProcessError
 
 #: Long enough to see that the cluster does without the replica.
 DOWN_SECONDS = 3.0
-#: `h9s up` holds the lock until all that it waits for answers.
+#: The wait for the cluster's lock is long, because `h9s up` holds it until the whole cluster is ready.
 _LOCK_SECONDS = 300.0
 
 
@@ -32,7 +32,7 @@ def kill_for_a_while(layout: Layout, replica_id: str) -> None:
             raise UsageError(
                 f"all replicas must be running, and {' and '.join(stopped)} must be started first"
             )
-        # One may still wait, if somebody else has started the replica sooner.
+        # The restarter of an earlier kill may still be waiting, if somebody has started the replica by hand.
         cluster.stop(_restarter(replica_id))
         command = [*restart_command(layout, cluster.programs), "--killed", replica_id]
         try:

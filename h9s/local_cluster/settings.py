@@ -64,7 +64,7 @@ class RequestedSettings:
     workers: int | None = None
     runtime: str | None = None
     ingress: bool | None = None
-    #: "": get no certificates any more.
+    #: An empty address turns ACME off.
     acme_email: str | None = None
     acme_server: str | None = None
     acme_ca_file: str | None = None
@@ -109,7 +109,7 @@ def load_settings(state_dir: Path) -> Settings | None:
 
 def save_settings(settings: Settings, state_dir: Path) -> None:
     """Write the settings atomically."""
-    # Older versions refuse keys that they do not know.
+    # Leave out empty settings, because older versions refuse keys that they do not know.
     document = {name: value for name, value in asdict(settings).items() if value not in ("", ())}
     with replacing(Layout(state_dir).settings_file, sync="nothing", mode=ORDINARY) as file:
         file.write(yaml.safe_dump(document, sort_keys=False).encode())
@@ -124,6 +124,19 @@ def resolve(
     not fewer. Raises UsageError.
     """
     before = previous or Settings(cluster_id, DEFAULT_BASE_PORT, DEFAULT_WORKERS, runtime)
+    resolved = _with_workers_and_ports(before, requested, running=running)
+    resolved = _with_ingress(resolved, requested, running=running)
+    devices = before.devices if requested.devices is None else requested.devices
+    parse_devices(devices)
+    if running and devices != before.devices:
+        raise UsageError(
+            "the cluster is running with other devices; stop it with `h9s down` before you change them"
+        )
+    return replace(resolved, runtime=runtime, gateways=before.gateways or requested.gateways, devices=devices)
+
+
+def _with_workers_and_ports(before: Settings, requested: RequestedSettings, *, running: bool) -> Settings:
+    """Apply --workers and --base-port. Raises UsageError."""
     workers = before.workers if requested.workers is None else requested.workers
     base_port = before.base_port if requested.base_port is None else requested.base_port
     if not 1 <= workers <= MAX_WORKERS:
@@ -141,36 +154,32 @@ def resolve(
             f"the cluster is running with {before.workers} workers; stop it with `h9s down` before you "
             "remove workers"
         )
+    return replace(before, workers=workers, base_port=base_port)
+
+
+def _with_ingress(before: Settings, requested: RequestedSettings, *, running: bool) -> Settings:
+    """Apply the options of the ingress. Raises UsageError if they would change a running ingress."""
     ingress = before.ingress if requested.ingress is None else requested.ingress
-    if running and before.ingress and not ingress:
+    ingress_runs = running and before.ingress
+    if ingress_runs and not ingress:
         raise UsageError("howbe-ingress is running; stop the cluster with `h9s down` before you remove it")
     acme = _acme(before, requested, has_ingress=ingress)
-    if running and before.ingress and acme != before.acme:
+    if ingress_runs and acme != before.acme:
         raise UsageError(
             "howbe-ingress is running; stop the cluster with `h9s down` before you change --acme options"
         )
-    before = replace(before, acme_email=acme.email, acme_server=acme.server, acme_ca_file=acme.ca_file)
     requests = _requests(before, requested, has_ingress=ingress)
-    if running and before.ingress and requests != before.requests:
+    if ingress_runs and requests != before.requests:
         raise UsageError(
             "howbe-ingress is running; stop the cluster with `h9s down` before you change its options"
         )
-    before = replace(before, **asdict(requests))
-    gateways = before.gateways or requested.gateways
-    devices = before.devices if requested.devices is None else requested.devices
-    parse_devices(devices)
-    if running and devices != before.devices:
-        raise UsageError(
-            "the cluster is running with other devices; stop it with `h9s down` before you change them"
-        )
     return replace(
         before,
-        base_port=base_port,
-        workers=workers,
-        runtime=runtime,
         ingress=ingress,
-        gateways=gateways,
-        devices=devices,
+        acme_email=acme.email,
+        acme_server=acme.server,
+        acme_ca_file=acme.ca_file,
+        **asdict(requests),
     )
 
 
@@ -196,6 +205,7 @@ def _acme(before: Settings, requested: RequestedSettings, *, has_ingress: bool) 
     acme = AcmeSettings(given.email or kept.email, given.server or kept.server, ca_file)
     acme.check(has_ingress=has_ingress)
     if acme.ca_file:
+        # This raises UsageError if the file cannot be used.
         acme.tls_context()
     return acme
 

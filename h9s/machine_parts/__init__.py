@@ -1,1 +1,4 @@
-"""What a machine consists of, be it one of `h9s server` and `h9s agent`, of `h9s up` or of the laboratory."""
+"""The processes, files, ports and settings of a machine.
+
+`h9s server`, `h9s agent`, `h9s up` and the test laboratory all build their machines from this description.
+"""

@@ -1,7 +1,7 @@
 """Loads the modules of several components once, then forks their processes.
 
-They share the memory of these modules and start within milliseconds. For that, the process that forks them
-uses neither threads nor gRPC.
+The forked processes share the memory of these modules and start within milliseconds. Threads do not survive a
+fork, so the parent must use neither threads nor gRPC.
 """
 
 from __future__ import annotations
@@ -34,6 +34,8 @@ logger = logging.getLogger(__name__)
 
 #: See prctl(2).
 _PR_SET_NAME = 15
+#: The exit code that shells use for Ctrl-C.
+_EXIT_INTERRUPTED = 130
 
 
 def preload(components: Iterable[Component]) -> None:
@@ -61,7 +63,7 @@ def fork(work: Callable[[], object], *, failure: str) -> int:
     sys.stderr.flush()
     if pid := os.fork():
         return pid
-    # Nothing may return into the parent's code.
+    # This is the child. It must exit here in every case, or it would go on to run the parent's code.
     code = 1
     try:
         work()
@@ -72,7 +74,7 @@ def fork(work: Callable[[], object], *, failure: str) -> int:
         logger.critical("%s", error.message)
         code = error.exit_code
     except KeyboardInterrupt:
-        code = 130
+        code = _EXIT_INTERRUPTED
     except BaseException:
         logger.critical("%s", failure, exc_info=True)
     finally:
@@ -96,7 +98,8 @@ def name_process(name: str, command: Sequence[str]) -> None:
 
 
 def _run(name: str, components: Sequence[Component], prepare: Callable[[], None]) -> None:
-    # Ctrl-C reaches only the parent, and the priority of control loops counts among sessions.
+    # With a session of its own, the process does not get the terminal's Ctrl-C, which is for the parent. The
+    # kernel also divides CPU time by session, which the priority of the control loops relies on.
     os.setsid()
     prepare()
     configure_logging(name)
@@ -110,11 +113,13 @@ def _run(name: str, components: Sequence[Component], prepare: Callable[[], None]
 
 @cache
 def _parse(module: str, arguments: tuple[str, ...]) -> Callable[[], Any]:
-    """Return the function of a program with its options. That of a `DaemonCommand` returns its daemon, and
-    any other runs by itself. Raises ClickException."""
+    """Parse a program's arguments, and return its main function with them bound. For a `DaemonCommand`,
+    calling that function returns the daemon to run. For any other command, the call runs the program. Raises
+    ClickException."""
     command = importlib.import_module(module).main
     if isinstance(command, click.Group):
-        command, arguments = command.commands[arguments[0]], arguments[1:]
+        command = command.commands[arguments[0]]
+        arguments = arguments[1:]
     return partial(command.callback, **command.make_context(module, list(arguments)).params)
 
 
@@ -129,6 +134,8 @@ def _with_own_metrics(component: Component) -> Daemon:
 
 
 def _metrics_of_others(component: Component) -> tuple[str, ...]:
-    # The machine controller has a part of the proxy.
+    """Return the prefixes of the metrics that belong to other components. All their modules are loaded in
+    this process, but the component must not serve their metrics."""
+    # The machine controller runs a part of the proxy's code, so it serves the proxy's metrics.
     own = PROXY if component.kind == MACHINE_CONTROLLER else component.kind
     return tuple(name for kind, other in PROGRAMS.items() if kind != own for name in other.metrics)

@@ -1,7 +1,10 @@
-"""Which processes and files a machine has. Pure.
+"""Decides which processes and files a machine has. Pure.
 
-`inventory_of` says it for `h9s server` and `h9s agent`, and for each machine of `h9s up` and of the
-laboratory.
+`inventory_of` turns a `MachineSpec` into the command lines of the machine's components, their client
+configurations and the apiserver's configuration. `h9s server`, `h9s agent`, `h9s up` and the laboratory all
+use it.
+
+In this module, a *kind* is a kind of component, such as "scheduler", and not a kind of API object.
 """
 
 from __future__ import annotations
@@ -29,9 +32,9 @@ from h9s.machine_parts.layout import (
 from h9s.machine_parts.settings import MachineSettings
 from h9s.syntax.addresses import format_address
 
-#: What a certificate has room for.
+#: The maximum length of the common name in a certificate.
 LONGEST_NAME = 64
-#: Nothing renews the administrator's certificate by itself.
+#: The administrator's certificate lasts this long, because nothing renews it automatically.
 _ADMIN_DAYS = 3650
 
 
@@ -39,9 +42,8 @@ _ADMIN_DAYS = 3650
 class Program:
     """The code that runs as a kind of component: the click command `main` of `module`.
 
-    `command` is its name as a program, if it is installed as one. `metrics` is how the names of its own
-    metrics begin. `process` is the name of the process that it shares with others under a supervisor, if it
-    does.
+    `command` is its name as a program, if it is installed as one. `metrics` are the prefixes of its metrics'
+    names. `process` is the name of the process that it shares with others under a supervisor, if it does.
     """
 
     module: str
@@ -73,10 +75,10 @@ CONTROL_PLANE = (APISERVER, GATEWAY, SCHEDULER, CONTROLLER_MANAGER, NOTIFIER, BA
 
 def kinds_of(settings: MachineSettings, *, is_server: bool) -> tuple[str, ...]:
     """Return the kinds of components that `h9s server` or `h9s agent` runs, in start order."""
-    found = (*(CONTROL_PLANE if is_server else ()), MACHINE_CONTROLLER)
+    without_node = (*(CONTROL_PLANE if is_server else ()), MACHINE_CONTROLLER)
     if is_server and not settings.worker:
-        return found
-    return (*found, PROXY, HOWBELET, *([INGRESS] if settings.ingress else []))
+        return without_node
+    return (*without_node, PROXY, HOWBELET, *([INGRESS] if settings.ingress else []))
 
 
 @dataclass(frozen=True)
@@ -89,11 +91,13 @@ class MachineSpec:
     address: str
     kinds: tuple[str, ...]
     cluster_id: str = ""
-    #: All replicas that it knows of, its own too.
+    #: All replicas that the machine knows of, including its own.
     replicas: Sequence[apiserver_pb2.ReplicaConfiguration] = ()
-    #: By kind, where several machines share a host: the name of the process and of its certificate.
+    #: For each kind, the name of its process and certificate, such as "r1" for the apiserver. It is set only
+    #: where several machines share a host, as in a local cluster.
     names: Mapping[str, str] = field(default_factory=dict)
-    #: Whether apiserver and gateway listen at all addresses, because virtual ones come and go.
+    #: Whether the apiserver and the gateway listen on all addresses. They need that to answer at a virtual
+    #: address, which the machine holds only at times.
     listens_everywhere: bool = True
     certificate_days: int = 365
 
@@ -101,7 +105,7 @@ class MachineSpec:
     def alone(
         cls, settings: MachineSettings, layout: Layout, address: str, *, is_server: bool
     ) -> MachineSpec:
-        """Return the machine of `h9s server` or `h9s agent`."""
+        """Return a machine that has its host to itself, as with `h9s server` or `h9s agent`."""
         return cls(settings, layout, address, kinds_of(settings, is_server=is_server))
 
     @property
@@ -138,16 +142,16 @@ class MachineSpec:
         return tuple(dict.fromkeys(replica.api_address for replica in replicas))
 
     def certificate_name(self, kind: str) -> str:
-        """Return the name in a component's certificate. The apiservers see by its end what the component may
-        do."""
-        end = "" if kind == HOWBELET else f".{kind}"
+        """Return the name in a component's certificate. Its suffix tells the apiservers what the component
+        may do."""
+        suffix = "" if kind == HOWBELET else f".{kind}"
         if kind == BACKUPS:
             # A restore creates objects that are older than a rule of validation. Apiservers of all versions
             # allow that to a machine controller.
-            end += f".{MACHINE_CONTROLLER}"
+            suffix += f".{MACHINE_CONTROLLER}"
         elif kind in self.names:
             return self.names[kind]
-        return self.settings.node_name[: LONGEST_NAME - len(end)] + end
+        return self.settings.node_name[: LONGEST_NAME - len(suffix)] + suffix
 
 
 @dataclass(frozen=True)
@@ -190,7 +194,7 @@ class MachineInventory:
     #: By kind, in start order.
     components: dict[str, Component]
     clients: tuple[ClientFile, ...]
-    #: Of its apiserver, if it has one.
+    #: The configuration of the machine's apiserver. It is unused on a machine without one.
     configuration: apiserver_pb2.ApiserverConfiguration
 
 
@@ -248,7 +252,8 @@ def _component(kind: str, machine: MachineSpec) -> Component:
         if not settings.access_log:
             arguments.append("--no-access-log")
     listens[ports.metrics(kind)] = "metrics"
-    name, program = machine.names.get(kind, kind), PROGRAMS[kind]
+    name = machine.names.get(kind, kind)
+    program = PROGRAMS[kind]
     return Component(name, program.module, tuple(arguments), kind, listens, program.process)
 
 
@@ -270,7 +275,8 @@ def _howbelet_options(machine: MachineSpec) -> tuple[str, ...]:
         *("--port", str(settings.ports.howbelet)),
         *("--runtime", settings.runtime),
         *("--pod-network", settings.pod_network),
-        # Its proxy will bring a DNS, on a busy machine late. A pod that starts earlier would never use it.
+        # The proxy provides the cluster's DNS, and may start late on a busy machine. The howbelet waits for
+        # it, because a pod that starts earlier would never use that DNS.
         "--dns-patience=60",
         *(f"--node-label={name}={value}" for name, value in sorted(settings.node_labels.items())),
         *((f"--node-label={SERVER_LABEL}=true",) if machine.is_server else ()),
@@ -298,17 +304,17 @@ def _clients(machine: MachineSpec) -> tuple[ClientFile, ...]:
         MACHINE_CONTROLLER: pki.ROLE_ADMIN,
     }
     roles = {kind: role for kind, role in roles.items() if machine.is_server and kind in machine.kinds}
-    # A server without pods has it too, since it may get some later.
+    # A server that runs no pods gets a howbelet's certificate too, since it may become a worker later.
     if machine.is_server or HOWBELET in machine.kinds:
         roles[HOWBELET] = pki.ROLE_NODE
     layout, days = machine.layout, machine.certificate_days
-    found = [
+    clients = [
         ClientFile(layout.client_config(kind), machine.certificate_name(kind), role, days)
         for kind, role in roles.items()
     ]
     if machine.is_server:
-        found.append(ClientFile(layout.admin_config, "admin", pki.ROLE_ADMIN, _ADMIN_DAYS))
-    return tuple(found)
+        clients.append(ClientFile(layout.admin_config, "admin", pki.ROLE_ADMIN, _ADMIN_DAYS))
+    return tuple(clients)
 
 
 def _configuration(machine: MachineSpec) -> apiserver_pb2.ApiserverConfiguration:

@@ -80,7 +80,7 @@ class Layout:
 
     @property
     def server(self) -> Path:
-        """The folder with all that a server has and a worker has not."""
+        """The folder with the files that only a server has."""
         return self.state / "server"
 
     @property
@@ -155,7 +155,8 @@ class Layout:
         return self.state / "clients" / f"{component}.yaml"
 
     def data(self, component: str) -> Path:
-        """Return the data directory of howbelet, proxy or ingress: their own default for root."""
+        """Return the data directory of the howbelet, proxy or ingress. It is the one that these programs use
+        by default when root runs them."""
         return self.state / component
 
     @property
@@ -202,7 +203,7 @@ class Ports:
 
     @property
     def local_api(self) -> int:
-        """The port that leads to all gateways, for programs of this machine."""
+        """The port that forwards connections from this machine's programs to any of the gateways."""
         return self.base + LOCAL_API_OFFSET
 
     @property

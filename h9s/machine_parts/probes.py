@@ -1,4 +1,8 @@
-"""Checks of a running cluster. Each returns "" if all is well, else what is missing."""
+"""Asks a running cluster whether its parts are ready.
+
+Each `missing_*` function returns "" if all is well. Otherwise it returns what is still missing, as words that
+fit after "waiting for", so that it can be passed to `wait_until`.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ _ASK_TIMEOUT = 2.0
 _HTTP_TIMEOUT = 2.0
 _ELECTION_TIMEOUT = 30.0
 
-#: `wait_until`, with its timeout and what it watches.
+#: `wait_until`, with the arguments `timeout` and `watch` already bound.
 Wait = Callable[..., Awaitable[float]]
 
 
@@ -53,16 +57,16 @@ async def leader_of(client: Client, servers: Collection[str]) -> cluster_pb2.Clu
 
 async def await_leader(client: Client, servers: Collection[str]) -> cluster_pb2.ClusterStatusResponse:
     """Wait for a leader and return it. Raises TimeoutExpiredError."""
-    found: cluster_pb2.ClusterStatusResponse | None = None
+    leader: cluster_pb2.ClusterStatusResponse | None = None
 
     async def missing() -> str:
-        nonlocal found
-        found = await leader_of(client, servers)
-        return "" if found is not None else "a replica that reports that it is the leader"
+        nonlocal leader
+        leader = await leader_of(client, servers)
+        return "" if leader is not None else "a replica that reports that it is the leader"
 
     await wait_until(missing, what="a leader", timeout=_ELECTION_TIMEOUT)
-    assert found is not None
-    return found
+    assert leader is not None
+    return leader
 
 
 async def missing_from_control_plane(client: Client, servers: Collection[str]) -> str:

@@ -1,4 +1,4 @@
-"""The settings of a machine: its configuration file, and options of the command line before it.
+"""Reads the settings of a machine from its configuration file and the command line, which takes precedence.
 
 `proto/h9s/v1/machine.proto` has the fields. Every one is optional.
 """
@@ -57,7 +57,7 @@ class StateSnapshotSettings:
 
 @dataclass(frozen=True)
 class MachineSettings:
-    """The settings of a machine. An empty `address` is still to be found. `join` has the join addresses, as
+    """The settings of a machine. An empty `address` is detected later. `join` has the join addresses, as
     "host:port"."""
 
     node_name: str
@@ -82,13 +82,13 @@ class MachineSettings:
     requests: IngressSettings = field(default_factory=IngressSettings)
     acme: AcmeSettings = field(default_factory=AcmeSettings)
     manage_firewall: bool = True
-    #: "": the cluster's default class stays as it is.
+    #: If it is empty, the cluster's default storage class stays as it is.
     default_storage: str = ""
     vip: str = ""
     interface: str = ""
     ports: Ports = field(default_factory=Ports)
     metrics_host: str = "127.0.0.1"
-    #: These two: "" is the default of the component.
+    #: If one of these two is empty, the component uses its own default.
     state_metrics: str = ""
     log_dir: str = ""
     network: network_pb2.ClusterNetworkSpec = field(default_factory=network_pb2.ClusterNetworkSpec)
@@ -100,7 +100,7 @@ class MachineSettings:
 
 
 def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None = None) -> MachineSettings:
-    """Read the configuration file, if there is one; what `options` has comes first.
+    """Read the configuration file, if there is one. The fields that `options` sets override it.
 
     Raises UsageError with all problems.
     """
@@ -115,12 +115,14 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
             unread = json_mapping.read(configuration, document)
             problems = [f"{problem.path}: {problem.message}" for problem in unread]
             _refuse(problems or list(_problems(configuration)), f"{path}: ")
-            # The message cannot tell an empty list from a missing one.
+            # A protobuf message cannot tell an empty list from a missing one, so look at the document.
             given |= {each.name for each in options.DESCRIPTOR.fields if each.json_name in document}
             # Raises UsageError for ranges that no cluster can have.
             new_network(configuration.network, source=path)
     _refuse(list(_problems(options)), "")
     new_network(options.network, source=Path("the command line"))
+    # MergeFrom appends to lists, but an option must replace the file's value. Only `network` is merged field
+    # by field.
     for descriptor, _ in options.ListFields():
         if descriptor.name != "network":
             configuration.ClearField(descriptor.name)  # type: ignore[arg-type]
@@ -128,7 +130,7 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
         configuration.network.ClearField("trusted_networks")
     configuration.MergeFrom(options)
     settings = replace(_settings(configuration, folder=path.parent), given=frozenset(given))
-    # The file may keep the address while the ingress is off.
+    # The file may keep an ACME e-mail address while the ingress is off. Only the option requires an ingress.
     settings.acme.check(has_ingress=settings.ingress or not options.acme_email)
     _requests(options).require_ingress(settings.ingress)
     if options.acme_ca_file:
@@ -138,77 +140,80 @@ def load_settings(path: Path, options: machine_pb2.MachineConfiguration | None =
     return settings
 
 
-def _settings(found: machine_pb2.MachineConfiguration, *, folder: Path) -> MachineSettings:
-    default = MachineSettings(node_name=found.node_name or socket.gethostname().lower())
-    ports = Ports(found.base_port or DEFAULT_BASE_PORT)
+def _settings(message: machine_pb2.MachineConfiguration, *, folder: Path) -> MachineSettings:
+    default = MachineSettings(node_name=message.node_name or socket.gethostname().lower())
+    ports = Ports(message.base_port or DEFAULT_BASE_PORT)
     return MachineSettings(
         node_name=default.node_name,
-        address=found.address,
-        external_address=found.external_address,
-        join=tuple(_with_port(address, ports.join) for address in found.join),
-        token_file=_path(folder, found.token_file),
-        agent_token_file=_path(folder, found.agent_token_file),
-        worker=found.worker if found.HasField("worker") else default.worker,
-        node_labels=dict(found.node_labels),
-        node_taints=tuple(found.node_taints),
-        devices=tuple(found.devices),
-        gpus=found.gpus if found.HasField("gpus") else default.gpus,
-        image_gc=_image_gc(found),
-        eviction=_eviction(found),
-        runtime=found.runtime or default.runtime,
-        pod_network=found.pod_network or default.pod_network,
-        ingress=found.ingress,
-        access_log=found.access_log if found.HasField("access_log") else default.access_log,
-        requests=_requests(found),
-        acme=AcmeSettings(found.acme_email, found.acme_server, _path(folder, found.acme_ca_file)),
-        manage_firewall=found.manage_firewall
-        if found.HasField("manage_firewall")
+        address=message.address,
+        external_address=message.external_address,
+        join=tuple(_with_port(address, ports.join) for address in message.join),
+        token_file=_path(folder, message.token_file),
+        agent_token_file=_path(folder, message.agent_token_file),
+        worker=message.worker if message.HasField("worker") else default.worker,
+        node_labels=dict(message.node_labels),
+        node_taints=tuple(message.node_taints),
+        devices=tuple(message.devices),
+        gpus=message.gpus if message.HasField("gpus") else default.gpus,
+        image_gc=_image_gc(message),
+        eviction=_eviction(message),
+        runtime=message.runtime or default.runtime,
+        pod_network=message.pod_network or default.pod_network,
+        ingress=message.ingress,
+        access_log=message.access_log if message.HasField("access_log") else default.access_log,
+        requests=_requests(message),
+        acme=AcmeSettings(message.acme_email, message.acme_server, _path(folder, message.acme_ca_file)),
+        manage_firewall=message.manage_firewall
+        if message.HasField("manage_firewall")
         else default.manage_firewall,
-        default_storage=found.default_storage,
-        vip=found.vip,
-        interface=found.interface,
+        default_storage=message.default_storage,
+        vip=message.vip,
+        interface=message.interface,
         ports=ports,
-        metrics_host=found.metrics_host or default.metrics_host,
-        state_metrics=found.state_metrics,
-        log_dir=found.log_dir if found.log_dir == "none" else _path(folder, found.log_dir),
-        network=found.network,
-        state_snapshots=_state_snapshots(found, folder),
-        log_level=found.log_level or default.log_level,
-        cluster_defaults=found.cluster_defaults or not found.HasField("cluster_defaults"),
+        metrics_host=message.metrics_host or default.metrics_host,
+        state_metrics=message.state_metrics,
+        log_dir=message.log_dir if message.log_dir == "none" else _path(folder, message.log_dir),
+        network=message.network,
+        state_snapshots=_state_snapshots(message, folder),
+        log_level=message.log_level or default.log_level,
+        cluster_defaults=message.cluster_defaults or not message.HasField("cluster_defaults"),
     )
 
 
-def _state_snapshots(found: machine_pb2.MachineConfiguration, folder: Path) -> StateSnapshotSettings:
-    fields = (*found.backups.ListFields(), *found.state_snapshots.ListFields())
+def _state_snapshots(message: machine_pb2.MachineConfiguration, folder: Path) -> StateSnapshotSettings:
+    # `backups` is the former name of `stateSnapshots`.
+    fields = (*message.backups.ListFields(), *message.state_snapshots.ListFields())
     given = {each.name: value for each, value in fields}
     if "directory" in given:
         given["directory"] = Path(_path(folder, given["directory"]))
     return StateSnapshotSettings(**given)
 
 
-def _requests(found: machine_pb2.MachineConfiguration) -> IngressSettings:
+def _requests(message: machine_pb2.MachineConfiguration) -> IngressSettings:
     """Return the settings for the requests that the ingress serves. Raises UsageError."""
-    return IngressSettings(tuple(found.ingress_classes), tuple(found.trusted_proxies), found.max_header_size)
+    return IngressSettings(
+        tuple(message.ingress_classes), tuple(message.trusted_proxies), message.max_header_size
+    )
 
 
-def _image_gc(found: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
+def _image_gc(message: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
     """Return the given settings for the removal of unused images. Raises UsageError.
 
     They are checked last, because one threshold may be in the file, and the other among the options.
     """
-    given = {each.name: value for each, value in found.ListFields() if each.name in IMAGE_GC_FIELDS}
+    given = {each.name: value for each, value in message.ListFields() if each.name in IMAGE_GC_FIELDS}
     image_settings.image_gc_policy(
         high=given.get("image_gc_high_threshold", image_settings.DEFAULT_HIGH_PERCENT),
         low=given.get("image_gc_low_threshold", image_settings.DEFAULT_LOW_PERCENT),
-        minimum_age=found.minimum_image_ttl_duration or image_settings.DEFAULT_MINIMUM_AGE,
-        scope=found.image_gc_scope or "all",
+        minimum_age=message.minimum_image_ttl_duration or image_settings.DEFAULT_MINIMUM_AGE,
+        scope=message.image_gc_scope or "all",
     )
     return given
 
 
-def _eviction(found: machine_pb2.MachineConfiguration) -> dict[str, str]:
+def _eviction(message: machine_pb2.MachineConfiguration) -> dict[str, str]:
     """Return the given settings for the eviction of pods. Raises UsageError."""
-    given = {each.name: value for each, value in found.ListFields() if each.name in EVICTION_FIELDS}
+    given = {each.name: value for each, value in message.ListFields() if each.name in EVICTION_FIELDS}
     eviction_policy(**given)
     return given
 
@@ -218,8 +223,8 @@ def _refuse(problems: list[str], prefix: str) -> None:
         raise UsageError(prefix + "; ".join(problems))
 
 
-def _problems(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
-    for descriptor, value in found.ListFields():
+def _problems(message: machine_pb2.MachineConfiguration) -> Iterator[str]:
+    for descriptor, value in message.ListFields():
         if value == "":
             yield f"{descriptor.json_name}: is empty"
     for name, choices in (
@@ -229,42 +234,42 @@ def _problems(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
         ("state_metrics", STATE_METRICS),
         ("default_storage", STORAGE_CLASSES),
     ):
-        value = getattr(found, name)
+        value = getattr(message, name)
         if value and value not in choices:
             yield f"{_json(name)}: unknown value {value!r}; valid values are {', '.join(choices)}"
     for name in ("address", "vip", "metrics_host"):
-        value = getattr(found, name)
+        value = getattr(message, name)
         if value and not is_ip(value):
             yield f"{_json(name)}: {value!r} is not an IP address"
-    if found.external_address and (":" in found.external_address or not is_ip(found.external_address)):
-        yield f"externalAddress: {found.external_address!r} is not an IPv4 address"
-    elif found.external_address and not _is_reachable(IPv4Address(found.external_address)):
-        yield f"externalAddress: no other machine can reach {found.external_address}"
-    for address in found.join:
+    if message.external_address and (":" in message.external_address or not is_ip(message.external_address)):
+        yield f"externalAddress: {message.external_address!r} is not an IPv4 address"
+    elif message.external_address and not _is_reachable(IPv4Address(message.external_address)):
+        yield f"externalAddress: no other machine can reach {message.external_address}"
+    for address in message.join:
         if not _is_host(address):
             yield f"join: {address!r} is not of the form host or host:port"
     try:
         # The howbelet would refuse them too, but only after the machine was set up.
-        parse_node_labels(f"{key}={value}" for key, value in sorted(found.node_labels.items()))
-        parse_node_taints(found.node_taints)
-        parse_devices(found.devices)
+        parse_node_labels(f"{key}={value}" for key, value in sorted(message.node_labels.items()))
+        parse_node_taints(message.node_taints)
+        parse_devices(message.devices)
     except UsageError as error:
         yield error.message
-    if found.HasField("base_port") and not 1024 <= found.base_port <= 65_000:
-        yield f"basePort: expected a port from 1024 to 65000, found {found.base_port}"
-    yield from _state_snapshot_problems(found)
+    if message.HasField("base_port") and not 1024 <= message.base_port <= 65_000:
+        yield f"basePort: expected a port from 1024 to 65000, found {message.base_port}"
+    yield from _state_snapshot_problems(message)
 
 
-def _state_snapshot_problems(found: machine_pb2.MachineConfiguration) -> Iterator[str]:
-    for name, given in (("stateSnapshots", found.state_snapshots), ("backups", found.backups)):
+def _state_snapshot_problems(message: machine_pb2.MachineConfiguration) -> Iterator[str]:
+    for name, given in (("stateSnapshots", message.state_snapshots), ("backups", message.backups)):
         if given.every_hours < 0:
             yield f"{name}.everyHours: expected 0 or more, found {given.every_hours}"
         if given.HasField("keep") and given.keep < 1:
             yield f"{name}.keep: expected a positive number, found {given.keep}"
         if given.HasField("directory") and not given.directory:
             yield f"{name}.directory: is empty"
-    former = dict(found.backups.ListFields())
-    for each, value in found.state_snapshots.ListFields():
+    former = dict(message.backups.ListFields())
+    for each, value in message.state_snapshots.ListFields():
         if former.get(each, value) != value:
             yield (
                 f"stateSnapshots.{each.json_name} is {value}, but backups.{each.json_name} is {former[each]}:"
@@ -282,7 +287,9 @@ def _is_reachable(address: IPv4Address) -> bool:
 
 def _is_host(text: str) -> bool:
     host, colon, port = text.partition(":")
-    return bool(host) and (not colon or (port.isdecimal() and 0 < int(port) < 65536))
+    if not host:
+        return False
+    return not colon or (port.isdecimal() and 0 < int(port) < 65536)
 
 
 def _with_port(address: str, port: int) -> str:

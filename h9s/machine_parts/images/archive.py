@@ -29,12 +29,12 @@ _FOLDERS = (
     "var/log",
     "www",
 )
-#: Where a program may be already that busybox could be called as.
+#: If one of these folders already has a program, busybox gets no link of that name.
 _PROGRAM_FOLDERS = ("bin", "sbin", "usr/bin", "usr/sbin")
 
 
 class RootArchive:
-    """A root file system in the making. What comes first stays: an archive has each path once."""
+    """A root file system that is being written. If a path is added twice, the first entry is kept."""
 
     def __init__(self, archive: tarfile.TarFile) -> None:
         self._archive = archive

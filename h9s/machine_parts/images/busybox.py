@@ -1,4 +1,4 @@
-"""Where a static busybox comes from: this machine, or Debian's package of it. Never needs root."""
+"""Finds a static busybox on this machine, or downloads Debian's package of it. It does not need root."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from pathlib import Path
 from h9s.errors import H9sError
 from h9s.machine_parts.images.debian import PackageError, debian_packages, package_files
 
+#: The type of the ELF program header that names a dynamic loader.
 _PT_INTERP = 3
 
 
@@ -20,6 +21,7 @@ def is_static_elf(program: bytes) -> bool:
     """Return whether this is a 64-bit little-endian ELF program that needs no dynamic loader."""
     if program[:6] != b"\x7fELF\x02\x01" or len(program) < 64:
         return False
+    # These are e_phoff, e_phentsize and e_phnum in elf(5), which locate the program headers.
     (offset,) = struct.unpack_from("<Q", program, 32)
     size, count = struct.unpack_from("<HH", program, 54)
     headers = [offset + size * index for index in range(count)]

@@ -1,7 +1,7 @@
-"""Programs from Debian's packages, without installing them and without root.
+"""Gets programs from Debian's packages, without installing them and without root.
 
-Packages are chosen by apt as for a machine that has nothing yet, so that all they need comes along;
-their files are taken as they are, and their installation scripts are not run.
+apt is told that nothing is installed, so it downloads all dependencies too. The files of the packages are
+taken as they are, and their installation scripts are not run.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import IO
 from h9s.errors import H9sError
 from h9s.programs.runner import run_to_end
 
-#: What programs run without.
+#: These folders are not unpacked, because programs run without them.
 _LEFT_OUT = (
     "usr/share/doc/",
     "usr/share/man/",
@@ -44,7 +44,7 @@ class Packages:
         self._folder = folder
         for name in ("lists/partial", "cache/archives/partial", "none/partial"):
             (folder / name).mkdir(parents=True, exist_ok=True)
-        # Nothing is installed, so every dependency is wanted.
+        # An empty status file tells apt that nothing is installed, so it downloads every dependency.
         (folder / "status").touch()
         self._has_lists = False
         self._fetched: dict[tuple[str, ...], list[Path]] = {}
@@ -61,7 +61,7 @@ class Packages:
             self._apt("update")
             self._has_lists = True
         install = ("install", "--no-install-recommends", "--yes", "-qq", *names)
-        # apt names only what it would have to download, so here nothing is there yet.
+        # --print-uris omits the packages that are already in the cache. With an empty cache, it lists all.
         nowhere = ("-o", f"Dir::Cache::archives={self._folder / 'none'}")
         listed = self._apt("--print-uris", *nowhere, *install)
         files = [line.split()[1] for line in listed.splitlines() if line]
@@ -75,7 +75,7 @@ class Packages:
             "Dir::Cache": self._folder / "cache",
             # Containers turn this cache off. Without it, each call reads all lists again for a second.
             "Dir::Cache::pkgcache": "pkgcache.bin",
-            # The fetching is done by whoever runs this, who may not be root.
+            # This keeps apt from switching to its own user, so it downloads as whoever runs it.
             "APT::Sandbox::User": "root",
             "Debug::NoLocking": "true",
         }

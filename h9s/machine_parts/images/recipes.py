@@ -12,7 +12,8 @@ RECIPE_LABEL = "h9s.recipe"
 
 HELLO_IMAGE = "h9s-hello:1"
 
-# A shell is process 1: the kernel delivers no unhandled SIGTERM to that, so it must trap and pass on.
+# The shell is process 1, for which the kernel ignores a SIGTERM without a handler. So the script traps the
+# signal and stops the server itself.
 _HELLO = """\
 #!/bin/sh
 mkdir -p /www
@@ -28,22 +29,26 @@ wait $server
 
 @dataclass(frozen=True)
 class Recipe:
-    """An image: Debian's packages with all that they need, busybox for what those lack, further files
-    (those that start with "#!" executable), and how it runs."""
+    """The content of an image, and how it runs.
+
+    An image consists of Debian's `packages` with their dependencies, busybox for the commands that they lack,
+    and `files`. A file whose text starts with "#!" is made executable.
+    """
 
     command: Sequence[str]
     files: Mapping[str, str] = field(default_factory=dict)
     ports: Sequence[int] = ()
     links: Mapping[str, str] = field(default_factory=dict)
     packages: Sequence[str] = ()
-    #: Runs before the command, or before what replaces it.
+    #: Docker's ENTRYPOINT, which gets the command as its arguments.
     entrypoint: Sequence[str] = ()
-    #: Beside root, by name, with the number of the user and of its group.
+    #: The users other than root. Each name maps to a number that is both its user id and its group id.
     users: Mapping[str, int] = field(default_factory=dict)
     working_dir: str = ""
-    #: The beginnings of paths that are not taken from the packages.
+    #: Paths with these prefixes are not taken from the packages.
     left_out: tuple[str, ...] = ()
-    #: What the image is instead of the public one of its name; empty: the real programs.
+    #: If the image only imitates the public image of its name, this says with what. It is empty if the image
+    #: has the real programs.
     stands_in: str = ""
     #: Further lines of a Dockerfile, such as VOLUME and HEALTHCHECK.
     instructions: Sequence[str] = ()

@@ -45,10 +45,11 @@ def with_entries(document: Document, own: Document, owner: str) -> Document:
 
 
 def with_credentials(document: Document, own: Document) -> Document:
-    """Return the document with the address and certificates of `own`, in those entries that it has."""
+    """Return the document with the address and certificates of `own`. Only existing entries are updated."""
     result = dict(document)
     for name in ("clusters", "users"):
-        (new,), field = own[name], LISTS[name]
+        (new,) = own[name]
+        field = LISTS[name]
         for entry in _entries(document, name):
             updated = entry | {field: (entry.get(field) or {}) | new[field]}
             if entry.get("name") == new["name"] and updated != entry:

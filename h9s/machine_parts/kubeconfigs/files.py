@@ -14,8 +14,9 @@ from h9s.files.durable import replacing
 from h9s.machine_parts.kubeconfigs.text import Document, KubeconfigText
 
 _LARGEST_BYTES = 16 << 20
-#: kubectl holds the lock for milliseconds.
-_LOCK_ATTEMPTS, _LOCK_PAUSE_SECONDS = 100, 0.03
+#: These attempts take three seconds in all. That is ample, since kubectl holds the lock for milliseconds.
+_LOCK_ATTEMPTS = 100
+_LOCK_PAUSE_SECONDS = 0.03
 
 
 def user_files() -> list[Path]:
@@ -45,7 +46,7 @@ def read(path: Path) -> KubeconfigText:
 def editing(path: Path) -> Iterator[Document]:
     """Lock a file and yield its document; save it in one step if its top-level fields were changed.
 
-    A link stays one, and the file keeps its mode and owner. A document without fields removes the file.
+    A symlink is followed, and the file keeps its mode and owner. A document without fields removes the file.
     Raises UsageError, and then the file is as before.
     """
     # Check that the file can be read before anything is created beside it.

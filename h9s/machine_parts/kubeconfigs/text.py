@@ -16,6 +16,7 @@ Document = dict[str, Any]
 
 #: The lists of a kubeconfig, and the field that an entry has beside its name.
 LISTS = {"clusters": "cluster", "users": "user", "contexts": "context"}
+#: The byte order marks, and the encoding that each stands for.
 _MARKS = {codecs.BOM_UTF8: "utf-8", codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}
 
 
@@ -73,7 +74,7 @@ class KubeconfigText:
             found, self._is_json = json.loads(text), True
         except (ValueError, RecursionError):
             found, self._is_json = _load(self._text), False
-        #: Must not be changed.
+        #: Callers must not change it, because `with_document` compares the new document with it.
         self.document = _checked({} if found is None else found)
 
     def with_document(self, document: Document) -> bytes:
@@ -134,7 +135,8 @@ def _edit_lines(text: str, old: Document, new: Document) -> str:
     root = yaml.compose(text, _Loader)
     # From the end, so that the numbers of earlier lines stay valid.
     for key, value in reversed(root.value if isinstance(root, yaml.MappingNode) else []):
-        before, after = old.get(key.value), new.get(key.value)
+        before = old.get(key.value)
+        after = new.get(key.value)
         if before == after:
             continue
         if before and after and isinstance(value, yaml.SequenceNode) and not value.flow_style:
@@ -151,8 +153,8 @@ def _edit_lines(text: str, old: Document, new: Document) -> str:
 
 
 def _end(node: yaml.Node) -> int:
-    """Return the number of the line after a value. The mark of a block is later, after the comments that
-    follow."""
+    """Return the number of the line after a value."""
+    # PyYAML's end mark of a block includes the comments after it, so take the mark of the block's last item.
     while isinstance(node, yaml.CollectionNode) and not node.flow_style:
         node = node.value[-1][1] if isinstance(node, yaml.MappingNode) else node.value[-1]
     line = int(node.end_mark.line)

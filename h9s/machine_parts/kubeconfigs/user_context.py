@@ -1,7 +1,8 @@
 """The context of one cluster in its user's kubeconfig files.
 
-A record in the cluster's directory names these files, so that new certificates get there and the context is
-removed, whatever $KUBECONFIG is then. Without a record, no file of the user is opened.
+A record in the cluster's directory lists the files to which the context was added. Later updates of the
+certificates, and the removal of the context, use that list, because $KUBECONFIG may have changed by then.
+Without a record, they open no file of the user.
 """
 
 from __future__ import annotations
@@ -29,9 +30,11 @@ class _Record:
 
     is_wanted: bool = True
     files: list[str] = field(default_factory=list)
-    #: Files and directories that did not exist before. They go with the context if nothing else is in them.
+    #: Files and directories that did not exist before. They are removed with the context if they are then
+    #: empty.
     created: list[str] = field(default_factory=list)
-    #: The user's files for the next `add`, if a process with another environment does that.
+    #: The user's kubeconfig files, saved by `postpone`. The service that calls `add` later does not have the
+    #: user's $KUBECONFIG.
     postponed: list[str] = field(default_factory=list)
 
 
@@ -79,11 +82,11 @@ class UserContext:
         """Add the context or update it, and return a sentence about that.
 
         With `switch`, it becomes the current context even if there is one. `replaces` is the directory of a
-        cluster whose context gives way.
+        cluster whose context is removed in favour of this one.
         """
         paths = [Path(each) for each in self._load().postponed] or files.user_files()
         path = files.file_for_new_entries(paths)
-        # kubectl merges the files by names.
+        # kubectl merges the entries of all files by name, so the name must be free in the other files too.
         others = [
             entries.without_entries(files.read(other).document, self._owner)
             for other in paths
@@ -118,8 +121,8 @@ class UserContext:
             self._change_all(map(Path, record.files), update)
 
     def remove(self, *own: Path) -> None:
-        """Remove the context wherever it is. `own` are the files of `write_own`; other entries in them stay
-        too."""
+        """Remove the context wherever it is. `own` are the files that `write_own` wrote. Entries of other
+        clusters are kept, in these files too."""
         record = self._load()
         created = [*own, *map(Path, record.created)]
 
