@@ -71,7 +71,8 @@ def cli() -> None:
 
 def main() -> None:
     """Run the process's command line and exit."""
-    # As in howbectl: there is no garbage to find while modules load, or worth finding at the end.
+    # Garbage collections would only slow down the loading of modules and the exit. So they are made rare
+    # here, and `gc.freeze` spares the last one its work.
     gc.set_threshold(100_000)
     code = run_command(cli, name="h9s", interrupted="interrupted")
     gc.freeze()

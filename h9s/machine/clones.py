@@ -47,13 +47,17 @@ logger = logging.getLogger(__name__)
 def claim_name(
     name: str, address: str, layout: Layout, *, on_refusal: Callable[[], None] = lambda: None
 ) -> None:
-    """Have the clients of this process and of its forks name their machine, and note the first refusal."""
+    """Make the clients of this process and of its forks tell the servers which machine they run on.
+
+    The servers refuse the name if another machine has it. The first refusal is written to the disk, and
+    `on_refusal` is called.
+    """
 
     def note(message: str) -> None:
         if layout.name_refusal.exists():
             return
         try:
-            # A full disk still takes an empty file.
+            # The file's existence is what counts, and an empty file can be created even on a full disk.
             layout.name_refusal.touch()
             replace_file(layout.name_refusal, f"{message}\n".encode())
         except OSError as error:
@@ -90,7 +94,9 @@ def refusal(layout: Layout, identity: MachineIdentity | None) -> Verdict | None:
     """Return the finding for a machine whose name was refused; None for any other."""
     if identity is None or not layout.name_refusal.exists():
         return None
-    name, own = socket.gethostname().lower().partition(".")[0], address_file(layout).load()
+    # Suggest the host name as the new name. If that is the refused name, add the last part of the address.
+    name = socket.gethostname().lower().partition(".")[0]
+    own = address_file(layout).load()
     if name == identity.node_name.partition(".")[0]:
         name += f"-{own.ip.replace(':', '.').rpartition('.')[2] if own else 2}"
     is_server = identity.role == SERVER
@@ -145,7 +151,10 @@ def become_new(role: Role, options: machine_pb2.MachineConfiguration, layout: La
         if identity.role != SERVER or load_settings(layout.configuration).worker:
             remove_pods(identity.node_name, layout)
     folder = layout.set_aside / timestamp(SystemClock())
-    first, last = [layout.data(HOWBELET)], [layout.identity, layout.name_refusal]
+    # The order allows a repeat after an interruption. Without the howbelet's folder, the steps above are
+    # skipped, and with the identity and the refusal, the machine still counts as a clone.
+    first = [layout.data(HOWBELET)]
+    last = [layout.identity, layout.name_refusal]
     others = set(layout.state.iterdir()) - {layout.set_aside, layout.docker_note, *first, *last}
     with usage_error_from_os(f"cannot move the content of {layout.state} aside"):
         folder.mkdir(parents=True, mode=0o700)
@@ -165,10 +174,10 @@ def _save_way_to_join(role: Role, options: machine_pb2.MachineConfiguration, lay
         servers = [
             split_address(each)[0] for each in ClientConfig.load(layout.client_config(HOWBELET)).servers
         ]
-        # The clone of a cluster's only server knows it by its own former address.
-        hosts = [each for each in servers if not is_local(each)] or (
-            [own.former] if own and own.former else []
-        )
+        hosts = [each for each in servers if not is_local(each)]
+        if not hosts and own and own.former:
+            # This is a clone of the cluster's only server. The original has the clone's former address.
+            hosts = [own.former]
         if not hosts:
             raise UsageError("specify a server of the cluster with --join ADDRESS")
         options.join.extend(format_address(each, settings.ports.join) for each in hosts)

@@ -19,11 +19,12 @@ def with_options(text: str, options: machine_pb2.MachineConfiguration, *, source
     """
     for name, value in json_mapping.write(options).items():
         begin, end = _place_of(name, text, source)
-        # Options set only a part of this one.
+        # Options set only some fields of `network`, so keep its other fields.
         others = yaml.safe_load(text).get(name) if name == "network" and begin < end else None
         merged = {**others, **value} if others else value
         entry = yaml.safe_dump({name: merged}, sort_keys=False, allow_unicode=True, width=1000)
-        before, after = text[:begin], text[end:]
+        before = text[:begin]
+        after = text[end:]
         if before and not before.endswith("\n"):
             before += "\n"
         text = before + entry + after
@@ -62,8 +63,8 @@ def _place_of(name: str, text: str, source: str) -> tuple[int, int]:
 
 
 def _end_of(node: yaml.Node) -> int:
-    """Return where a value ends. A block ends for YAML only where something else begins, after all
-    comments."""
+    """Return where a value ends."""
+    # PyYAML's end mark of a block includes the comments after it, so take the mark of the block's last item.
     if isinstance(node, yaml.CollectionNode) and not node.flow_style and node.value:
         last = node.value[-1]
         return _end_of(last[1] if isinstance(last, tuple) else last)

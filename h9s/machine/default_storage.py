@@ -1,7 +1,7 @@
 """The setting `defaultStorage`: makes a built-in class the cluster's one default.
 
-A server applies each value once. So its restart takes back nothing that was chosen since, by hand or on
-another server.
+A server applies each value once, and notes that in a file. So a restart of the server does not undo a later
+choice that was made by hand or on another server.
 """
 
 from __future__ import annotations
@@ -52,11 +52,11 @@ async def apply_now(name: str, layout: Layout) -> None:
 async def apply_once(admin: Client, name: str, layout: Layout) -> None:
     """Make this class the default if that is pending, and keep trying until it is done. The service uses
     this."""
-    told = ""
+    last_warning = ""
     while is_pending(name, layout) and (missing := await _apply(admin, name, layout)):
-        if missing != told:
+        if missing != last_warning:
             logger.warning("%s is not the default class yet: waiting for %s", name, missing)
-        told = missing
+        last_warning = missing
         await asyncio.sleep(_RETRY_SECONDS)
 
 
@@ -67,13 +67,15 @@ async def _apply(admin: Client, name: str, layout: Layout) -> str:
         own = classes.get(replication.CLASS)
         if name == replication.CLASS and own is not None and own.provisioner != replication.PROVISIONER:
             return f"your own StorageClass {name} to be deleted, so that the built-in one gets its name"
-        # Also local-path, which begins as the default.
+        # Wait for local-path too. It is created as the default, so a later creation would give two defaults.
         if absent := {name, storage.LOCAL_PATH_CLASS} - classes.keys():
             return f"the StorageClass {min(absent)}"
         changes = []
         for other, each in classes.items():
-            if (each.metadata.annotations.get(storage.IS_DEFAULT_CLASS) == "true") != (other == name):
-                each.metadata.annotations[storage.IS_DEFAULT_CLASS] = "true" if other == name else "false"
+            is_default = each.metadata.annotations.get(storage.IS_DEFAULT_CLASS) == "true"
+            should_be_default = other == name
+            if is_default != should_be_default:
+                each.metadata.annotations[storage.IS_DEFAULT_CLASS] = "true" if should_be_default else "false"
                 changes.append(operations.update(each))
         if changes:
             await admin.commit(changes)

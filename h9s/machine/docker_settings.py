@@ -20,11 +20,13 @@ _USUAL_ADDRESSES = ("unix:///var/run/docker.sock", "unix:///run/docker.sock")
 
 
 def may_enable(engine: EngineFacts) -> bool:
-    """Return whether the engine needs the setting and can have it. In swarm mode, or with the same option on
-    its command line, Docker would not start any more. Other engines than the machine's own read other
-    files."""
-    is_usual = engine.address in _USUAL_ADDRESSES and not engine.unsupported
-    return is_usual and not (engine.error or engine.live_restore or engine.is_in_swarm)
+    """Return whether the engine needs the setting and can have it."""
+    # Only the machine's own Docker Engine reads DAEMON_JSON.
+    if engine.address not in _USUAL_ADDRESSES or engine.unsupported or engine.error:
+        return False
+    # Docker would refuse to start with the setting if it is in a swarm, or if it already has live-restore on
+    # its command line.
+    return not engine.live_restore and not engine.is_in_swarm
 
 
 def with_live_restore(text: str) -> str:

@@ -20,16 +20,16 @@ _ASSIGNMENT = re.compile(r"\s*(\w+)\s*=\s*(.*?)\s*")
 
 def parse(text: str) -> dict[str, str]:
     """Return the variables in the lines of an environment file, as systemd reads them."""
-    found = {}
+    variables = {}
     for match in filter(None, map(_ASSIGNMENT.fullmatch, text.split("\n"))):
         name, value = match.groups()
         if quoted := re.fullmatch(r'"(.*)"', value):
-            found[name] = re.sub(r'\\([\\"$`])', r"\1", quoted[1])
+            variables[name] = re.sub(r'\\([\\"$`])', r"\1", quoted[1])
         elif quoted := re.fullmatch(r"'(.*)'", value):
-            found[name] = quoted[1]
+            variables[name] = quoted[1]
         else:
-            found[name] = re.sub(r"\\(.)", r"\1", value)
-    return found
+            variables[name] = re.sub(r"\\(.)", r"\1", value)
+    return variables
 
 
 def with_variables(text: str, given: Mapping[str, str]) -> str:
@@ -49,11 +49,11 @@ def with_variables(text: str, given: Mapping[str, str]) -> str:
 def inherited() -> dict[str, str]:
     """Return those of this process's variables that the service gets. Raises UsageError for one that it
     cannot."""
-    found = {name: value for name, value in os.environ.items() if _NAMES.fullmatch(name)}
-    for name, value in found.items():
+    variables = {name: value for name, value in os.environ.items() if _NAMES.fullmatch(name)}
+    for name, value in variables.items():
         if not value.isprintable():
             raise UsageError(f"${name} has a line break or another character that cannot be printed")
-    return found
+    return variables
 
 
 def save(path: Path, given: Mapping[str, str]) -> bool:

@@ -77,7 +77,8 @@ class Wheel:
                 return cls(
                     path,
                     version,
-                    # The same source gives the same record, but not always the same file.
+                    # Hash RECORD, the list of the files' hashes. Two builds of the same source have the same
+                    # RECORD, but not always the same wheel.
                     digest=hashlib.sha256(archive.read(f"{metadata}/RECORD")).hexdigest(),
                     programs=_programs(archive.read(f"{metadata}/entry_points.txt").decode()),
                     constraints=archive.read(constraints) if constraints in names else b"",
@@ -157,16 +158,18 @@ class Installation:
                     return folder.name
             folder = self.folder / self._free_name(wheel)
             before = self.folder / (self.current or folder.name)
-            # What has to be repaired has nothing to share.
+            # If the version in use is this same wheel, it is broken, so take no packages from it. Passing the
+            # new folder itself means that nothing is shared.
             pip.install(wheel, folder, shared=folder if before in same else before)
-            # Repairs need it, and `h9s upgrade --all` gives it to other machines.
+            # Keep the wheel. Repairs need it, and `h9s upgrade --all` gives it to other machines.
             shutil.copy(wheel.path, folder)
             update_launchers(folder)
             for package in sorted(_added_packages(before) - _packages(folder).keys()):
                 try:
                     pip.add(wheel, folder, [package])
                 except InstallationError as error:
-                    # The machine is more important than one DNS provider. `h9s doctor` reminds of it.
+                    # An added package, such as a DNS provider's, must not block the installation. `h9s
+                    # doctor` reports that it is missing.
                     print(f"warning: {package}, which you had added, is missing: {error}", file=sys.stderr)
                     with (folder / MISSING_FILE).open("a") as file:
                         print(package, file=file)
@@ -243,7 +246,8 @@ class Installation:
         return path.is_symlink() and Path(os.readlink(path)).is_relative_to(self.folder)
 
     def _free_name(self, wheel: Wheel) -> str:
-        """Return the version, unless another installation has that name: running processes may need that."""
+        """Return a folder name for the wheel: its version, with a suffix if that name is taken. An installed
+        version is never replaced, because running processes may use it."""
         build = f"{wheel.version}-{wheel.digest[:8]}"
         names = chain((wheel.version, build), (f"{build}-{number}" for number in count(2)))
         return next(name for name in names if not self._digest(name))
@@ -257,8 +261,8 @@ class Installation:
 
 
 class Pip:
-    """Runs pip from outside the environment that it installs into, where nobody needs it. Its methods raise
-    InstallationError.
+    """Runs pip from outside the environment that it installs into, so that the environment needs no pip. Its
+    methods raise InstallationError.
 
     `scratch` is a directory for its files. `python` is one that has pip, or "" for that of a new virtual
     environment.
@@ -289,8 +293,8 @@ class Pip:
         return wheel
 
     def install(self, wheel: Wheel, folder: Path, *, shared: Path) -> None:
-        """Create a virtual environment with the wheel and all that it needs. Only what the environment
-        `shared` does not have has to be found."""
+        """Create a virtual environment with the wheel and all that it needs. The packages of the environment
+        `shared` are reused, so only the others are downloaded."""
         try:
             _run([sys.executable, "-m", "venv", "--clear", "--without-pip", str(folder)])
             _link_packages(shared, folder)
@@ -315,8 +319,8 @@ class Pip:
 
 
 def _create_pip_environment(folder: Path) -> None:
-    """Create a virtual environment with Python's own pip. Unpacking that takes seconds less than letting it
-    install itself, which remains for a Python that keeps the wheel elsewhere."""
+    """Create a virtual environment with Python's own pip. Unpacking pip's wheel is seconds faster than
+    `ensurepip`, which is used only if the wheel is not found."""
     place = sysconfig.get_config_var("WHEEL_PKG_DIR") or f"{sysconfig.get_path('stdlib')}/ensurepip/_bundled"
     wheels = list(Path(place).glob("pip-*.whl"))
     if len(wheels) != 1:

@@ -55,7 +55,8 @@ def _is_alone(layout: Layout) -> bool:
 async def cluster_has_defaults(layout: Layout) -> bool:
     """Return whether the cluster answers, and gives new servers their options."""
     try:
-        config, retry = ClientConfig.load(layout.admin_config), RetryPolicy(deadline=_ANSWER_SECONDS)
+        config = ClientConfig.load(layout.admin_config)
+        retry = RetryPolicy(deadline=_ANSWER_SECONDS)
         async with open_client(config, clock=SystemClock(), name="h9s", retry=retry) as admin:
             return (await read_cluster_settings(admin)).spec.HasField("machine_defaults")
     except H9sError:

@@ -76,7 +76,7 @@ def write_launchers(folder: Path, programs: Mapping[str, str]) -> None:
     for link in folder.glob("bin/python*"):
         if link.is_symlink() and link.readlink() != interpreter:
             replace_link(link, str(interpreter))
-    # All users run code from it, root too.
+    # The launchers of all users run code from the wheel, so all may read it, and only its owner may write it.
     kept_wheel(folder).chmod(0o644)
     paths = {"python": python, "interpreter": interpreter, "libraries": folder / _LIBRARIES}
     words = {name: shlex.quote(str(path)) for name, path in paths.items()}

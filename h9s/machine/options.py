@@ -143,6 +143,13 @@ shared_options = combined(
 )
 
 
+def _is_path(name: str, value: object) -> bool:
+    """Return whether an option's value is a path, and not a special word such as "-" for standard input."""
+    if name == "log_dir":
+        return value not in ("", "none")
+    return name in _FILES and value not in ("", "-")
+
+
 def configuration_of(options: dict[str, Any]) -> machine_pb2.MachineConfiguration:
     """Return the options that were given, by the names of their fields. Raises click.UsageError."""
     configuration = machine_pb2.MachineConfiguration()
@@ -155,8 +162,8 @@ def configuration_of(options: dict[str, Any]) -> machine_pb2.MachineConfiguratio
                 if not key or not equals:
                     raise click.UsageError(f"--node-label: {label!r} is not of the form KEY=VALUE")
                 configuration.node_labels[key] = text
-        elif (name in _FILES and value not in ("", "-")) or (name == "log_dir" and value not in ("", "none")):
-            # In the configuration file, paths are relative to that.
+        elif _is_path(name, value):
+            # Once saved, a relative path would be resolved against the folder of the configuration file.
             setattr(configuration, name, str(Path(value).expanduser().absolute()))
         elif name == "transport":
             configuration.network.transport = value

@@ -42,7 +42,7 @@ class OwnAddress:
 
     def successor(self, addresses: Sequence[HostAddress], *, vip: str) -> str:
         """Return the one of these addresses that has replaced this one, or "" if none or several may have."""
-        found = [
+        candidates = [
             each.ip
             for each in addresses
             # The addresses of LoadBalancer Services have no subnet.
@@ -50,7 +50,7 @@ class OwnAddress:
             and each.ip not in self.aliases
             and is_usable(each.ip, vip)
         ]
-        return found[0] if len(found) == 1 and all(each.ip != self.ip for each in addresses) else ""
+        return candidates[0] if len(candidates) == 1 and all(each.ip != self.ip for each in addresses) else ""
 
     def find_successor(self, *, vip: str) -> str:
         """Return the `successor` among the addresses that the machine has now. This costs next to nothing
@@ -76,16 +76,23 @@ def settle_address(settings: MachineSettings, layout: Layout, *, clock: Clock, k
     file = address_file(layout)
     stored = file.load()
     own = stored if stored is not None and known in ("", stored.ip) else OwnAddress(known)
-    ip = settings.address or (_await_address(own, settings, clock) if own.ip else find_address(settings))
+    if settings.address:
+        ip = settings.address
+    elif own.ip:
+        ip = _await_address(own, settings, clock)
+    else:
+        ip = find_address(settings)
     if not becomes_true(
         lambda: is_local(ip), timeout=_ADDRESS_SECONDS, interval=_INTERVAL_SECONDS, clock=clock
     ):
-        # A clone's daemons would pass for those of the machine that has it.
+        # Do not start with an address of another machine. On a clone, the daemons would pass for the
+        # original's.
         raise UsageError(f"this machine does not have its address {ip}: run `h9s doctor` for a fix")
     if own.ip and ip != own.ip:
         logger.warning("this machine's address was %s and is %s now", own.ip, ip)
         own = replace(own, former=own.ip, changed_at=clock.wall())
-    own, addresses = replace(own, ip=ip), host_addresses()
+    own = replace(own, ip=ip)
+    addresses = host_addresses()
     if found := next((each for each in addresses if each.ip == ip), None):
         aliases = [each.ip for each in addresses if each.device == found.device and each.ip != ip]
         own = replace(own, device=found.device, has_subnet=found.has_subnet, aliases=aliases)

@@ -1,4 +1,4 @@
-"""How slow this machine is just now, so that it is not given up while it is still working."""
+"""Measures how slow this machine is at the moment, and stretches timeouts by that factor."""
 
 from __future__ import annotations
 
@@ -9,11 +9,15 @@ from h9s.clock import Clock, SystemClock
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import TimeoutExpiredError
 
-#: A server of today takes half of this time for so many steps.
-_STEPS, _USUAL_SECONDS = 500_000, 0.06
-_MOST = 10.0
-#: How long a usual machine may take to start its components, and how often it is asked, in seconds.
-_START_SECONDS, _INTERVAL_SECONDS = 90.0, 0.1
+#: The length of the loop that is timed.
+_STEPS = 500_000
+#: A *usual machine* runs that loop within this time. A current server needs about half of it.
+_USUAL_SECONDS = 0.06
+_LARGEST_FACTOR = 10.0
+#: How long a usual machine may take to start its components.
+_START_SECONDS = 90.0
+#: How often a usual machine is asked whether it is ready.
+_INTERVAL_SECONDS = 0.1
 _SYSTEM_CLOCK = SystemClock()
 
 
@@ -25,7 +29,7 @@ def slowness(clock: Clock = _SYSTEM_CLOCK) -> float:
     """
     begin = clock.monotonic()
     sum(number * number for number in range(_STEPS))
-    return min(max((clock.monotonic() - begin) / _USUAL_SECONDS, 1.0), _MOST)
+    return min(max((clock.monotonic() - begin) / _USUAL_SECONDS, 1.0), _LARGEST_FACTOR)
 
 
 async def await_on_this_machine(

@@ -25,7 +25,8 @@ from h9s.machine_parts.layout import HOWBELET, INGRESS, Layout
 from h9s.machine_parts.probes import missing_gateway
 from h9s.machine_parts.settings import MachineSettings
 
-#: For a program of this machine; one that is absent refuses at once.
+#: The timeout for a program of this machine. It can be long, because a port without a program refuses at
+#: once.
 _ANSWER_SECONDS = 30.0
 
 
@@ -37,14 +38,16 @@ async def await_ready(
     awaits_node: bool = True,
 ) -> list[Verdict]:
     """Wait until the cluster has a leader and, if pods run here, all conditions of this node say that it
-    serves. Return what is left to warn of. Without `awaits_node`, bad conditions are among that.
+    serves. Return what is left to warn of. Without `awaits_node`, bad conditions of the node are returned as
+    warnings instead of being waited out.
 
     Raises TimeoutExpiredError with what is missing, and RefusedError if the cluster was replaced.
     """
     is_server = identity.role == SERVER
     path = layout.admin_config if is_server else layout.client_config(HOWBELET)
     config = ClientConfig.load(path)
-    name, has_node = identity.node_name, settings.worker or not is_server
+    name = identity.node_name
+    has_node = settings.worker or not is_server
     async with open_client(config, clock=SystemClock(), name="h9s") as client:
         if is_server:
             await await_on_this_machine(partial(_missing_verdict, client, layout), what=f"{name} to be ready")
@@ -69,10 +72,10 @@ async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
 
 
 async def _missing_verdict(client: Client, layout: Layout) -> str:
-    """Return what this machine's apiserver lacks to tell that it was not replaced, or "". Raises
-    RefusedError."""
+    """Return "" once this machine's apiserver knows that no restored cluster has replaced its own, and until
+    then what it waits for. Raises RefusedError if the cluster was replaced."""
     clones.require_own_name(layout)
-    # Each time: the starting service may change the address.
+    # Read the address at every call, because the starting service may change it.
     server = Settings.load(layout.apiserver_config).api_address
     try:
         status = await client.cluster_status(server, timeout=_ANSWER_SECONDS)
@@ -100,6 +103,7 @@ async def _missing(client: Client, node_name: str, layout: Layout, *, has_node: 
 
 
 def _runs_ingress(layout: Layout) -> bool:
-    """Not what the settings say: they may have changed since the service was started."""
+    """Return whether the supervisor runs the ingress. The settings cannot tell, because they may have changed
+    since the service was started."""
     state = load_supervisor(layout.supervisor_state)
     return state is not None and any(one.name == INGRESS for one in state.components)

@@ -31,8 +31,13 @@ from h9s.programs.runner import run_program, run_to_end
 
 logger = logging.getLogger(__name__)
 
-_LOOK_SECONDS, _REPAIR_SECONDS, _START_SECONDS = 20.0, 3600.0, 300.0
-#: With these, `h9s server` is no service, and must not wait.
+#: How often a running machine checks that its Python still exists.
+_LOOK_SECONDS = 20.0
+#: The timeout of one repair.
+_REPAIR_SECONDS = 3600.0
+#: How long the supervisor may take to start again after a repair.
+_START_SECONDS = 300.0
+#: With one of these options, a person runs `h9s server`. It then fails at once instead of retrying a repair.
 _INTERACTIVE = frozenset({"-h", "--help", "--install"})
 
 
@@ -43,7 +48,8 @@ def _pauses() -> Iterator[int]:
 
 def newer_python() -> Path | None:
     """Return the system's Python if it has superseded that of this process, and h9s can use it."""
-    system, own = SYSTEM_PYTHON.resolve(), Path(sys.executable).resolve()
+    system = SYSTEM_PYTHON.resolve()
+    own = Path(sys.executable).resolve()
     later = range(sys.version_info.minor + 1, NEWEST_PYTHON[1] + 1)
     return system if any(system == own.with_name(f"python3.{minor}") for minor in later) else None
 
@@ -53,15 +59,16 @@ def repair(folder: Path, *, find_links: Sequence[str] = (), add: Sequence[str] =
     `folder` is that of any version, and `add` names further packages. Raises H9sError, OSError."""
     if os.geteuid() != 0:
         raise UsageError("only root can change the installation: run this command with sudo")
-    installation, layout = Installation(folder.parent), Layout()
+    installation = Installation(folder.parent)
+    layout = Layout()
     environment.load(layout.environment, changes=environment.inherited())
     with os.fdopen(os.open(folder.with_name(".lock"), os.O_WRONLY | os.O_CREAT, 0o600), "w") as lock:
         print(f"preparing h9s for Python {sys.version.split()[0]} ...", flush=True)
-        # The service may be trying it too.
+        # The service may be running a repair at the same time.
         fcntl.flock(lock, fcntl.LOCK_EX)
         before = folder.with_name(installation.current or folder.name)
         after = folder.with_name(installation.install(str(kept_wheel(before)), find_links=find_links))
-        # A reboot is likely to follow.
+        # Flush the new files to the disk, because a reboot often follows an upgrade of the system.
         run_to_end(["sync", "--file-system", str(after)])
         installation.switch(after.name)
         print(f"h9s is installed in {after}", flush=True)
@@ -74,7 +81,7 @@ def repair(folder: Path, *, find_links: Sequence[str] = (), add: Sequence[str] =
                 print("h9s is restarting; pods keep running", flush=True)
                 os.kill(state.pid, signal.SIGHUP)
                 restarted = state
-        # A new installation has just tried the missing ones.
+        # Try the missing packages again, unless a new installation has just done that.
         again = missing_packages(after) if after == before else []
         installation.add_packages(after.name, [*add, *again], find_links=find_links)
     if restarted is not None:
@@ -129,6 +136,8 @@ def _repair_and_start(folder: Path, command: list[str]) -> NoReturn:
 
 
 def _answer(folder: Path, command: list[str]) -> None:
+    """Handle a command line of h9s whose Python is gone. Only a repair, `stop-pods` and the service's start
+    work. Any other command fails with the advice to repair."""
     old = " and ".join(path.name.removeprefix("python") for path in folder.glob("lib/python*"))
     problem = (
         f"h9s was installed for Python {old}, which this system has replaced with {sys.version.split()[0]}. "

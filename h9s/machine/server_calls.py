@@ -35,15 +35,17 @@ from h9s.machine_parts.probes import leader_of
 
 #: How long a server may take to answer a usual machine, in seconds.
 ANSWER_SECONDS = 1.5
-#: One that does not, although it takes connections, is asked again with so many times as long.
+#: A server that accepts connections but does not answer in time is asked again, with this multiple of the
+#: timeout.
 _SECOND_TRY = 4
 
 
 @dataclass(frozen=True)
 class ServerAnswer:
-    """What an apiserver has answered at its API's address; `status` None: nothing, because of `error`.
+    """The answer of the apiserver at one address. If it did not answer, `status` is None and `error` says
+    why.
 
-    `clock_ahead`: this machine's time minus the server's, in seconds; None: unknown.
+    `clock_ahead` is this machine's time minus the server's, in seconds, or None if that is unknown.
     """
 
     address: str
@@ -68,23 +70,23 @@ def load_client_config(paths: Iterable[Path]) -> ClientConfig | None:
     Components store the addresses of servers that came later beside their configurations. Raises UsageError
     if no file can be read.
     """
-    found: list[ClientConfig] = []
+    configs: list[ClientConfig] = []
     errors: list[UsageError] = []
     for path in paths:
         try:
             if path.exists():
-                found.append(ClientConfig.load(path))
+                configs.append(ClientConfig.load(path))
         except UsageError as error:
             errors.append(error)
         except PermissionError as error:
             errors.append(UsageError(f"{path} cannot be read: {error.strerror}"))
-    if not found:
+    if not configs:
         if errors:
             raise errors[0]
         return None
-    servers = dict.fromkeys(one for config in found for one in (*config.servers, *load_members(config)))
+    servers = dict.fromkeys(one for config in configs for one in (*config.servers, *load_members(config)))
     # Without a path, nothing is stored beside the file.
-    return ClientConfig(tuple(servers), found[0].ca, found[0].certificate, found[0].key)
+    return ClientConfig(tuple(servers), configs[0].ca, configs[0].certificate, configs[0].key)
 
 
 def open_client(
@@ -95,8 +97,12 @@ def open_client(
     retry: RetryPolicy = DEFAULT_POLICY,
     upgrades: bool = False,
 ) -> Client:
-    """Return a client for the commands of this machine: it does not give up slow connections. `upgrades`: a
-    machine of an older version has no generation, even if it works in a restored cluster."""
+    """Return a client for the commands of this machine. It does not give up slow connections.
+
+    The client talks only to servers of the cluster's generation in its certificate. With `upgrades`, a
+    certificate without a generation accepts all servers. That is for upgrading a machine of an older version,
+    which has no generation even if it works in a restored cluster.
+    """
     bound = with_generation(config)
     config = replace(bound, generation=None) if upgrades and not bound.generation else bound
     transport = GrpcTransport(config, changed_options=UNHURRIED_OPTIONS)
@@ -150,7 +156,8 @@ def replacement(answers: Collection[ServerAnswer]) -> str:
 
 
 def least_ahead(told: float, *, before: float, after: float) -> float:
-    """By how much this machine's clock is certainly ahead of one that showed `told` during a call."""
+    """Return how far this machine's clock is certainly ahead of a server's, or behind it if negative. The
+    server's clock showed `told` at some moment between this machine's times `before` and `after`."""
     return min(max(told, before), after) - told
 
 

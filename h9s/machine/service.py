@@ -68,7 +68,7 @@ class StartRequest:
     backup: Path | TargetBackup | None = None
     #: What a new machine takes over.
     takeover: Takeover | None = None
-    #: Whether the user's kubeconfig gets a context; None: as before.
+    #: Whether the user's kubeconfig gets a context. None keeps the earlier choice.
     kubeconfig: bool | None = None
 
     def load_identity(self) -> MachineIdentity | None:
@@ -93,8 +93,9 @@ class StartRequest:
         return save_options(self.layout.configuration, self.options)
 
     def redirect(self) -> bool:
-        """Take in options that give a member of a cluster new addresses, before they are saved. Return
-        whether they need a restart. Raises UsageError."""
+        """Apply a changed --join, --address or --vip on a machine that is already in a cluster. Return
+        whether that needs a restart. Call this before the options are saved, because it compares them with
+        the file. Raises UsageError."""
         settings, options, layout = self.settings, self.options, self.layout
         if not (options.join or options.address or options.vip):
             return False
@@ -144,7 +145,9 @@ class StartRequest:
 
     async def set_up(self, tokens: JoinTokens) -> MachineIdentity:
         """Found, restore, join or take over a cluster. This waits for a server that does not answer yet."""
-        settings, layout, clock, rng = self.settings, self.layout, SystemClock(), system_random()
+        settings, layout = self.settings, self.layout
+        clock = SystemClock()
+        rng = system_random()
         if self.takeover is not None:
             return await self.takeover.set_up(settings, layout, tokens, clock=clock, rng=rng)
         if isinstance(self.backup, TargetBackup):
@@ -191,16 +194,18 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
         except (OSError, UsageError) as error:
             logger.warning("the units of systemd stay as an earlier version wrote them: %s", error)
         try:
-            # An earlier version may have installed this one.
+            # If an earlier version installed this one, it may have written no launchers, or older ones.
             if installed := own_version():
                 update_launchers(installed)
         except (OSError, UsageError) as error:
             logger.warning("h9s will not notice if the system replaces its Python: %s", error)
-        # Without a new process, because the cluster soon replaces the pods of a machine that it misses.
+        # After a change of address, restart the components from this same process. That is faster than a new
+        # one, and the cluster soon replaces the pods of a machine that it cannot reach.
         while (ending := supervisor.run()) is Ending.OUTDATED:
             supervisor = _new_supervisor(settings, layout, identity, watchdog)
     if ending is Ending.RELOAD:
-        # These wait until the next supervisor handles them; before, they would end this process.
+        # Keep these signals blocked across the exec. Until the next supervisor handles them, they would end
+        # this process.
         signal.pthread_sigmask(signal.SIG_SETMASK, {signal.SIGHUP, signal.SIGUSR1})
         os.execv(sys.argv[0], sys.argv)
 
@@ -209,7 +214,8 @@ def _new_supervisor(
     settings: MachineSettings, layout: Layout, identity: MachineIdentity, watchdog: Watchdog | None
 ) -> Supervisor:
     """Adapt the machine's files to its present address. Return a supervisor that runs until that changes."""
-    clock, is_server = SystemClock(), identity.role == SERVER
+    clock = SystemClock()
+    is_server = identity.role == SERVER
     runs_pods = settings.worker or not is_server
     supervise = partial(
         Supervisor,
@@ -248,12 +254,13 @@ def _in_child(work: Callable[[], object]) -> None:
     parent = os.getpid()
 
     def child() -> None:
-        # systemd stops the supervisor alone.
+        # systemd signals only the supervisor, so the child has to end with its parent.
         stop_with(parent)
         work()
 
     pid = fork(child, failure="this machine could not be set up")
     if code := os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]):
+        # A negative code is a signal, which shells report as 128 plus its number.
         sys.exit(code if code > 0 else 128 - code)
 
 

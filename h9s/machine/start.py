@@ -93,9 +93,9 @@ def start(
             # The supervisor starts itself again after an upgrade, and must not restore or take over again
             # then.
             sys.argv = [sys.argv[0], _COMMANDS[role]]
-        # This choice is saved too, so it need not be repeated.
+        # The choice of --kubeconfig is saved too, so the restart after an upgrade need not repeat it.
         sys.argv = [word for word in sys.argv if word not in ("--kubeconfig", "--no-kubeconfig")]
-        # What a service prints is kept in a log, which more people may read.
+        # Show the tokens only on a terminal. A service's output goes to a log, which more people may read.
         run(
             request,
             on_set_up=lambda identity: _introduce(request, identity, shows_tokens=sys.stdout.isatty()),
@@ -109,8 +109,11 @@ def _introduce(request: StartRequest, identity: MachineIdentity, *, shows_tokens
 def _chooses_storage(
     options: machine_pb2.MachineConfiguration, settings: MachineSettings, layout: Layout, *, install: bool
 ) -> bool:
-    """Return whether a person chooses the default class with this start. A later start of the service is not
-    refused: a kernel without the module must not cost the cluster a server."""
+    """Return whether a person chooses the default storage class with this start.
+
+    Only then is the start refused if the machine cannot store such volumes. An ordinary start of the service
+    is not, because a kernel without the DRBD module must not cost the cluster a server.
+    """
     is_given = bool(options.default_storage)
     if default_storage.is_pending(settings.default_storage, layout):
         return is_given or install or not layout.identity.exists()
@@ -124,36 +127,24 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
     is_new = identity is None
     variables = environment.inherited()
     environment.load(layout.environment, changes=variables)
-    if identity is not None and request.options.ingress:
-        refuse(ingress_findings(layout) or asyncio.run(_rivals(layout)), role=request.role)
-    if identity is not None and request.options.node_name not in ("", identity.node_name):
-        raise UsageError(f"this machine has joined as {identity.node_name}, and a node cannot be renamed")
-    # A machine that has lost its cluster gains nothing by waiting for a restart.
-    restarts = identity is not None and request.redirect() and systemd.is_installed()
-    if identity is None:
-        tokens = request.prepare()
-        if systemd.is_installed():
-            # It may wait for a server, and would then set up this machine at the same time.
-            systemd.systemctl("stop", systemd.SERVICE)
-        identity = asyncio.run(_set_up_soon(request, tokens))
+
+    if identity is not None:
+        _require_possible_change(request, identity)
+        # Other changes wait until the user restarts h9s. New addresses are applied at once, since the machine
+        # has probably lost contact with its cluster.
+        restarts = request.redirect() and systemd.is_installed()
+    else:
+        restarts = False
+        identity = _set_up_or_postpone(request)
         if identity is not None:
             settings = request.current_settings()
             _introduce(request, identity, shows_tokens=True)
-        else:
-            # The service goes on with it.
-            layout.etc.mkdir(parents=True, exist_ok=True)
-            write_private(layout.token, f"{tokens.server or tokens.worker}\n".encode())
-            request.options.token_file = layout.token.name
-            if request.role == SERVER:
-                UserContext(layout.etc).postpone(request.kubeconfig)
+
     if chooses_storage and request.options.default_storage:
-        # Apart from the others: this one needs no restart.
+        # Save this option first, so that it does not count among the changes that need a restart.
         chosen = machine_pb2.MachineConfiguration(default_storage=settings.default_storage)
         save_options(layout.configuration, chosen)
-    changed = [layout.configuration] if request.save_options() else []
-    if environment.save(layout.environment, variables):
-        changed.append(layout.environment)
-        click.echo(f"{layout.environment}: the service gets {', '.join(sorted(variables))} as they are here")
+    changed = _save_options_and_variables(request, variables)
     if identity is not None and (note := request.add_context(is_new=is_new)):
         click.echo(note)
     if uses_engine(settings, request.role):
@@ -161,40 +152,83 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
     if not (is_new or restarts):
         for path in changed:
             click.echo(f"{path} has changed: run `systemctl restart h9s` to apply it")
-    # The change may be what mends the node.
+    # If h9s still runs with the old settings, do not wait for its node: the change may be what repairs it.
     is_outdated = bool(changed) and not restarts and load_supervisor(layout.supervisor_state) is not None
+
     systemd.install(program=Path(sys.argv[0]).absolute(), command=_COMMANDS[request.role])
     if restarts:
         _restart(layout)
     if identity is None:
         click.echo(f"no server responds yet at {', '.join(settings.join)}: the service keeps trying")
-    else:
-        if request.takeover is not None:
-            asyncio.run(await_replacement(identity, layout))
-        ready = await_ready(identity, settings, layout, awaits_node=not is_outdated)
+        return
+
+    if request.takeover is not None:
+        asyncio.run(await_replacement(identity, layout))
+    _await_ready_and_open_firewalls(identity, settings, layout, awaits_node=not is_outdated)
+    if chooses_storage:
+        asyncio.run(default_storage.apply_now(settings.default_storage, layout))
+        click.echo(f"new claims get the class {settings.default_storage}")
+    if is_new and identity.role == SERVER:
+        asyncio.run(await_gateway(settings, layout))
+    if not is_outdated:
+        click.echo(f"{identity.node_name} is ready")
+
+
+def _require_possible_change(request: StartRequest, identity: MachineIdentity) -> None:
+    """Raise H9sError if a machine that is already in a cluster cannot take the new options."""
+    if request.options.ingress:
+        refuse(ingress_findings(request.layout) or asyncio.run(_rivals(request.layout)), role=request.role)
+    if request.options.node_name not in ("", identity.node_name):
+        raise UsageError(f"this machine has joined as {identity.node_name}, and a node cannot be renamed")
+
+
+def _set_up_or_postpone(request: StartRequest) -> MachineIdentity | None:
+    """Set up a new machine, and return its identity. If no server answers, save the token so that the service
+    can keep trying, and return None."""
+    layout = request.layout
+    tokens = request.prepare()
+    if systemd.is_installed():
+        # The service may be waiting for a server, and would then set up this machine at the same time.
+        systemd.systemctl("stop", systemd.SERVICE)
+    identity = asyncio.run(_set_up_soon(request, tokens))
+    if identity is None:
+        layout.etc.mkdir(parents=True, exist_ok=True)
+        write_private(layout.token, f"{tokens.server or tokens.worker}\n".encode())
+        request.options.token_file = layout.token.name
+        if request.role == SERVER:
+            UserContext(layout.etc).postpone(request.kubeconfig)
+    return identity
+
+
+def _save_options_and_variables(request: StartRequest, variables: dict[str, str]) -> list[Path]:
+    """Save the options and the environment variables for the service. Return the files that have changed."""
+    layout = request.layout
+    changed = [layout.configuration] if request.save_options() else []
+    if environment.save(layout.environment, variables):
+        changed.append(layout.environment)
+        click.echo(f"{layout.environment}: the service gets {', '.join(sorted(variables))} as they are here")
+    return changed
+
+
+def _await_ready_and_open_firewalls(
+    identity: MachineIdentity, settings: MachineSettings, layout: Layout, *, awaits_node: bool
+) -> None:
+    try:
+        for warning in asyncio.run(await_ready(identity, settings, layout, awaits_node=awaits_node)):
+            click.echo(f"warning: {warning}", err=True)
+    except H9sError:
+        # A firewall that h9s may not change is a likely cause, so tell the user what it must allow.
         try:
-            for warning in asyncio.run(ready):
-                click.echo(f"warning: {warning}", err=True)
-        except H9sError:
-            # A firewall that h9s may not change is a likely cause.
-            try:
-                _open_firewalls(identity, settings, layout)
-            except (H9sError, OSError) as error:
-                click.echo(f"warning: the firewall was not checked: {error}", err=True)
-            raise
-        _open_firewalls(identity, settings, layout)
-        if chooses_storage:
-            asyncio.run(default_storage.apply_now(settings.default_storage, layout))
-            click.echo(f"new claims get the class {settings.default_storage}")
-        if is_new and identity.role == SERVER:
-            asyncio.run(await_gateway(settings, layout))
-        if not is_outdated:
-            click.echo(f"{identity.node_name} is ready")
+            _open_firewalls(identity, settings, layout)
+        except (H9sError, OSError) as error:
+            click.echo(f"warning: the firewall was not checked: {error}", err=True)
+        raise
+    _open_firewalls(identity, settings, layout)
 
 
 async def _rivals(layout: Layout) -> list[Verdict]:
-    """Return what has the Ingress' ports in the cluster. If no leader answers, howbe-ingress asks later
-    itself."""
+    """Return a fault if a stack's proxy already uses the Ingress' ports. If no leader answers, this check is
+    skipped, because howbe-ingress repeats it later."""
     if (config := load_client_config(client_configs(layout))) is None:
         return []
     async with open_client(config, clock=SystemClock(), name="h9s") as client:

@@ -20,9 +20,10 @@ UNIT_DIRECTORY = Path("/etc/systemd/system")
 SERVICE = "h9s.service"
 SHUTDOWN_SERVICE = "h9s-shutdown.service"
 
-#: What is started before the shutdown service is stopped after it.
+#: systemd stops units in reverse order, so these still run while the shutdown service ends the pods.
 _FIRST_ORDER = "After=h9s.service docker.service drbd.service network-online.target\n"
-#: Hooks need containerd, D-Bus and NFS mounts. From version 9.26, drbd-utils takes all devices down itself.
+#: The pods' preStop hooks need containerd, D-Bus and NFS mounts. From version 9.26, drbd-utils takes all
+#: devices down itself.
 _FURTHER_ORDER = (
     "After=containerd.service dbus.service remote-fs.target\n"
     "After=drbd-graceful-shutdown.service drbd-graceful-down.service drbd-graceful-disconnect.service\n"
@@ -111,6 +112,7 @@ def install(*, program: Path, command: str, directory: Path = UNIT_DIRECTORY) ->
 def update(directory: Path = UNIT_DIRECTORY) -> None:
     """Add what the units of an earlier version lack, since an upgrade does not write them again. Restarts
     nothing. Raises OSError, UsageError."""
+    # Each row has a unit, a line of it, and the lines to insert after that line.
     for name, old, new in (
         (SHUTDOWN_SERVICE, _FIRST_ORDER, _FURTHER_ORDER),
         (SERVICE, _LAST_SETTING, _WEIGHTS),
@@ -152,6 +154,7 @@ def uninstall(directory: Path = UNIT_DIRECTORY) -> None:
     for name in (SERVICE, SHUTDOWN_SERVICE):
         (directory / name).unlink(missing_ok=True)
     systemctl("daemon-reload")
-    # systemd keeps it as active, now without its ExecStop. A pattern may match nothing.
+    # systemd still lists the shutdown service as active, but without its ExecStop, so stopping it is now
+    # harmless. With a pattern, systemctl does not fail if the unit is already gone.
     systemctl("stop", f"{SHUTDOWN_SERVICE}*")
     systemctl("reset-failed", f"{SERVICE}*")

@@ -143,7 +143,7 @@ class Uninstallation:
         if not volume_copies.read_notes(self._layout):
             return
         with self._progress.step("replicated volumes") as step:
-            found = asyncio.run(self._needed_copies(node, seconds=_SWITCH_SECONDS * slowness()))
+            found = asyncio.run(self._needed_copies(node, wait_seconds=_SWITCH_SECONDS * slowness()))
             if not allow_last_copy:
                 outcome = "no file was removed, and `systemctl restart h9s` serves them again"
                 if is_server:
@@ -155,7 +155,7 @@ class Uninstallation:
     def _remove_files(self, *, keep_copies: bool) -> None:
         data = self._layout.data(HOWBELET)
         kept = {each.parent for each in volume_copies.read_notes(self._layout)} if keep_copies else set()
-        # By both names, since the way to them may have a link.
+        # List each kept folder under both of its paths, since the data directory may be a symlink.
         keep = {self._layout.kubeconfig, *kept, *(data / each.relative_to(data.resolve()) for each in kept)}
         with self._progress.step("files") as step:
             unmount_nfs(data)
@@ -181,8 +181,8 @@ class Uninstallation:
         retry = RetryPolicy(deadline=_ANSWER_SECONDS * slowness())
         return Client(config, clock=self._clock, rng=system_random(), retry=retry, name="h9s")
 
-    async def _needed_copies(self, node: str, *, seconds: float = 0.0) -> list[volume_copies.Obstacle]:
-        """Return what speaks against removing this machine's copies, after waiting so long for
+    async def _needed_copies(self, node: str, *, wait_seconds: float = 0.0) -> list[volume_copies.Obstacle]:
+        """Return what speaks against removing this machine's copies, after waiting up to `wait_seconds` for
         switchovers."""
         notes = volume_copies.read_notes(self._layout)
         if not notes or (config := load_client_config(client_configs(self._layout))) is None:
@@ -191,12 +191,14 @@ class Uninstallation:
 
         async def missing() -> str:
             found[:] = await volume_copies.ask_obstacles(client, notes, node)
-            return "a switchover" if seconds and any(each.passes for each in found) else ""
+            return "a switchover" if wait_seconds and any(each.passes for each in found) else ""
 
         async with self._open_client(config) as client:
-            # The result says which have not switched over.
+            # A timeout is no error here. The result lists the volumes that have not switched over.
             with suppress(TimeoutExpiredError):
-                await wait_until(missing, what="volumes", timeout=seconds, interval=0.25, clock=self._clock)
+                await wait_until(
+                    missing, what="volumes", timeout=wait_seconds, interval=0.25, clock=self._clock
+                )
         return found
 
     async def _remove_replica(self, name: str, *, force: bool) -> str:
@@ -259,9 +261,9 @@ class Uninstallation:
             raise TimeoutExpiredError(f"h9s (process {state.pid}) did not stop")
 
 
-def _refuse_last(found: list[volume_copies.Obstacle], outcome: str) -> None:
-    if found:
-        lines = "".join(f"\n- {each.text}" for each in found)
+def _refuse_last(obstacles: list[volume_copies.Obstacle], outcome: str) -> None:
+    if obstacles:
+        lines = "".join(f"\n- {each.text}" for each in obstacles)
         raise RefusedError(
             f"this machine may have the last up-to-date copy of these volumes; {outcome}{lines}\n`h9s "
             "uninstall --keep-copies` leaves them on the disk, and `--allow-last-copy` deletes them"
@@ -269,7 +271,8 @@ def _refuse_last(found: list[volume_copies.Obstacle], outcome: str) -> None:
 
 
 def _remove(folder: Path, *, keep: Collection[Path]) -> None:
-    """Remove a folder, but not the paths `keep` in it. One that a container has from outside stays, empty."""
+    """Remove a folder, but not the paths `keep` in it. A mount point, such as a container's volume, is only
+    emptied."""
     if not folder.is_mount() and not any(folder in each.parents and os.path.lexists(each) for each in keep):
         shutil.rmtree(folder)
         return

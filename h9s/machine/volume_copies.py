@@ -1,4 +1,4 @@
-"""What the copies of replicated volumes on this machine mean for removing h9s, or its version."""
+"""Finds the copies of replicated volumes on this machine that `h9s uninstall` must not delete."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from h9s.kubelet.replication import drbd
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.machine_parts.layout import HOWBELET, Layout
 
-#: By the folders of the copies; None: the note cannot be read.
+#: The note of each copy, which says to which volume it belongs, by the copy's folder. It is None if it cannot
+#: be read.
 Notes: TypeAlias = Mapping[Path, CopyNote | None]
 
 
@@ -51,7 +52,9 @@ def obstacles(
         if each.node_name == node
     }
     for folder, note in sorted(notes.items()):
-        record, name = known.get(folder.suffix.removeprefix(".")), name_of(folder, note)
+        # The suffix of a copy's folder is the copy's id.
+        record = known.get(folder.suffix.removeprefix("."))
+        name = name_of(folder, note)
         if record is None:
             yield Obstacle(f"{name} (the cluster does not know this copy)")
         elif has_data(record) and not can_do_without(record, node, ready):
@@ -64,7 +67,8 @@ async def ask_obstacles(client: Client, notes: Notes, node: str) -> list[Obstacl
     """Return the `obstacles` by what the cluster says now. Without an answer, all copies are needed, because
     a note does not show that the peer was lost later."""
     try:
-        nodes, records = await client.list(core_pb2.Node), await client.list(ReplicatedVolume)
+        nodes = await client.list(core_pb2.Node)
+        records = await client.list(ReplicatedVolume)
     except H9sError as error:
         names = ", ".join(sorted(name_of(*each) for each in notes.items()))
         return [Obstacle(f"{names} (cannot query the cluster: {error.message})")]

@@ -35,6 +35,7 @@ from h9s.restic.process import in_memory
 from h9s.restic.repository import Repository
 
 _TIMEOUT_SECONDS = 120
+#: How many of the things that a backup does not cover are printed.
 _LISTED = 20
 
 
@@ -60,8 +61,8 @@ class TargetBackup:
         clock: Clock,
         rng: random.Random,
     ) -> MachineIdentity:
-        """Found a cluster from the backup, and return this machine's identity. The cluster keeps its old join
-        tokens in place of those that are empty. Raises H9sError; nothing was changed then."""
+        """Found a cluster from the backup, and return this machine's identity. Where `tokens` has an empty
+        token, the cluster keeps the one from the backup. Raises H9sError; nothing was changed then."""
         spec = BackupTargetSpec(url=self.url, timeout_seconds=_TIMEOUT_SECONDS)
         backup = await choose_backup(lambda name: Repository(access_to(spec, self.keys, name)), self.name)
         state = await read_state(Repository(access_to(spec, self.keys)), backup)
@@ -73,7 +74,7 @@ class TargetBackup:
         require_valid_pair(tokens)
         nodes = self.nodes or max(len(loaded_images.ready_nodes(state.of(Node))), 1)
         click.echo(printable("\n".join(_outlook(backup, nodes))))
-        begun = without_machines(
+        initial_state = without_machines(
             state, backup, url=self.url, keys=self.keys, nodes=nodes, now=clock.wall(), rng=rng
         )
         cluster = Cluster(
@@ -84,12 +85,15 @@ class TargetBackup:
             secret_keys=state.files[SECRET_KEYS],
             join_tokens=format_tokens(tokens),
         )
-        write = partial(write_restored_server, cluster, settings, layout, saved=state.snapshot, state=begun)
+        write = partial(
+            write_restored_server, cluster, settings, layout, saved=state.snapshot, state=initial_state
+        )
         await asyncio.to_thread(write, clock=clock, rng=rng)
         return save_identity(layout)
 
 
 def _outlook(backup: ClusterBackup, nodes: int) -> Iterator[str]:
+    """Yield the lines that tell the user what is restored now, and what follows later."""
     name, status = backup.metadata.name, backup.status
     size = loaded_images.size_text(sum(part.size_bytes for part in status.parts))
     yield (

@@ -65,8 +65,10 @@ def write_restored_server(
 
     Blocks, and must not run in an event loop's thread. Raises UsageError.
     """
-    address, nodes = find_address(settings), _all(Node, saved)
-    # Only a machine that joins may find its virtual address in use, and config.yaml may be from such a one.
+    address = find_address(settings)
+    nodes = _all(Node, saved)
+    # config.yaml may come from a server that had joined. Drop its `join`, because this server founds the
+    # cluster: unlike a joining one, it must not find its virtual address in use.
     founder = replace(settings, join=(), address=address)
     old = next(iter(_all(ClusterSettings, saved)), ClusterSettings())
     has_defaults = old.spec.HasField("machine_defaults")
@@ -79,6 +81,7 @@ def write_restored_server(
         new.metadata.creation_timestamp.seconds = int(clock.wall())
     new.spec.machine_defaults.CopyFrom(_new_defaults(defaults, taken, settings))
     new.spec.machine_defaults.SetInParent()
+    # A state snapshot is restored with its Nodes. A backup is restored without them, so they count as lost.
     lost = [] if _all(Node, state) else nodes
     new.status.former_nodes.extend(_former_nodes(old, lost, settings))
     ingresses = [each for each in _all(Ingress, state) if each.status.load_balancer.ingress]
@@ -154,8 +157,8 @@ def _older_defaults(saved: StateSnapshot, settings: MachineSettings) -> MachineD
 
 def _new_defaults(old: MachineDefaults, taken: MachineDefaults, settings: MachineSettings) -> MachineDefaults:
     """Return the defaults of the restored cluster. As in any new cluster, the first server's options become
-    defaults. A virtual address that this server has left out is none any more, since a server that joins
-    cannot tell who holds it."""
+    defaults. If this server has not taken the old virtual address, that address is no longer a default, since
+    a server that joins cannot tell who holds it."""
     own = shared_settings(replace(settings, ingress=settings.ingress or taken.ingress))
     own.MergeFrom(taken)
     if not settings.cluster_defaults:
@@ -165,23 +168,24 @@ def _new_defaults(old: MachineDefaults, taken: MachineDefaults, settings: Machin
 
 
 def _former_nodes(old: ClusterSettings, lost: Sequence[Node], settings: MachineSettings) -> list[FormerNode]:
-    found = {each.name: dict(each.labels) for each in old.status.former_nodes}
+    """Return the labels that machines get back when they join under the names of lost nodes."""
+    labels_by_name = {each.name: dict(each.labels) for each in old.status.former_nodes}
     for node in lost:
         labels = node.metadata.labels
         # This server replaces a cluster's only machine, whatever its name is.
         is_replaced = len(lost) == 1 and SERVER_LABEL in labels and settings.worker
         name = settings.node_name if is_replaced else node.metadata.name
-        found[name] = {key: value for key, value in labels.items() if key not in _AUTOMATIC_LABELS}
+        labels_by_name[name] = {key: value for key, value in labels.items() if key not in _AUTOMATIC_LABELS}
         if SERVER_LABEL in labels and labels.get(CONTROL_PLANE_LABEL) == "true":
             # The machine that takes this name may be a worker.
-            del found[name][CONTROL_PLANE_LABEL]
-    return [FormerNode(name=name, labels=labels) for name, labels in sorted(found.items()) if labels]
+            del labels_by_name[name][CONTROL_PLANE_LABEL]
+    return [FormerNode(name=name, labels=labels) for name, labels in sorted(labels_by_name.items()) if labels]
 
 
 def _left_out(
     reports: Sequence[MachineReport], lost: Sequence[Node], defaults: MachineDefaults, own: MachineReport
 ) -> Iterator[str]:
-    """Yield the settings of single machines, which no new machine gets by itself."""
+    """Describe the settings that individual machines had. They are not restored, so the user is told."""
     for report in reports:
         is_server = report.HasField("apiserver")
         if report.shared.ListFields() and (report.shared != defaults or not is_server):

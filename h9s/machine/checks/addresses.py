@@ -17,7 +17,8 @@ from h9s.machine.server_calls import ServerAnswer
 from h9s.network.local_address import is_local
 from h9s.virtual_ip.address_check import virtual_ip_error
 
-#: For this long, a change of this machine's address counts as a likely reason why machines miss each other.
+#: For this long, a change of this machine's address counts as a likely reason why machines cannot reach each
+#: other.
 _RECENT_SECONDS = 7 * 86_400
 
 
@@ -35,7 +36,8 @@ def local_findings(files: MachineFiles, own: OwnAddress) -> list[Verdict]:
 
 
 def lost_address(files: MachineFiles, own: OwnAddress, addresses: Sequence[HostAddress]) -> Verdict:
-    """Return what to do on a machine that has these addresses, but not its own."""
+    """Return the fault of a machine that has lost its address `own`. `addresses` are those that it has
+    now."""
     settings, command = files.settings, f"h9s {'server' if files.is_server else 'agent'} --install"
     cause = f"this machine no longer has its address {own.ip}"
     if settings.address:
@@ -46,17 +48,27 @@ def lost_address(files: MachineFiles, own: OwnAddress, addresses: Sequence[HostA
     choices = [
         f"\nto use {each.ip} on {each.device} instead, run `{command} --address {each.ip}`"
         for each in addresses
-        if is_usable(each.ip, settings.vip) and (each.is_default or not each.is_bridge) and each.has_subnet
+        if _is_worth_suggesting(each, settings.vip)
     ]
     return fault(
         cause, f"check the cable and the DHCP server of {own.device or 'its network'}{''.join(choices)}"
     )
 
 
+def _is_worth_suggesting(address: HostAddress, vip: str) -> bool:
+    # A bridge without the default route usually leads only to containers or virtual machines.
+    is_internal_bridge = address.is_bridge and not address.is_default
+    return is_usable(address.ip, vip) and address.has_subnet and not is_internal_bridge
+
+
 def separation(
     files: MachineFiles, own: OwnAddress, answers: Sequence[ServerAnswer], *, now: float
 ) -> Verdict | None:
-    """Return the finding for a machine that may miss its cluster because of new addresses."""
+    """Return a finding if changed addresses may be why this machine cannot reach its cluster.
+
+    For a worker, the sign is that no server answers. For a server, it is that there is no leader, and that
+    the replicas still list this server under another address.
+    """
     statuses = [each.status for each in answers if each.status is not None]
     if not files.is_server:
         if statuses:
@@ -66,8 +78,8 @@ def separation(
         return fault(f"{_change(own)}, and {cause}", step) if _is_recent(own, now) else warning(cause, step)
     name = files.identity.replica_id if files.identity is not None else ""
     listed = [one.peer_address for each in statuses for one in each.replicas if one.id == name]
-    is_unknown = bool(listed) and all(one.rpartition(":")[0].strip("[]") != own.ip for one in listed)
-    if not (own.former and is_unknown) or any(each.leader_id for each in statuses):
+    is_listed_elsewhere = bool(listed) and all(one.rpartition(":")[0].strip("[]") != own.ip for one in listed)
+    if not (own.former and is_listed_elsewhere) or any(each.leader_id for each in statuses):
         return None
     return fault(
         f"{_change(own)}, and too few servers respond: they may have new addresses too, or be powered off",

@@ -13,7 +13,8 @@ from h9s.errors import H9sError
 from h9s.monitoring.certificates import CertificateInfo, date_of, infos, problem_of
 from h9s.pki import Credential, read_pem
 
-#: A certificate is renewed long before; whoever has so little left could not renew it.
+#: Certificates are renewed much earlier than this before they expire. With less time left, renewal has
+#: failed.
 _SOON_SECONDS = 30 * 86_400
 _NEW_WORKER = (
     "remove {identity} and run `h9s agent` again with a token: the machine then gets a new certificate"

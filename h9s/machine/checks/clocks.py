@@ -10,10 +10,11 @@ from h9s.machine.checks.finding import refuse
 from h9s.machine.identity import Role
 from h9s.pki import BACKDATE_SECONDS
 
-#: If each clock differs from one server's by at most half of that time, any two machines accept each other's
-#: certificates at once.
+#: New certificates are backdated by BACKDATE_SECONDS. If each clock differs from one server's by at most half
+#: of that, any two machines accept each other's new certificates at once.
 MAX_CLOCK_DIFFERENCE = BACKDATE_SECONDS / 2
-#: Clocks that NTP keeps differ by far less. Times in the history and in `howbectl` are wrong by as much.
+#: A larger difference, in seconds, gets a warning, because it distorts the times in the history and in
+#: `howbectl`. Clocks that are synchronized by NTP differ by far less.
 _NOTABLE_DIFFERENCE = 2.0
 _REMEDY = (
     "keep the clocks of all machines in sync with NTP: run `timedatectl set-ntp true`, or install chrony"
@@ -62,5 +63,5 @@ _UNKNOWN_ERROR = 16_000_000
 
 def is_synchronized() -> bool:
     """Return whether a program such as chrony keeps this machine's clock right, as `timedatectl` tells it."""
-    found = _Timex()
-    return bool(ctypes.CDLL(None).adjtimex(ctypes.byref(found)) >= 0 and found.maximum_error < _UNKNOWN_ERROR)
+    timex = _Timex()
+    return bool(ctypes.CDLL(None).adjtimex(ctypes.byref(timex)) >= 0 and timex.maximum_error < _UNKNOWN_ERROR)

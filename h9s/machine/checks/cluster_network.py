@@ -55,7 +55,8 @@ def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[V
 def ignored_settings(
     wanted: network_pb2.ClusterNetworkSpec, found: network_pb2.ClusterNetworkSpec, *, is_warning: bool = True
 ) -> Iterator[Verdict]:
-    """Yield what this machine's settings ask of a new cluster, and the one that exists does not have."""
+    """Yield the network settings of this machine (`wanted`) that differ from the cluster's (`found`). They
+    have no effect, because they apply only when a cluster is founded."""
     remedy = f"this setting applies only to a new cluster: leave it out, or change the cluster with {_EDIT}"
     transport = found.transport or DIRECT
     if wanted.transport not in ("", transport):

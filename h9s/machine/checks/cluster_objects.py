@@ -1,4 +1,4 @@
-"""The checks of the cluster's objects, which say what `howbectl why` and `howbectl plan` do."""
+"""Checks the cluster's objects for `h9s doctor`, with the rules of `howbectl why` and `howbectl plan`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from h9s.machine.checks.volumes import volume_findings
 from h9s.presentation.backup_status import ages
 from h9s.syntax.durations import human_duration
 
-#: By kind. All other kinds belong to the check "cluster".
+#: The check under which the findings about each kind appear. All other kinds belong to the check "cluster".
 _CHECKS = {"PersistentVolumeClaim": "volumes", "BackupTarget": "backups"}
 _MOST_FINDINGS = 10
 
@@ -32,21 +32,21 @@ async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: boo
     checks only volumes. Raises H9sError."""
     reader = Reader(client)
     rule = surveyed if is_server else partial(listed_objects, kinds=["PersistentVolumeClaim"])
-    found: defaultdict[str, list[Verdict]] = defaultdict(list)
+    by_check: defaultdict[str, list[Verdict]] = defaultdict(list)
     for subject, verdict in await reader.unwell_of(await reader.ask(rule, "")):
-        found[_CHECKS.get(subject.kind, "cluster")].append(elsewhere(subject, verdict))
-    for findings in found.values():
+        by_check[_CHECKS.get(subject.kind, "cluster")].append(elsewhere(subject, verdict))
+    for findings in by_check.values():
         if rest := findings[_MOST_FINDINGS:]:
             more = count(len(rest), "more object is", "more objects are")
             findings[_MOST_FINDINGS:] = [warning(f"{more} unhealthy", "run `howbectl why` to list them all")]
-    found["volumes"] += await reader.ask(volume_findings, nodes)
-    checks = [Check("volumes", "no volume depends on a single node", tuple(found["volumes"]))]
+    by_check["volumes"] += await reader.ask(volume_findings, nodes)
+    checks = [Check("volumes", "no volume depends on a single node", tuple(by_check["volumes"]))]
     if is_server:
-        checks.append(await reader.ask(_backups, found["backups"]))
+        checks.append(await reader.ask(_backups, by_check["backups"]))
         if left_out := reader.left_out(""):
-            found["cluster"].append(warning(left_out, "run `howbectl why` as an administrator"))
-        summary = "no other object is unhealthy" if any(found.values()) else "all objects are healthy"
-        checks.append(Check("cluster", summary, tuple(found["cluster"])))
+            by_check["cluster"].append(warning(left_out, "run `howbectl why` as an administrator"))
+        summary = "no other object is unhealthy" if any(by_check.values()) else "all objects are healthy"
+        checks.append(Check("cluster", summary, tuple(by_check["cluster"])))
     last = await reader.ask_each(_last_maintenance, (maintenance.REBOOT, maintenance.DRILL))
     return [*checks, *filter(None, last)]
 

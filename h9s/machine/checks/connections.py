@@ -38,12 +38,14 @@ async def try_port(
     """Connect to a TCP port and close the connection."""
     result = SILENT
     try:
-        # In a thread, the kernel keeps the time: a busy event loop would see the limit before the answer.
+        # A blocking connect in a thread leaves the timeout to the kernel. A busy event loop could report a
+        # timeout although the answer has arrived.
         await asyncio.to_thread(lambda: socket.create_connection((host, port), timeout).close())
         result = OPEN
     except ConnectionRefusedError:
         result = REFUSED
     except OSError:
+        # A timeout, a missing route and all other errors count as SILENT.
         pass
     return PortAnswer(host, port, purpose, result, is_required=is_required)
 
@@ -55,8 +57,8 @@ async def is_listening(address: str, *, timeout: float) -> bool:
 
 
 def try_overlay(host: str) -> PortAnswer:
-    """Send an empty datagram to the VXLAN port. The kernel drops it, so only a refusal is an answer. The call
-    blocks for 0.3 s."""
+    """Send an empty datagram to the VXLAN port. An open port drops it without a reply, so the result is
+    SILENT unless the port is closed. The call blocks for 0.3 s."""
     result = SILENT
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.settimeout(_UDP_SECONDS)
@@ -71,7 +73,8 @@ def try_overlay(host: str) -> PortAnswer:
 
 
 async def tls_error(host: str, port: int, *, authorities: bytes, timeout: float) -> str:
-    """Return why this machine does not accept the apiserver's certificate; "" if it does, or none comes."""
+    """Return why this machine does not accept the apiserver's certificate; "" if it does, or if the
+    connection fails for another reason."""
     context = ssl.create_default_context(cadata=authorities.decode("ascii"))
     context.set_alpn_protocols(["h2"])
     try:

@@ -61,7 +61,7 @@ def server_findings(
             "add a third server: see `h9s join-command`",
         )
     for address, found in connections.items():
-        # Leaves out old addresses of servers that answer at another one.
+        # The view omits the old address of a server that answers at a new one. Such an address is no problem.
         if address in view.answers:
             yield found._replace(
                 cause=f"at {address} ({view.members.get(address, 'a server')}), {found.cause}"

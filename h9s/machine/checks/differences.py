@@ -12,7 +12,8 @@ from h9s.ingress.acme.settings import LETS_ENCRYPT
 
 _CHANGE = "run `h9s server --install {}` there, and then `systemctl restart h9s`"
 _ALIGN = "give them the same value in {}, and run `systemctl restart h9s` on each machine, one at a time"
-_CONFIG, _APISERVER = "/etc/h9s/config.yaml", "/var/lib/h9s/server/apiserver.yaml"
+_CONFIG = "/etc/h9s/config.yaml"
+_APISERVER = "/var/lib/h9s/server/apiserver.yaml"
 
 
 def difference_findings(reports: Sequence[MachineReport], defaults: MachineDefaults) -> Iterator[Verdict]:
@@ -55,7 +56,7 @@ def difference_findings(reports: Sequence[MachineReport], defaults: MachineDefau
 
 def _address_findings(address: str, servers: Sequence[MachineReport]) -> Iterator[Verdict]:
     holders = [each for each in servers if each.shared.vip == address]
-    if len(holders) == 1 < len(servers):
+    if len(holders) == 1 and len(servers) > 1:
         others = [each for each in servers if each not in holders]
         yield warning(
             f"only {holders[0].name} can hold the virtual address {address}, so the address becomes "
@@ -83,6 +84,7 @@ def _differs(
     harm: str,
     file: str = _CONFIG,
 ) -> Iterator[Verdict]:
+    """Yield a warning if the machines have different values for the setting `name`, which is in `file`."""
     groups: dict[str, list[MachineReport]] = {}
     for each in machines:
         groups.setdefault(value_of(each) or "not set", []).append(each)
@@ -92,6 +94,7 @@ def _differs(
 
 
 def _serves(machine: MachineReport) -> bool:
+    """Return whether the machine serves Ingresses."""
     return machine.worker and machine.shared.ingress
 
 

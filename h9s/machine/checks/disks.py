@@ -13,7 +13,10 @@ from h9s.clock import Clock
 from h9s.diagnosis.verdict import Verdict, fault, warning
 
 _MIB = 1 << 20
-_SYNCS, _LONGEST_SECONDS = 5, 1.0
+#: How many synced writes are timed.
+_SYNCS = 5
+#: On a slow disk, no further write is timed after this long.
+_LONGEST_SECONDS = 1.0
 _BLOCK = bytes(4096)
 #: Each write of the cluster waits for a sync on a majority of the servers.
 _SLOW_SECONDS = 0.05
@@ -36,17 +39,17 @@ class DiskFacts:
 def measure_disk(folder: Path, *, clock: Clock) -> DiskFacts:
     """Measure the disk of an existing folder, by writing a small file there. The call blocks. Raises
     OSError."""
-    found = os.statvfs(folder)
-    taken: list[float] = []
+    usage = os.statvfs(folder)
+    durations: list[float] = []
     with tempfile.TemporaryFile(dir=folder) as file:
-        while len(taken) < _SYNCS and sum(taken) < _LONGEST_SECONDS:
+        while len(durations) < _SYNCS and sum(durations) < _LONGEST_SECONDS:
             before = clock.monotonic()
             file.write(_BLOCK)
             file.flush()
             os.fsync(file.fileno())
-            taken.append(clock.monotonic() - before)
+            durations.append(clock.monotonic() - before)
     return DiskFacts(
-        folder, found.f_bavail * found.f_frsize, file_system_of(folder), statistics.median(taken)
+        folder, usage.f_bavail * usage.f_frsize, file_system_of(folder), statistics.median(durations)
     )
 
 

@@ -1,5 +1,10 @@
-"""Finds who is root on the nodes in effect or can become any user, although no binding makes them an
-administrator."""
+"""Finds users who are not administrators, but can in effect become root on the nodes, or act as any user.
+
+A *subject* is a user, a group or a service account, written as "User alice". The *editors* of a namespace are
+the subjects who may run pods in it. An editor gets root on the nodes if nothing confines those pods (see
+`_Way`), or by running a pod as a service account that gets root. A subject who may approve client
+certificates can act as any user.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +31,7 @@ _WORKLOADS = {
     "apps": ("daemonsets", "deployments", "replicasets", "statefulsets"),
     "batch": ("cronjobs", "jobs"),
 }
+#: Each of these permissions lets a subject run a container of its choice.
 _RUNNING = [
     Attributes(verb, group, resource)
     for group, resources in _WORKLOADS.items()
@@ -78,13 +84,29 @@ async def read_access(client: Client) -> Access:
 
 
 def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[Verdict]:
-    """Yield a warning for each set of users, groups and service accounts that get to the nodes in the same
-    way."""
+    """Yield a warning for each set of subjects that get to the nodes in the same way, and for each subject
+    that can act as any user."""
     grants = _grants(access)
     admins = {
         who for (who, where), each in grants.items() if not where and each.allows(Attributes(ANY, ANY, ANY))
     }
     admins.add(f"Group {MASTERS}")
+    ways = _direct_ways(access, nodes, grants, admins)
+    yield from _findings(_with_ways_through_accounts(ways, admins))
+    for (who, where), granted in sorted(grants.items(), key=lambda item: item[0]):
+        if not where and who not in admins and _may_approve(granted):
+            what = (
+                f"effectively able to act as any user: {_shown(who)}, who can approve "
+                "CertificateSigningRequests"
+            )
+            yield warning(what, "grant the verb `approve` on `signers` only to administrators")
+
+
+def _direct_ways(
+    access: Access, nodes: Sequence[core_pb2.Node], grants: Mapping[tuple[str, str], Grants], admins: set[str]
+) -> dict[tuple[str, str], _Way | None]:
+    """Return, for each editor and its namespace, how its own pods get it to the nodes, or None if they do
+    not."""
     levels = {each.metadata.name: policy_of(each.metadata).enforce.level for each in access.namespaces}
     unsafe = {
         pod.metadata.namespace
@@ -97,9 +119,10 @@ def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[
 
     ways: dict[tuple[str, str], _Way | None] = {}
     for (who, where), granted in grants.items():
-        if who in admins or not any(granted.allowed_names(each) != frozenset() for each in _RUNNING):
+        if who in admins or not _allows_any(granted, _RUNNING):
             continue
-        for name in levels.keys() & {where} if where else levels:
+        namespaces = levels.keys() & {where} if where else levels.keys()
+        for name in namespaces:
             relabels = (Attributes(verb, "", "namespaces", name=name) for verb in ("update", "patch"))
             possible = (
                 (_OPEN, levels[name] == PRIVILEGED),
@@ -108,26 +131,31 @@ def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[
                 (_PROCESSES, has_processes),
             )
             ways[who, name] = ways.get((who, name)) or next((way for way, holds in possible if holds), None)
+    return ways
+
+
+def _with_ways_through_accounts(
+    direct_ways: Mapping[tuple[str, str], _Way | None], admins: set[str]
+) -> dict[tuple[str, str], _Way | None]:
+    """Add the editors who can run a pod as a service account that gets to the nodes. Such an editor may
+    itself be a service account, so this repeats until it finds no more."""
+    ways = dict(direct_ways)
     while True:
         homes = {_home(who) for who in admins | {who for (who, _), way in ways.items() if way}}
         further = [(who, name) for (who, name), way in ways.items() if way is None and name in homes]
         if not further:
-            break
+            return ways
         ways |= dict.fromkeys(further, _ACCOUNT)
-    yield from _findings(ways)
-    for (who, where), granted in sorted(grants.items(), key=lambda item: item[0]):
-        if not where and who not in admins and _may_approve(granted):
-            what = (
-                f"effectively able to act as any user: {_shown(who)}, who can approve "
-                "CertificateSigningRequests"
-            )
-            yield warning(what, "grant the verb `approve` on `signers` only to administrators")
+
+
+def _allows_any(granted: Grants, actions: Sequence[Attributes]) -> bool:
+    """Return whether one of the actions is allowed on at least one object."""
+    # None stands for all names, so only the empty set means that nothing is allowed.
+    return any(granted.allowed_names(each) != frozenset() for each in actions)
 
 
 def _may_approve(granted: Grants) -> bool:
-    return any(granted.allowed_names(each) != frozenset() for each in _APPROVALS) and any(
-        map(granted.allows, _SIGNERS)
-    )
+    return _allows_any(granted, _APPROVALS) and any(map(granted.allows, _SIGNERS))
 
 
 def _shown(who: str) -> str:
@@ -148,7 +176,7 @@ def _grants(access: Access) -> dict[tuple[str, str], Grants]:
 
 
 def _home(who: str) -> str:
-    """Return the namespace whose pods can be this subject; "" if there is none."""
+    """Return the namespace whose pods can act as this subject; "" if there is none."""
     for prefix in ("ServiceAccount ", "User system:serviceaccount:", "Group system:serviceaccounts:"):
         if who.startswith(prefix):
             return who.removeprefix(prefix).replace(":", "/").partition("/")[0]

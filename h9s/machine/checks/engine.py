@@ -44,7 +44,7 @@ class EngineFacts:
 
     address: str
     error: str = ""
-    #: With an error: whether the time ran out, and whether this machine has Docker's program.
+    #: These two explain an error: whether the request timed out, and whether this machine has `dockerd`.
     is_slow: bool = False
     is_installed: bool = False
     #: PODMAN, SNAP or DESKTOP, which h9s cannot use; "" for others.
@@ -130,7 +130,7 @@ def engine_findings(engine: EngineFacts, *, connects_pods: bool) -> Iterator[Ver
 
 def without_live_restore(engine: EngineFacts) -> Verdict:
     """Return the warning for an engine that lacks the setting `live-restore`."""
-    # Docker does not start with both.
+    # Docker refuses to start with live-restore while it is in a swarm.
     before = "run `docker swarm leave`, " if engine.is_in_swarm else ""
     return warning(
         "restarting Docker stops all pods on this machine",

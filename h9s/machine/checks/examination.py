@@ -41,7 +41,7 @@ from h9s.machine.checks.disks import disk_findings, measure_disk
 from h9s.machine.checks.drill import drill_finding
 from h9s.machine.checks.editors import editor_findings, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_findings
-from h9s.machine.checks.finding import Check
+from h9s.machine.checks.finding import Check, has_fault
 from h9s.machine.checks.firewall import examine_firewalls
 from h9s.machine.checks.identity import identity_findings
 from h9s.machine.checks.kernel import kernel_findings, look_at_kernel
@@ -92,7 +92,7 @@ class Reached:
 async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
     """Run all checks that make sense on this machine. Reading its keys needs root."""
     if refused := clones.refusal(files.layout, files.identity):
-        # All that the cluster says is about the other machine.
+        # This machine is a clone. What the cluster says about its name would describe the original.
         return [Check("identity", "", (refused,))]
     if cut := await asyncio.to_thread(drill_finding):
         # The other checks would blame the network and the other machines.
@@ -111,10 +111,11 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
         _cluster(files, reached, clock, timeout),
         _gateways(files, reached, timeout),
         asyncio.to_thread(_ingress, files),
-        _firewalls(files),
+        examine_firewalls(files),
     )
     if files.address and not await asyncio.to_thread(is_local, files.settings.address or files.address.ip):
-        # These fail for that reason alone, and their advice would point at other machines.
+        # This machine has lost its address. That alone makes these two checks fail, and their advice would
+        # blame other machines.
         checks = [[each for each in found if each.name not in ("servers", "gateways")] for found in checks]
     errors = tuple(fault(error, "fix this file") for error in files.errors)
     return [Check("files", "all can be read", errors), *(check for found in checks for check in found)]
@@ -147,7 +148,7 @@ async def _processes(files: MachineFiles, reached: Reached, clock: Clock) -> lis
         cause = "this machine's apiserver is hung: it accepts connections, but does not respond"
         step = "wait, because h9s restarts it within a minute; if it does not, run `systemctl restart h9s`"
         findings.append(fault(cause, step))
-    found = [Check("processes", running, tuple(findings))]
+    checks = [Check("processes", running, tuple(findings))]
     settings = files.apiserver
     if settings is not None and not files.runs_apiserver:
         data = await asyncio.to_thread(read_replica_data, settings)
@@ -155,8 +156,8 @@ async def _processes(files: MachineFiles, reached: Reached, clock: Clock) -> lis
             summary = f"too large to check quickly: run `howbe-apiserver verify --config {settings.source}`"
         else:
             summary = "intact; the last log entry has term {} and index {}".format(*data.last)
-        found.append(Check("data", summary, tuple(replica_data_findings(data, settings))))
-    return found
+        checks.append(Check("data", summary, tuple(replica_data_findings(data, settings))))
+    return checks
 
 
 async def _local_hangs() -> tuple[Verdict, ...]:
@@ -182,16 +183,16 @@ def _certificates(files: MachineFiles, now: float) -> list[Check]:
     if files.client is None:
         return []
     try:
-        held = [*client_certificates(client_configs(files.layout))]
+        certificates = [*client_certificates(client_configs(files.layout))]
         if files.apiserver is not None:
-            held.append(replica_certificate(files.apiserver.pki))
+            certificates.append(replica_certificate(files.apiserver.pki))
     except H9sError as error:
         return [Check("certificates", "", (fault(error.message, "restore this file from a backup"),))]
     findings = [*authority_findings(files.client.ca, now=now)]
-    for one in held:
+    for one in certificates:
         identity = files.layout.identity
         findings += certificate_findings(one, now=now, identity=identity, is_server=files.is_server)
-    return [Check("certificates", f"{len(held)} checked", tuple(findings))]
+    return [Check("certificates", f"{len(certificates)} checked", tuple(findings))]
 
 
 async def _kernel(files: MachineFiles) -> list[Check]:
@@ -212,10 +213,6 @@ async def _docker(files: MachineFiles, clock: Clock) -> list[Check]:
     return [Check("docker", summary, tuple(findings))]
 
 
-async def _firewalls(files: MachineFiles) -> list[Check]:
-    return [Check(name, summary, findings) for name, summary, findings in await examine_firewalls(files)]
-
-
 def _ingress(files: MachineFiles) -> list[Check]:
     if not (files.is_worker and files.settings.ingress):
         return []
@@ -228,10 +225,10 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
             Check("clock", "", tuple(control_plane.all_clock_findings([], is_synchronized=is_synchronized())))
         ]
     answers, view = reached.answers, cluster_view(reached.answers)
-    others = [answer.clock_ahead for answer in answers if answer.clock_ahead is not None]
+    clock_offsets = [answer.clock_ahead for answer in answers if answer.clock_ahead is not None]
     difference = (
-        f"at most {max(map(abs, others)):.1f} s off from the servers' clocks"
-        if others
+        f"at most {max(map(abs, clock_offsets)):.1f} s off from the servers' clocks"
+        if clock_offsets
         else "no server to compare with"
     )
     running = files.supervisor.version if files.supervisor is not None else ""
@@ -245,7 +242,7 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
     ):
         # The usual advice for servers that do not answer would lead to a needless recovery.
         servers = (*servers, why) if why.is_warning else (why,)
-    found = [
+    checks = [
         Check(
             "clock",
             difference,
@@ -257,15 +254,16 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
     if reached.ports:
         hosts = ", ".join(sorted({port.host for port in reached.ports}))
         findings = tuple(finding for port in reached.ports for finding in port_findings(port))
-        found.append(Check("ports", f"those of {hosts} can be reached", findings))
+        checks.append(Check("ports", f"those of {hosts} can be reached", findings))
     if files.apiserver is not None and view.leader is not None:
         replication = tuple(control_plane.replication_findings(view, files.apiserver.replica_id))
-        # A replica that is down lags for that reason alone, but it may be down because it was removed.
-        if not _is_down_here(files, reached) or not all(each.is_warning for each in replication):
-            found.append(Check("replication", "this server is up to date with the leader", replication))
-    if all(each.is_warning for each in servers):
-        found += await _node_and_network(files, files.client, clock, timeout)
-    return found
+        # A replica that is down always lags, which needs no warning. But a fault is shown, because it says
+        # that the replica was removed, which may be why it is down.
+        if not _is_down_here(files, reached) or has_fault(replication):
+            checks.append(Check("replication", "this server is up to date with the leader", replication))
+    if not has_fault(servers):
+        checks += await _node_and_network(files, files.client, clock, timeout)
+    return checks
 
 
 async def _node_and_network(
@@ -288,12 +286,12 @@ async def _node_and_network(
                 f"it cannot be read: {error.message}", "`howbectl cluster status` shows the servers"
             )
             return [Check("node", "", (finding,))]
-    found = []
+    checks = []
     if files.is_worker:
         node = next((one for one in nodes if one.metadata.name == name), None)
         missing = fault(f"the cluster has no node {name}", "check the howbelet's log: `journalctl -u h9s`")
         findings = [missing] if node is None else node_findings(node, has_ingress=settings.ingress)
-        found.append(Check("node", f"{name} has no unhealthy conditions", tuple(findings)))
+        checks.append(Check("node", f"{name} has no unhealthy conditions", tuple(findings)))
     if network is not None:
         findings = [
             *wireguard_findings(network.transport, settings, is_worker=files.is_worker),
@@ -302,26 +300,26 @@ async def _node_and_network(
             *openness_findings(network),
         ]
         trusted = ", ".join(network.trusted_networks) or "none"
-        found.append(
+        checks.append(
             Check("network", f"transport {network.transport}; trusted networks: {trusted}", tuple(findings))
         )
     if files.is_server and files.address and (lost := [*left_behind(files.address, nodes, now=clock.wall())]):
-        found.append(Check("address", "", tuple(lost)))
+        checks.append(Check("address", "", tuple(lost)))
     if too_old := tuple(old_node_findings(nodes)):
-        found.append(Check("versions of nodes", "", too_old))
-    found += objects
+        checks.append(Check("versions of nodes", "", too_old))
+    checks += objects
     if reports:
         differences = tuple(difference_findings(reports, shared.spec.machine_defaults))
-        found.append(Check("settings", "no harmful differences between the machines", differences))
+        checks.append(Check("settings", "no harmful differences between the machines", differences))
     if access is not None:
-        found.append(
+        checks.append(
             Check(
                 "editors",
                 "none of them is effectively root on the nodes",
                 tuple(editor_findings(access, nodes)),
             )
         )
-    return found
+    return checks
 
 
 async def _gateways(files: MachineFiles, reached: Reached, timeout: float) -> list[Check]:
@@ -331,9 +329,9 @@ async def _gateways(files: MachineFiles, reached: Reached, timeout: float) -> li
     wanted = {MACHINE_CONTROLLER: (LOCAL_API_HOST, ports.local_api)}
     if files.apiserver is not None:
         wanted[GATEWAY] = (_host(files.apiserver.api_address), ports.gateway)
-    # Without a leader no gateway is ready, which is not its own fault.
-    path = "/readyz" if all(each.is_warning for each in _server_findings(files, reached)) else "/livez"
-    # On this machine, a program that is absent refuses at once.
+    # Without a leader, no gateway can be ready. So if the servers have a fault, ask only whether it is alive.
+    path = "/livez" if has_fault(_server_findings(files, reached)) else "/readyz"
+    # The long timeout only delays the check of a slow program. A local port without one refuses at once.
     missing = await asyncio.gather(
         *(
             missing_gateway(*address, files.client.ca, path=path, timeout=4 * timeout)
@@ -382,7 +380,7 @@ async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeou
             answer.error, port=api.result, tls=await _tls_error(api, config, timeout)
         )
         for answer, api in zip(answers, apis, strict=True)
-        # The verdict on a server that hangs says all that is known.
+        # Leave out a server that is connected but hangs, because `server_findings` already reports it.
         if answer.status is None and not (answer.has_timed_out and answer.address in connected)
     }
     live = {_host(answer.address) for answer in answers if answer.status is not None}

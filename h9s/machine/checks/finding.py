@@ -20,8 +20,14 @@ class Check:
 
 
 def elsewhere(subject: Subject, verdict: Verdict) -> Verdict:
-    """Return a verdict of `why` as a warning, since it need not be this machine's fault."""
+    """Turn a verdict of `howbectl why` into a warning. It is no fault, since its cause may be on another
+    machine."""
     return warning(f"{subject}: {one_line(verdict.cause or verdict.label)}", one_line(verdict.next_step))
+
+
+def has_fault(findings: Iterable[Verdict]) -> bool:
+    """Return whether any finding is worse than a warning."""
+    return any(not finding.is_warning for finding in findings)
 
 
 def refuse(findings: Iterable[Verdict], *, role: Role) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.errors import H9sError
+from h9s.machine.checks.finding import Check
 from h9s.machine.checks.machine_files import MachineFiles
 from h9s.machine.firewall.commands import active_firewalls, ask_needs, this_machine
 from h9s.machine.firewall.firewall import Difference
@@ -14,13 +15,14 @@ _ANSWER_SECONDS = 3.0
 _RULES_SHOWN = 3
 
 
-async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[Verdict, ...]]]:
-    """Return the name, the summary and the findings of each firewall that is on."""
+async def examine_firewalls(files: MachineFiles) -> list[Check]:
+    """Return a check for each firewall that is on."""
     if files.identity is None or files.client is None:
         return []
-    found = []
+    checks = []
     for firewall in active_firewalls():
-        summary, findings = "has the rules that the cluster needs", tuple[Verdict, ...]()
+        summary = "has the rules that the cluster needs"
+        findings: tuple[Verdict, ...] = ()
         try:
             machine = this_machine(files.identity, files.settings)
             needs = await ask_needs(machine, files.layout, seconds=_ANSWER_SECONDS)
@@ -35,8 +37,8 @@ async def examine_firewalls(files: MachineFiles) -> list[tuple[str, str, tuple[V
         except H9sError as error:
             remedy = "allow what docs/networking/firewalls.md lists, and set `manageFirewall: false`"
             findings = (fault(f"{firewall.name} is enabled, but {error.message}", remedy),)
-        found.append((firewall.name, summary, findings))
-    return found
+        checks.append(Check(firewall.name, summary, findings))
+    return checks
 
 
 def firewall_findings(name: str, difference: Difference) -> Iterator[Verdict]:

@@ -16,7 +16,7 @@ from h9s.machine_parts.layout import HOWBELET
 from h9s.virtual_ip.arp import find_users
 
 _DEVICES = Path("/sys/class/net")
-#: The `type` of a device.
+#: The content of an Ethernet device's file `type`.
 _ETHERNET = "1"
 
 
@@ -49,12 +49,13 @@ def _set_aside(files: MachineFiles) -> Iterator[Verdict]:
 
 def _shared_address(files: MachineFiles, clock: Clock) -> Iterator[Verdict]:
     own = files.address
-    kinds = {each.parent.name: each.read_text("ascii").strip() for each in _DEVICES.glob("*/type")}
-    if own is None or ":" in own.ip or kinds.get(own.device) != _ETHERNET:
+    device_types = {each.parent.name: each.read_text("ascii").strip() for each in _DEVICES.glob("*/type")}
+    if own is None or ":" in own.ip or device_types.get(own.device) != _ETHERNET:
         return
-    # Linux answers for all of its addresses on each device.
-    mine = {(_DEVICES / name / "address").read_text("ascii").strip() for name in kinds}
-    for other in set(find_users(own.device, [IPv4Address(own.ip)], clock=clock).values()) - mine:
+    # Linux answers ARP requests for all of its addresses on each device, so ignore this machine's own
+    # answers.
+    own_macs = {(_DEVICES / name / "address").read_text("ascii").strip() for name in device_types}
+    for other in set(find_users(own.device, [IPv4Address(own.ip)], clock=clock).values()) - own_macs:
         yield warning(
             f"the machine with the MAC address {other} also answers for {own.ip}",
             "if that is a clone, give it another address. DHCP servers may identify it by its machine ID, so "

@@ -43,12 +43,13 @@ def look_at_kernel(*, network: bool) -> KernelFacts:
     release = platform.release()
     if not network:
         return KernelFacts(release)
-    # A thread has a network namespace of its own; this one ends with the thread.
+    # unshare(2) moves only the calling thread into the new network namespace, which ends with that thread.
     with ThreadPoolExecutor(1, thread_name_prefix="kernel") as thread:
         return KernelFacts(release, *thread.submit(_try_network).result())
 
 
 def _try_network() -> tuple[str, str]:
+    """Return the `nftables_error` and the `devices_error` of `KernelFacts`."""
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.unshare(_CLONE_NEWNET) != 0:
         reason = f"no network namespace can be created: {os.strerror(ctypes.get_errno())}"

@@ -35,7 +35,7 @@ class Listener:
 
 def find_listeners(ports: Collection[int], *, proc: Path = Path("/proc")) -> list[Listener]:
     """Return the listeners at these ports, in this process's network namespace. Raises OSError."""
-    found: dict[str, Listener] = {}
+    by_inode: dict[str, Listener] = {}
     for protocol in (TCP, UDP):
         for version in ("", "6"):
             path = proc / "self" / "net" / f"{protocol.lower()}{version}"
@@ -43,11 +43,11 @@ def find_listeners(ports: Collection[int], *, proc: Path = Path("/proc")) -> lis
                 # This machine has no IPv6.
                 continue
             with path.open(encoding="ascii") as lines:
-                found |= {inode: one for inode, one in _parse(lines, protocol) if one.port in ports}
-    owners = _owners(found.keys(), proc) if found else {}
+                by_inode |= {inode: one for inode, one in _parse(lines, protocol) if one.port in ports}
+    owners = _owners(by_inode.keys(), proc) if by_inode else {}
     return [
         Listener(one.protocol, one.address, one.port, *owners.get(inode, ("", 0)))
-        for inode, one in found.items()
+        for inode, one in by_inode.items()
     ]
 
 
@@ -75,17 +75,17 @@ def _owners(inodes: Collection[str], proc: Path) -> dict[str, tuple[str, int]]:
     """Return the name and the id of the first process that has each socket open, as far as this user may
     see."""
     wanted = {f"socket:[{inode}]": inode for inode in inodes}
-    found: dict[str, tuple[str, int]] = {}
+    owners: dict[str, tuple[str, int]] = {}
     for process in sorted((one for one in proc.iterdir() if one.name.isdecimal()), key=_pid):
         try:
             for descriptor in (process / "fd").iterdir():
                 inode = wanted.get(str(descriptor.readlink()))
-                if inode is not None and inode not in found:
-                    found[inode] = ((process / "comm").read_text(encoding="utf-8").strip(), _pid(process))
+                if inode is not None and inode not in owners:
+                    owners[inode] = ((process / "comm").read_text(encoding="utf-8").strip(), _pid(process))
         except OSError:
             # The process has ended, or belongs to another user.
             continue
-    return found
+    return owners
 
 
 def _pid(process: Path) -> int:

@@ -13,7 +13,7 @@ from h9s.syntax.durations import human_duration
 
 @dataclass(frozen=True)
 class NodeState:
-    """A node that this machine is. `status` reads as in `howbectl get nodes`, and `pods` are those that
+    """A node that runs on this machine. `status` reads as in `howbectl get nodes`, and `pods` are those that
     should run."""
 
     name: str
@@ -50,7 +50,7 @@ class ComponentState:
 
 @dataclass(frozen=True)
 class Part:
-    """One thing that this machine is: a server or worker, a local cluster, or processes that someone started.
+    """One section of the output: a server or worker, a local cluster, or processes that someone started.
 
     `kind` is server, worker, machine (it cannot be read, or is not set up), local or processes. `title` is
     the part's first line. `problems` are those of the machine itself; components and cluster have their own.
@@ -67,18 +67,18 @@ class Part:
     @property
     def all_problems(self) -> list[str]:
         """Everything that is not well."""
-        found = [*self.problems]
-        found += [f"{one.name}: {one.problem}" for one in self.components if one.problem]
+        problems = [*self.problems]
+        problems += [f"{one.name}: {one.problem}" for one in self.components if one.problem]
         cluster = self.cluster
         if cluster is not None:
             if cluster.error:
-                found.append(f"cannot query the cluster: {cluster.error}")
+                problems.append(f"cannot query the cluster: {cluster.error}")
             elif not cluster.is_healthy:
-                found.append(cluster.summary)
+                problems.append(cluster.summary)
             if cluster.replica == "unreachable":
-                found.append("this machine's apiserver is not responding")
-            found += [f"node {one.name} is {one.status}" for one in cluster.nodes if one.status != "Ready"]
-        return found
+                problems.append("this machine's apiserver is not responding")
+            problems += [f"node {one.name} is {one.status}" for one in cluster.nodes if one.status != "Ready"]
+        return problems
 
 
 def replica_role(view: ClusterView, replica_id: str) -> str:

@@ -34,7 +34,8 @@ def next_release(root: Path = Path("/")) -> str:
 
 
 def drbd_problem(root: Path = Path("/")) -> str:
-    """Return why the next kernel cannot attach copies, with a command that helps. The call blocks.
+    """Return why the next kernel cannot run replicated volumes (DRBD), with a command that helps. The call
+    blocks.
 
     The result is "" if it can, or if no installed kernel can be seen, as in a container.
     """
@@ -50,12 +51,15 @@ def next_kernel_findings() -> list[Verdict]:
 
 
 def _choices_of_grub(root: Path) -> Iterator[str]:
-    """Yield the settings that may name a kernel, the one that counts most first."""
+    """Yield GRUB's settings that may name a kernel, in order of precedence: the entry for the next boot only,
+    the default entry, and the first entry of the menu."""
     for folder in (root / "boot/grub", root / "boot/grub2"):
-        menu, saved = read_if_present(folder / "grub.cfg"), read_if_present(folder / "grubenv")
+        menu = read_if_present(folder / "grub.cfg")
+        saved = read_if_present(folder / "grubenv")
         yield from re.findall(r"^next_entry=.*", saved, re.MULTILINE)
         for default in re.findall(r"^\s*set default=.*", menu, re.MULTILINE):
-            for choice in re.findall(r"saved_entry=.*", saved) if "saved_entry" in default else [default]:
+            choices = re.findall(r"saved_entry=.*", saved) if "saved_entry" in default else [default]
+            for choice in choices:
                 yield _kernel_at(menu, choice.partition("=")[2].strip('"')) or choice
         if images := _LINUX.findall(menu):
             yield images[0]

@@ -1,4 +1,4 @@
-"""What `doctor` and a start make of the conditions of this machine's node. Pure."""
+"""Judges the conditions of this machine's node, for `h9s doctor` and for the wait after a start. Pure."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def node_findings(node: core_pb2.Node, *, has_ingress: bool) -> Iterator[Verdict
         if each.type == PROCESS_HUNG:
             # The check of the processes reads the same from this machine's own records.
             continue
-        # That of an ingress controller outlasts it.
+        # The condition of an ingress controller stays on the node after the ingress is turned off.
         if has_ingress or each.type != INGRESS_CONTROLLER_READY:
             step = of_condition(node.metadata.name, each, otherwise=_LOOK_CLOSER).next_step
             # The node copes with pressure by itself, and others may add conditions of their own.

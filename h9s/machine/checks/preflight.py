@@ -35,7 +35,7 @@ from h9s.virtual_ip.address_check import interface_of, virtual_ip_error
 
 _MIB = 1 << 20
 _DNS_PORT = 53
-#: How the names of h9s's own processes begin.
+#: The prefixes of the names of h9s's own processes.
 _OWN_PROCESSES = ("h9s", "howbe")
 
 
@@ -47,7 +47,8 @@ class NeededPort:
     port: int
     purpose: str
     setting: str = "choose other ports with --base-port"
-    #: Whether it is needed only at an address that no other program uses by itself.
+    #: Whether the component listens on an address of its own. Then only a program that listens on all
+    #: addresses is in its way.
     has_own_address: bool = False
 
 
@@ -163,9 +164,9 @@ def preflight_findings(
 def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
     """Return the ports that this machine's components will listen at."""
     ports = settings.ports
-    found = [NeededPort(TCP, ports.local_api, "kubectl on this machine")]
+    needed = [NeededPort(TCP, ports.local_api, "kubectl on this machine")]
     if role == "server":
-        found += [
+        needed += [
             NeededPort(TCP, ports.api, "the API"),
             NeededPort(TCP, ports.peer, "other servers"),
             NeededPort(TCP, ports.join, "joining machines"),
@@ -173,23 +174,25 @@ def needed_ports(settings: MachineSettings, role: Role) -> list[NeededPort]:
             *_metrics(settings, *CONTROL_PLANE, parts.MACHINE_CONTROLLER),
         ]
     if _is_worker(settings, role):
-        found += [
+        needed += [
             NeededPort(TCP, ports.howbelet, "the howbelet"),
             *_metrics(settings, parts.HOWBELET, parts.PROXY),
         ]
         if settings.runtime == "docker" and settings.pod_network == "cluster":
-            found.append(NeededPort(UDP, OVERLAY_PORT, "pods of other machines (VXLAN)", "it has to be free"))
+            needed.append(
+                NeededPort(UDP, OVERLAY_PORT, "pods of other machines (VXLAN)", "it has to be free")
+            )
             if settings.network.transport == WIREGUARD:
-                found.append(NeededPort(UDP, wireguard.PORT, "WireGuard", "choose another --transport"))
+                needed.append(NeededPort(UDP, wireguard.PORT, "WireGuard", "choose another --transport"))
         setting = "make it listen only on specific addresses (dnsmasq: bind-interfaces)"
-        found += [
+        needed += [
             NeededPort(protocol, _DNS_PORT, "the cluster's DNS server", setting, has_own_address=True)
             for protocol in (TCP, UDP)
         ]
         if settings.ingress:
-            found += _INGRESS_PORTS
-            found += _metrics(settings, parts.INGRESS)
-    return found
+            needed += _INGRESS_PORTS
+            needed += _metrics(settings, parts.INGRESS)
+    return needed
 
 
 def ingress_findings(layout: Layout, *, proc: Path = Path("/proc")) -> list[Verdict]:

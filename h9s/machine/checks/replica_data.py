@@ -9,7 +9,8 @@ from h9s.apiserver.settings import Settings
 from h9s.diagnosis.verdict import Verdict, fault
 from h9s.raft.snapshots.inspection import JOURNAL, SNAPSHOTS, inspect
 
-#: Larger data take longer to read than a quick check may. An empty journal has 64 MiB already.
+#: More data than this is not checked, because reading it would take too long. An empty journal has 64 MiB
+#: already.
 _MAX_BYTES = 160 << 20
 
 

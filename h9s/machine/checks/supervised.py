@@ -12,10 +12,13 @@ from h9s.programs.hangs.records import Hang
 from h9s.programs.hangs.standstill import Trouble
 from h9s.programs.runner import run_blocking
 
-#: A component that has ended more often, and not long ago, will end again.
+#: A component counts as crashing if it was restarted this often, and last within `_RECENT_SECONDS`.
 _RESTARTS = 3
 _RECENT_SECONDS = 600.0
-_SHOWN_LINES, _READ_LINES = 3, 2000
+#: How many lines are read from the journal.
+_READ_LINES = 2000
+#: How many of them are shown for each component.
+_SHOWN_LINES = 3
 _TIMEOUT_SECONDS = 30.0
 
 
@@ -30,13 +33,13 @@ def read_log() -> list[str]:
 
 def last_lines(log: Iterable[str], components: Iterable[str]) -> dict[str, list[str]]:
     """Return the last lines of each component. The third word of a line names its writer: `howbe-proxy`."""
-    found: dict[str, list[str]] = {component: [] for component in components}
+    by_component: dict[str, list[str]] = {component: [] for component in components}
     for line in log:
         words = line.split(" ", 3)
         writer = words[2].removeprefix("howbe-") if len(words) > 3 else ""
-        if writer in found:
-            found[writer].append(line)
-    return {component: lines[-_SHOWN_LINES:] for component, lines in found.items()}
+        if writer in by_component:
+            by_component[writer].append(line)
+    return {component: lines[-_SHOWN_LINES:] for component, lines in by_component.items()}
 
 
 def restarting(state: SupervisorState, *, now: float) -> list[str]:

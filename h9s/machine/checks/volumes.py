@@ -1,4 +1,4 @@
-"""Lists the data that the loss of one machine would take, and the nodes that hinder replicated volumes."""
+"""Lists the data that would be lost with one machine, and the nodes that hinder replicated volumes."""
 
 from __future__ import annotations
 
@@ -45,10 +45,8 @@ def _name(obj: ApiObject) -> str:
 
 def _uses_replication(snapshot: Snapshot) -> bool:
     classes = snapshot.find(StorageClass)
-    named, default = (
-        set(map(storage.class_of, snapshot.find(PersistentVolumeClaim))),
-        storage.default_class(classes),
-    )
+    named = set(map(storage.class_of, snapshot.find(PersistentVolumeClaim)))
+    default = storage.default_class(classes)
     used = {each.provisioner for each in classes if each is default or each.metadata.name in named}
     return bool(snapshot.find(ReplicatedVolume)) or replication.PROVISIONER in used
 

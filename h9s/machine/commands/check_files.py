@@ -27,6 +27,6 @@ def command(feature_level: int) -> None:
     layout = Layout()
     skipped_releases.check_this_machine(layout, Installation())
     require_compatible(layout, feature_level=feature_level)
-    # A reload and a repair pass 0. Other machines must not hold those up.
+    # A reload and a repair pass level 0. They skip this check, so that old machines cannot block them.
     if feature_level:
         asyncio.run(skipped_releases.check_own_cluster(layout))

@@ -13,11 +13,13 @@ from h9s.clock import SystemClock
 from h9s.errors import UsageError
 from h9s.machine import environment
 from h9s.machine.checks.examination import examine
-from h9s.machine.checks.finding import Check
+from h9s.machine.checks.finding import Check, has_fault
 from h9s.machine.checks.machine_files import read_machine_files
 from h9s.machine_parts.layout import Layout
 
-_STATE_WIDTH, _NAME_WIDTH = 9, 14
+#: The widths of the first two columns of the output.
+_STATE_WIDTH = 9
+_NAME_WIDTH = 14
 
 
 @click.command()
@@ -40,7 +42,7 @@ def command() -> None:
 
 def has_failed(checks: Iterable[Check]) -> bool:
     """Return whether something is wrong that is more than a warning."""
-    return any(not finding.is_warning for check in checks for finding in check.findings)
+    return any(has_fault(check.findings) for check in checks)
 
 
 def lines_of(check: Check) -> Iterator[str]:

@@ -29,7 +29,8 @@ def command(wipe: bool, state_dir: Path | None) -> None:
     """Stop the local cluster (`h9s up`) and its pods. The state is kept, so `h9s up` resumes with all
     objects."""
     identity = MachineLayout().identity
-    # Other users may not look there, and have clusters of their own.
+    # os.path.exists is false for a user who may not read that folder. That is intended, because such a user
+    # can only mean a local cluster.
     if state_dir is None and os.path.exists(identity):
         raise UsageError(
             f"this machine is part of a cluster of several machines ({identity}); `h9s uninstall` removes "

@@ -1,4 +1,4 @@
-"""`h9s prune-backups`."""
+"""`h9s prune-backups`: removes old backups from a target on which the cluster itself may not delete."""
 
 from __future__ import annotations
 
@@ -58,7 +58,8 @@ def command(
     def repository(name: str) -> Repository:
         return Repository(access_to(spec, keys, name))
 
-    contents, cutoff = asyncio.run(prune.read_contents(repository)), SystemClock().wall() - keep_within
+    contents = asyncio.run(prune.read_contents(repository))
+    cutoff = SystemClock().wall() - keep_within
     doomed = list({prune.named(contents, name) for name in names}) or prune.expired(contents, spec, cutoff)
     rows = [("ACTION", "NAME", "MADE (UTC)", "CLUSTER")]
     for each in contents.listed:

@@ -1,4 +1,4 @@
-"""`h9s repair`, as long as h9s can still start. Afterwards, its launcher runs the repair."""
+"""`h9s repair`, for an installation that can still start. If it cannot, the launcher script repairs it."""
 
 from __future__ import annotations
 

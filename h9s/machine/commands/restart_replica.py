@@ -18,4 +18,7 @@ from h9s.local_cluster.restarts import kill_for_a_while, start_after_a_while
 @click.argument("replica")
 def command(state_dir: Path, killed: bool, replica: str) -> None:
     """Kill a replica of the local cluster with SIGKILL. It is started again a few seconds later."""
-    (start_after_a_while if killed else kill_for_a_while)(Layout(state_dir), replica)
+    if killed:
+        start_after_a_while(Layout(state_dir), replica)
+    else:
+        kill_for_a_while(Layout(state_dir), replica)

@@ -32,7 +32,7 @@ def command(state_dir: Path) -> None:
     """
     cluster = existing_cluster(Layout(state_dir.expanduser().resolve()))
     first = machines(cluster.layout, cluster.settings)[0]
-    # An earlier version may have started the cluster.
+    # If an earlier version started the cluster, the coordinator has no client configuration yet.
     write_missing_clients(first, [BACKUPS], clock=SystemClock())
     own = (f"--identity={socket.gethostname()}-{os.getpid()}", "--metrics-address=")
     main([*cluster.components[BACKUPS].arguments, *own])

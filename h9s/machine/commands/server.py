@@ -101,7 +101,8 @@ def command(
         raise click.UsageError(
             "--adopt continues an existing cluster, so it cannot be used with --join or --restore"
         )
-    backup, as_new_machine = _backup_of(restore, options), options.pop("as_new_machine")
+    backup = _backup_of(restore, options)
+    as_new_machine = options.pop("as_new_machine")
     start(
         SERVER,
         configuration_of(options),
@@ -116,7 +117,9 @@ def command(
 def _backup_of(restore: str | None, options: dict[str, Any]) -> Path | TargetBackup | None:
     """Return the state snapshot or the backup that --restore names, and remove the options for a target from
     `options`."""
-    keys, name, nodes = read_files(options), options.pop("backup"), options.pop("wait_for_nodes")
+    keys = read_files(options)
+    name = options.pop("backup")
+    nodes = options.pop("wait_for_nodes")
     if restore is None or (os.path.exists(restore) and not os.path.isdir(restore)):
         if keys or name or nodes:
             raise click.UsageError(

@@ -56,7 +56,7 @@ from h9s.programs.hangs.records import HangRecords
 from h9s.programs.hangs.standstill import Trouble
 from h9s.programs.processes import running_process
 
-#: How long the lists may take on a usual machine once a server has answered, in seconds.
+#: How long listing the cluster's objects may take on a machine of normal speed, in seconds.
 _TIMEOUT = 10.0
 _LIVE_PHASES = ("Pending", "Running", "Unknown", "")
 
@@ -141,7 +141,8 @@ def _components(supervisor: SupervisorState) -> Iterator[ComponentState]:
 
 
 def _local_cluster(folder: Path, processes: Sequence[ProgramProcess], *, clock: Clock) -> Part:
-    layout, title = LocalLayout(folder), f"a local cluster in {folder}"
+    layout = LocalLayout(folder)
+    title = f"a local cluster in {folder}"
     if not any(one.local_cluster == folder for one in processes):
         return Part("local", title, problems=("it is stopped: start it with `h9s up`",))
     hung = asyncio.run(find_local_hangs(folder))

@@ -1,1 +1,1 @@
-"""The machine controller: does in the cluster what concerns this machine itself."""
+"""The machine controller, which runs on every machine and manages that machine's part in the cluster."""

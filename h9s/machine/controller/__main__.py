@@ -1,4 +1,9 @@
-"""The machine controller, a component of every machine."""
+"""The machine controller, a component of every machine.
+
+It is a set of independent tasks. On every machine, they watch the supervisor, forward the local API port,
+hold virtual addresses, keep the firewall current, and take part in upgrades and reboots. A server also keeps
+its client files current, coordinates reboots, and saves state snapshots.
+"""
 
 from __future__ import annotations
 
@@ -89,7 +94,8 @@ async def _serve(
     is_server = identity.role == SERVER
     path = layout.client_config(MACHINE_CONTROLLER if is_server else HOWBELET)
     own_server = format_address(address, settings.ports.api) if is_server else ""
-    clock, rng = SystemClock(), system_random()
+    clock = SystemClock()
+    rng = system_random()
     async with (
         Client(load_checked(path), clock=clock, rng=rng, name=MACHINE_CONTROLLER) as client,
         asyncio.TaskGroup() as group,
@@ -104,7 +110,8 @@ async def _serve(
         if supervision is not None and supervision.has_node:
             hangs = HangReport(client, supervision.records, node_name=identity.node_name, recorder=recorder)
             group.create_task(hangs.run(), name="hangs")
-        # Local clusters do this in howbe-proxy, but a server without pods has none.
+        # Forward the local API port to the gateways. In a local cluster, howbe-proxy does that, but a server
+        # without pods runs no proxy.
         gateway = (address, settings.ports.gateway)
         local_api = LocalApi(settings.ports.local_api, own=[gateway] if is_server else [], rng=rng)
         reached = partial(gateways_from_here, servers=client.config.servers, join=settings.join)
@@ -194,9 +201,8 @@ def _is_haproxy_serving(layout: Layout) -> bool:
     from h9s.ingress.haproxy import running_haproxies
     from h9s.ingress.haproxy_watch import HAPROXY
 
-    return bool(running_haproxies(layout.data(INGRESS))) and not HangRecords(layout.hangs).stands_still(
-        HAPROXY
-    )
+    is_running = bool(running_haproxies(layout.data(INGRESS)))
+    return is_running and not HangRecords(layout.hangs).stands_still(HAPROXY)
 
 
 def _present_seeds(layout: Layout) -> list[str]:

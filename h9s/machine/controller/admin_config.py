@@ -18,8 +18,8 @@ _INTERVAL_SECONDS = 10.0
 
 
 class AdminConfigUpdater:
-    """Keeps the apiservers in one client configuration current. Whoever copies the file to another machine
-    reaches the cluster although servers fail."""
+    """Keeps the apiservers in one client configuration current. A copy of the file on another machine then
+    reaches the cluster even if some servers fail."""
 
     def __init__(self, client: Client, path: Path, *, virtual_address: str = "") -> None:
         """Put `virtual_address`, that of the API as "host:port", first in the file. It is empty if there is

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass
 from typing import NoReturn
 
 from h9s.client.client import Client
@@ -17,11 +18,23 @@ from h9s.machine_parts.layout import Layout
 
 logger = logging.getLogger(__name__)
 
-#: Between two looks while all firewalls are off, and while one is on.
-_OFF_SECONDS, _ON_SECONDS = 3.0, 1.0
+#: The pause between two checks while all firewalls are off.
+_OFF_SECONDS = 3.0
+#: The pause between two checks while a firewall is on.
+_ON_SECONDS = 1.0
 _RETRY_SECONDS = 10.0
 #: Rules that were changed without a trace in the firewall's files are mended after this time.
 _COMPARE_SECONDS = 600.0
+
+
+@dataclass(frozen=True)
+class _Comparison:
+    """The last time that a firewall's rules were compared with the needs."""
+
+    stamp: Hashable
+    needs: Needs
+    #: When to compare again even if neither has changed, on the monotonic clock.
+    repeat_at: float
 
 
 class FirewallUpdater:
@@ -44,8 +57,7 @@ class FirewallUpdater:
         self._machine = machine
         self._installed = installed
         self._firewalls: dict[str, Firewall] = {}
-        #: By firewall: its stamp and the needs when it was last compared, and when to do so anyway.
-        self._compared: dict[str, tuple[Hashable, Needs, float]] = {}
+        self._compared: dict[str, _Comparison] = {}
         self._problems: dict[str, str] = {}
 
     async def run(self) -> NoReturn:
@@ -55,7 +67,7 @@ class FirewallUpdater:
                 if self._active():
                     await self._follow()
             except* (H9sError, OSError) as errors:
-                # This process also holds the virtual addresses.
+                # The error must not end this process, which also holds the virtual addresses.
                 logger.warning("cannot keep the firewall's rules current: %r", errors.exceptions[0])
                 await asyncio.sleep(_RETRY_SECONDS)
             await asyncio.sleep(_OFF_SECONDS)
@@ -70,6 +82,7 @@ class FirewallUpdater:
             watching.cancel()
 
     def _active(self) -> list[tuple[Firewall, Hashable]]:
+        """Return the firewalls that are on, each with its `Firewall.stamp`."""
         firewalls = [self._firewalls.setdefault(each.name, each) for each in self._installed()]
         return [(each, stamp) for each in firewalls if (stamp := each.stamp()) is not None]
 
@@ -77,8 +90,9 @@ class FirewallUpdater:
         """Mend the active firewalls where something has changed. A problem is logged once, and
         tried again."""
         for firewall, stamp in self._active():
-            now, last = self._client.clock.monotonic(), self._compared.get(firewall.name)
-            if last is not None and last[:2] == (stamp, needs) and now < last[2]:
+            now = self._client.clock.monotonic()
+            last = self._compared.get(firewall.name)
+            if last is not None and (last.stamp, last.needs) == (stamp, needs) and now < last.repeat_at:
                 continue
             problem = ""
             try:
@@ -90,9 +104,7 @@ class FirewallUpdater:
             if problem and problem != self._problems.get(firewall.name):
                 logger.warning("%s may block the cluster: %s", firewall.name, problem)
             self._problems[firewall.name] = problem
-            # The stamp of before: somebody else may have changed a rule meanwhile.
-            self._compared[firewall.name] = (
-                stamp,
-                needs,
-                now + (_RETRY_SECONDS if problem else _COMPARE_SECONDS),
-            )
+            repeat_at = now + (_RETRY_SECONDS if problem else _COMPARE_SECONDS)
+            # Keep the stamp from before `apply`. A newer one would hide a rule that somebody else has changed
+            # meanwhile.
+            self._compared[firewall.name] = _Comparison(stamp, needs, repeat_at)

@@ -59,7 +59,7 @@ class HangReport:
         try:
             await self._store(hangs)
         except NotFoundError:
-            # A node that has not registered yet shows no hangs, which may be right already.
+            # The Node does not exist yet. If there are hangs, try again later. Otherwise it needs no update.
             if hangs:
                 return
         except H9sError as error:
@@ -74,7 +74,8 @@ class HangReport:
         self._shown, self._problem = hangs, ""
 
     async def _withdraw(self) -> None:
-        """Remove the condition, because the next process may be of a version that never would."""
+        """Remove the condition when this process ends. The next one may be of a version that does not know
+        the condition, and would never remove it."""
         if not self._shown:
             return
         try:

@@ -18,8 +18,10 @@ from h9s.errors import H9sError
 
 logger = logging.getLogger(__name__)
 
-#: The pauses while this server has a leader, and while it has none.
-_REST_SECONDS, _SEARCH_SECONDS = 10.0, 1.0
+#: The pause between two checks while this server has a leader.
+_REST_SECONDS = 10.0
+#: The pause between two searches while it has none.
+_SEARCH_SECONDS = 1.0
 _ANSWER_SECONDS = 3.0
 
 
@@ -78,8 +80,8 @@ class ServerSearch:
     async def _tell(self, server: str, status: ClusterStatusResponse, name: str, address: str) -> None:
         """Announce a member's address to a server, if its status shows that it needs that."""
         for each in status.replicas:
-            is_open = not each.connected or each.id == status.replica_id
-            if each.id == name and is_open and _peer_address(each) != address:
+            may_be_outdated = not each.connected or each.id == status.replica_id
+            if each.id == name and may_be_outdated and _peer_address(each) != address:
                 await self._client.members.announce(name, address, server=server, timeout=_ANSWER_SECONDS)
                 logger.info("told %s that %s is at %s", status.replica_id, name, address)
 

@@ -25,7 +25,8 @@ from h9s.machine_parts.settings import MachineSettings
 
 logger = logging.getLogger(__name__)
 
-_FIRST_RETRY_SECONDS, _LONGEST_RETRY_SECONDS = 0.25, 5.0
+_FIRST_RETRY_SECONDS = 0.25
+_LONGEST_RETRY_SECONDS = 5.0
 #: The object with the report may be deleted or replaced. That is too rare to keep a watch open for it.
 _CHECK_SECONDS = 60.0
 
@@ -35,6 +36,7 @@ async def report_settings(
 ) -> None:
     """Report the settings as they are now, and keep that report stored until cancelled."""
     if identity.role != SERVER:
+        # A worker reports in an annotation of its Node. `_repeat` never returns, so the rest is for servers.
         shared = shared_settings(settings)
         shared.vip = ""
         await _repeat(partial(_annotate_node, client, identity.node_name, shared))
@@ -47,7 +49,9 @@ async def report_settings(
 
 
 async def _repeat(store: Callable[[], Awaitable[bool]]) -> NoReturn:
-    pause, told = _FIRST_RETRY_SECONDS, ""
+    """Call `store` again and again: soon after a failure, and otherwise every `_CHECK_SECONDS`."""
+    pause = _FIRST_RETRY_SECONDS
+    last_warning = ""
     while True:
         is_stored = False
         try:
@@ -55,16 +59,17 @@ async def _repeat(store: Callable[[], Awaitable[bool]]) -> NoReturn:
         except RACES as error:
             logger.debug("cannot report this machine's settings yet: %s", error.message)
         except H9sError as error:
-            if error.message != told:
+            if error.message != last_warning:
                 logger.warning("cannot report this machine's settings yet: %s", error.message)
-            told = error.message
+            last_warning = error.message
         await asyncio.sleep(_CHECK_SECONDS if is_stored else pause)
         pause = min(2 * pause, _LONGEST_RETRY_SECONDS)
 
 
 async def store_report(admin: Client, report: MachineReport) -> bool:
     """Store a server's report and what follows from it. Returns False if the cluster cannot take it yet."""
-    # In this order, every server that has reported is among the members.
+    # Read the reports before the members. In the other order, a server could join and report in between, and
+    # its report would look like that of a removed server.
     stored = await read_cluster_settings(admin)
     cluster = await admin.cluster_status()
     members = {each.id for each in cluster.replicas}

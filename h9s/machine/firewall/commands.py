@@ -65,7 +65,8 @@ async def ask_needs(machine: Machine, layout: Layout, *, seconds: float) -> Need
                     await watch.wait_until_complete()
         finally:
             watching.cancel()
-            # Whatever has failed, the needs say that they are not complete.
+            # Errors of the watch are ignored on purpose. If it has missed anything, `Needs.is_complete` is
+            # false, and no port is closed.
             await asyncio.gather(watching, return_exceptions=True)
         return needs_of(machine, watch.facts())
 
@@ -92,7 +93,8 @@ async def open_firewalls(identity: MachineIdentity, settings: MachineSettings, l
     needs = await ask_needs(this_machine(identity, settings), layout, seconds=_ANSWER_SECONDS)
     lines = []
     for firewall in firewalls:
-        headline, allowed = f"{firewall.name} is enabled, and h9s does not manage it. It must allow:", needs
+        headline = f"{firewall.name} is enabled, and h9s does not manage it. It must allow:"
+        allowed = needs
         if settings.manage_firewall:
             try:
                 async with exclusive(layout):

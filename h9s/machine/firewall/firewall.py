@@ -17,7 +17,7 @@ from h9s.programs.runner import run_program
 #: Runs a command and returns its output. Raises FirewallError.
 Run = Callable[[Sequence[str]], Awaitable[str]]
 
-#: These programs are slow, and reloading takes a busy small machine long.
+#: Firewall commands are slow, especially a reload on a small, busy machine.
 _COMMAND_SECONDS = 120.0
 
 
@@ -61,7 +61,8 @@ class Firewall(Protocol):
         """Make the rules of h9s what is needed, now and after a reboot.
 
         One reading of the rules decides both what the administrator has restricted (`Needs.narrowed`) and
-        what is missing. With two, a rule that was deleted in between would come back, and then stay.
+        what is missing. With two readings, a rule that the administrator deleted in between would be added
+        again, and then stay.
         """
 
     async def withdraw(self) -> bool:

@@ -1,7 +1,8 @@
 """The rules of h9s in firewalld: two policies of its own.
 
-A zone for members would take them out of the administrator's zone, with all that it allows and forbids. A
-policy adds to every zone. With a positive priority it comes after the zone's own rules, so those hold.
+h9s uses policies rather than a zone. A sender can be in only one zone, so a zone for the cluster's machines
+would take them out of the administrator's zone, with all that it allows and forbids. A policy adds to every
+zone. With a positive priority it comes after the zone's own rules, so those still apply.
 """
 
 from __future__ import annotations
@@ -30,7 +31,9 @@ _POLICY = """\
 #: The pods' bridge, overlay and tunnel. They are in the default zone anyway, but firewalld 2 applies no
 #: policy between two interfaces that are there without being named.
 _DEVICES = ("interface=h9s-+", "interface=h9v-+", "interface=h9w-+")
-_RUNTIME, _PERMANENT = ("firewall-cmd",), ("firewall-cmd", "--permanent")
+#: firewalld has a running and a saved configuration, each with its own command. h9s changes both.
+_RUNTIME = ("firewall-cmd",)
+_PERMANENT = ("firewall-cmd", "--permanent")
 #: The lists of a zone or a policy, and their names in options such as --add-port.
 _LISTS = {
     "interfaces": "interface",
@@ -57,7 +60,9 @@ def rules_for(needs: Needs) -> dict[str, list[str]]:
     inward = []
     for each in needs.openings:
         to = f' destination address="{each.destination}"' if each.destination else ""
-        for who in [""] if each.sources is None else [_match("source", one) for one in each.sources]:
+        # A rule without a source matches anyone.
+        senders = [""] if each.sources is None else [_match("source", one) for one in each.sources]
+        for who in senders:
             inward += [
                 f'rule{who}{to} port port="{port}" protocol="{each.protocol}" accept'
                 for port in each.port_words()
@@ -74,12 +79,12 @@ def _match(side: str, address: str) -> str:
 def settings_in(listing: str) -> dict[str, list[str]]:
     """Return what each zone or policy has in the output of --list-all-zones or --list-all-policies, as the
     ends of options: "port=80/tcp" for --add-port=80/tcp."""
-    found: dict[str, list[str]] = {}
+    by_name: dict[str, list[str]] = {}
     settings: list[str] = []
     key = ""
     for line in filter(str.strip, listing.splitlines()):
         if not line[0].isspace():
-            settings = found.setdefault(line.split()[0], [])
+            settings = by_name.setdefault(line.split()[0], [])
         elif line.startswith("\t"):
             if key in _LISTS:
                 settings.append(f"{_LISTS[key]}={line.strip()}")
@@ -89,7 +94,7 @@ def settings_in(listing: str) -> dict[str, list[str]]:
                 settings += [f"{_LISTS[key]}={value}" for value in values.split()]
             elif key in _SWITCHES and values.strip() == "yes":
                 settings.append(key)
-    return found
+    return by_name
 
 
 def limited_ports(zones: str) -> Iterator[PortRange]:
@@ -119,6 +124,7 @@ def _zones_of_devices(zones: str) -> dict[str, str]:
 
 
 def _changes(wanted: list[str], present: list[str]) -> tuple[list[str], list[str]]:
+    """Return the items that are missing, and those that are surplus."""
     return [each for each in wanted if each not in present], [each for each in present if each not in wanted]
 
 
@@ -172,7 +178,7 @@ class Firewalld:
         if _EGRESS_ZONES.keys() <= settings_in(running).keys():
             done += await self._set_rules(_RUNTIME, running, needs)
         else:
-            # Nothing else makes a new policy act.
+            # A new policy takes effect only with a reload.
             await self._reload()
             done.append("reload")
         return Applied(needs, tuple(dict.fromkeys(done)))
@@ -200,7 +206,8 @@ class Firewalld:
         """List the running policies, the saved policies and the saved zones.
 
         No command lists all three. To restrict a port, an administrator adds a rule to a zone, removes ours
-        from the policy, and reloads. Reading in the opposite order never shows a step without those before.
+        from the policy, and reloads. The listings are read in the opposite order, so if they show one of
+        these steps, they also show the earlier ones.
         """
         return (
             await self._run([*_RUNTIME, "--list-all-policies"]),

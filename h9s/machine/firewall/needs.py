@@ -17,7 +17,8 @@ from h9s.machine_parts.inventory import CONTROL_PLANE
 from h9s.machine_parts.settings import MachineSettings
 from h9s.syntax.addresses import is_ip
 
-VXLAN_PORT, WIREGUARD_PORT = 8472, 8473
+VXLAN_PORT = 8472
+WIREGUARD_PORT = 8473
 _DNS_PORT = 53
 _INGRESS_PORTS = (80, 443)
 
@@ -56,7 +57,9 @@ class Opening:
 
     def __str__(self) -> str:
         at = f" at {self.destination}" if self.destination else ""
-        who = "anyone" if self.sources is None else ", ".join(self.sources) or "members"
+        who = "anyone"
+        if self.sources is not None:
+            who = ", ".join(self.sources) or "members"
         return f"{self.protocol.upper()} {', '.join(self.port_words())}{at} from {who} ({self.purpose})"
 
 
@@ -71,8 +74,10 @@ class Needs:
     members: tuple[str, ...] = ()
 
     def narrowed(self, limited: Collection[PortRange], *, is_open: Callable[[Opening], bool]) -> Needs:
-        """Return the needs with those ports open only to members that the administrator's own rules give to
-        chosen senders.
+        """Return the needs without overriding the administrator's restrictions.
+
+        `limited` are the ports that the administrator's own rules restrict. h9s opens these only to the
+        cluster's members, instead of to anyone. `is_open` says whether h9s has made an opening already.
 
         What h9s has already opened to anyone stays so: a rule for one more sender must not shut out all
         others.
@@ -130,7 +135,8 @@ def needs_of(machine: Machine, facts: ClusterFacts) -> Needs:
     """Return the least that lets this machine take part in its cluster."""
     network = facts.network
     own = {machine.settings.vip, *_addresses(n for n in facts.nodes if n.metadata.name == machine.node_name)}
-    nodes, servers = _sorted(_addresses(facts.nodes) - own), _sorted(set(facts.servers) - own)
+    nodes = _sorted(_addresses(facts.nodes) - own)
+    servers = _sorted(set(facts.servers) - own)
     pods = tuple(filter(None, (network.pod_cidr if network is not None else "", machine.engine_range)))
     # What a pod sends to another machine's address has the address of its own machine.
     senders = _Senders(nodes, servers, pods, members=(*_sorted({*nodes, *servers}), *pods))
@@ -152,7 +158,8 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
     settings, ports, network = machine.settings, machine.settings.ports, facts.network
     nodes, servers, pods, members = senders
     if machine.is_server:
-        # A machine that joins is no member yet. All three speak only TLS, and ask for credentials.
+        # These are open to anyone, because a joining machine is not a member yet. That is safe, since all
+        # three speak only TLS and ask for credentials.
         yield Opening("APIs and joining", "tcp", (ports.api, ports.join, ports.gateway))
         yield Opening("Raft", "tcp", (ports.peer,), servers)
     if not ip_address(settings.metrics_host).is_loopback:
@@ -163,7 +170,7 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
     yield Opening("metrics of the node", "tcp", _scrape_ports(machine, facts), members)
     yield Opening("replicated volumes", "tcp", replication.PORTS, _volume_peers(machine, facts, nodes))
     if settings.ingress:
-        # One by one: the administrator's rule for one of them says nothing of the other.
+        # Each port is a separate opening, because the administrator may restrict only one of them.
         yield from (Opening("Ingresses", "tcp", (port,)) for port in _INGRESS_PORTS)
     yield Opening("health checks of load balancers", "tcp", tuple(sorted(facts.health_check_ports)))
     for protocol in ("tcp", "udp"):
@@ -180,7 +187,8 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
 
 
 def _scrape_ports(machine: Machine, facts: ClusterFacts) -> tuple[int, ...]:
-    """Return only the scrape port that the howbelet has got. The other one may be a kubelet's."""
+    """Return the port on which the howbelet serves the node's metrics. Of its two possible ports, the other
+    one stays closed, because a kubelet may use it."""
     announced = {
         scrape_ports.port_of(node) for node in facts.nodes if node.metadata.name == machine.node_name
     }
@@ -221,7 +229,8 @@ def _addresses(nodes: Iterable[core_pb2.Node]) -> set[str]:
 
 def _sorted(texts: Iterable[str]) -> tuple[str, ...]:
     """Return the addresses of single machines, sorted and as firewalls write them. Anything else is dropped,
-    because each node reports its own addresses."""
+    because each node reports its own addresses, and must not be able to open the firewall to a whole
+    range."""
     found = {ip_address(text) for text in texts if is_ip(text) and "%" not in text}
     usable = [each for each in found if not (each.is_loopback or each.is_unspecified or each.is_multicast)]
     return tuple(map(str, sorted(usable, key=lambda each: (each.version, int(each)))))

@@ -45,12 +45,12 @@ def difference(added: str, needs: Needs) -> Difference:
     """Compare the output of `ufw show added` with the needs."""
     wanted = dict.fromkeys(rules_for(needs))
     present, surplus, overruled = set(), [], []
-    for found in filter(None, map(_ADDED.fullmatch, added.splitlines())):
-        rule = f"{found['route'] or ''}allow {found['packets']}"
+    for match in filter(None, map(_ADDED.fullmatch, added.splitlines())):
+        rule = f"{match['route'] or ''}allow {match['packets']}"
         present.add(rule)
-        if found["action"] in ("deny", "reject") and rule in wanted:
-            overruled.append(found[0])
-        elif (found["action"], found["comment"]) == ("allow", _COMMENT) and rule not in wanted:
+        if match["action"] in ("deny", "reject") and rule in wanted:
+            overruled.append(match[0])
+        elif (match["action"], match["comment"]) == ("allow", _COMMENT) and rule not in wanted:
             surplus.append(rule)
     missing = tuple(rule for rule in wanted if rule not in present)
     return Difference(missing, tuple(surplus) if needs.is_complete else (), tuple(overruled))
@@ -59,11 +59,11 @@ def difference(added: str, needs: Needs) -> Difference:
 def narrowed(added: str, needs: Needs) -> Needs:
     """Narrow the needs as `Needs.narrowed` describes. `added` is the output of `ufw show added`."""
     limited: list[PortRange] = []
-    for found in filter(None, map(_ADDED.fullmatch, added.splitlines())):
-        packets = (_OF_SOME if found["action"] in ("allow", "limit") else _OF_ANYONE).fullmatch(
-            found["packets"]
-        )
-        if packets is not None and not found["route"] and found["comment"] != _COMMENT:
+    for match in filter(None, map(_ADDED.fullmatch, added.splitlines())):
+        # The administrator restricts a port by allowing it to some senders, or by denying it to anyone.
+        restriction = _OF_SOME if match["action"] in ("allow", "limit") else _OF_ANYONE
+        packets = restriction.fullmatch(match["packets"])
+        if packets is not None and not match["route"] and match["comment"] != _COMMENT:
             limited += [(packets["protocol"] or "", port_range(each)) for each in packets["ports"].split(",")]
 
     def is_open(opening: Opening) -> bool:

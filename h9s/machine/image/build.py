@@ -23,7 +23,7 @@ from h9s.machine.image.system import add_system
 from h9s.machine_parts.images.engine import open_engine
 from h9s.syntax.image_names import parse_reference
 
-#: The base that stands for this machine's Python; Docker calls an empty image so.
+#: Docker's name for an empty base image. With it, this machine's Python is copied into the image.
 SCRATCH = "scratch"
 #: Where Python's image has its interpreter.
 _INTERPRETER = "/usr/local/bin/python3"

@@ -38,8 +38,8 @@ def add_packages(root: ImageRoot, *, interpreter: str) -> None:
     root.add_file(f"{_FOLDER}/pyvenv.cfg", f"home = {folder}\ninclude-system-site-packages = false\n")
     root.add_link(f"{_FOLDER}/bin/python3", interpreter)
     source = Path(h9s.__file__).parent
-    # Without compiled modules, every new container would compile them. Where this user may not write, they
-    # were compiled by the installation.
+    # Without compiled modules, every new container would compile them. A failure is ignored: if this user may
+    # not write here, the installation has already compiled them.
     compileall.compile_dir(source, quiet=2)
     root.copy_tree(source, f"{_PACKAGES}/h9s")
     if not (source / git_commit.RECORD).exists():
@@ -51,7 +51,9 @@ def add_packages(root: ImageRoot, *, interpreter: str) -> None:
                 "with scripts/install, pipx or in a virtual environment"
             )
         for file in package.files:
-            # Programs of other packages are outside; h9s was copied before, also if it is a checkout.
+            # Skip the programs of packages, which lie outside site-packages (".."), and the files of h9s,
+            # which were copied above. The files of an editable installation would point to this machine's
+            # checkout.
             if (
                 file.parts[0] not in ("..", "h9s")
                 and file.name not in _RECORDS
@@ -65,18 +67,19 @@ def add_packages(root: ImageRoot, *, interpreter: str) -> None:
 
 def installed_packages() -> Iterator[Distribution]:
     """Yield h9s and all that it needs. Raises UsageError if h9s is not installed."""
-    waiting, found = ["h9s"], set[str]()
+    waiting = ["h9s"]
+    seen: set[str] = set()
     while waiting:
         name = waiting.pop()
-        if name in found:
+        if name in seen:
             continue
-        found.add(name)
+        seen.add(name)
         try:
             package = distribution(name)
         except PackageNotFoundError:
             if name == "h9s":
                 raise UsageError("h9s runs from a source tree here: install it first") from None
-            # Other versions of Python, or other systems, need it.
+            # Skip a requirement that is not installed. It applies only to other Pythons or other systems.
             continue
         yield package
         waiting += [_name(needed) for needed in package.requires or () if "extra ==" not in needed]

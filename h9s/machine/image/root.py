@@ -67,5 +67,6 @@ class ImageRoot:
             self._root.add(entry, content)
 
     def _add_parents(self, path: str) -> None:
+        # With the "x", a path that ends in "/" is among its own parents, which `add_folder` relies on.
         for parent in reversed(PurePosixPath(f"{path}x").parents[:-1]):
             self._root.add_folder(str(parent))

@@ -1,4 +1,8 @@
-"""Copies the Python of this machine into an image, with the programs and libraries that h9s uses."""
+"""Copies the Python of this machine into an image, with the programs and libraries that h9s uses.
+
+Programs and optional libraries that this machine lacks are left out on purpose. The image still works, except
+for the features that need them.
+"""
 
 from __future__ import annotations
 
@@ -30,15 +34,32 @@ _NOT_USED = (
     "tkinter",
     "turtledemo",
 )
-#: `iptables` lets packets of pods pass where Docker forbids it; volume snapshots use the next three, and
-#: cluster/compose.yaml the others.
-_PROGRAMS = ("iptables", "tar", "du", "sync", "cp", "sh", "cat", "ls", "mount", "rm")
-#: For syncs. git runs the helpers from a folder of its own.
-_SYNC_PROGRAMS, _GIT_HELPERS = ("git", "sops"), ("git", "git-remote-https")
-#: For backups.
-_BACKUP_PROGRAMS, _AUTHORITIES = ("restic", "ssh"), Path("/etc/ssl/certs/ca-certificates.crt")
+_PROGRAMS = (
+    # This lets the packets of pods pass where Docker's rules would drop them.
+    "iptables",
+    # Volume snapshots use these.
+    "tar",
+    "du",
+    "sync",
+    # cluster/compose.yaml uses these.
+    "cp",
+    "sh",
+    "cat",
+    "ls",
+    "mount",
+    "rm",
+    # Backups use these.
+    "restic",
+    "ssh",
+)
+#: The programs that syncs use.
+_SYNC_PROGRAMS = ("git", "sops")
+#: The programs that git runs from a folder of its own (`git --exec-path`).
+_GIT_HELPERS = ("git", "git-remote-https")
+#: The public certificate authorities, with which backups verify a target over HTTPS.
+_AUTHORITIES = Path("/etc/ssl/certs/ca-certificates.crt")
 _SYSTEM_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
-#: Libraries that no other one names: they are loaded when they are needed.
+#: These libraries are loaded at run time (dlopen), so ldd does not find them.
 _LOADED_LATER = ("libnftables.so.1", "libgcc_s.so.1")
 _FILES = {
     "etc/passwd": "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/nonexistent:/bin/sh\n",
@@ -52,8 +73,7 @@ def add_system(root: ImageRoot) -> str:
     """Add everything but h9s and its packages; return the path of Python. Raises UsageError."""
     interpreter = Path(sys.executable).resolve()
     library = Path(sysconfig.get_path("stdlib"))
-    names = (*_PROGRAMS, *_BACKUP_PROGRAMS)
-    programs = [Path(found) for name in names if (found := shutil.which(name, path=_SYSTEM_PATH))]
+    programs = [Path(found) for name in _PROGRAMS if (found := shutil.which(name, path=_SYSTEM_PATH))]
     programs += _sync_programs()
     root.copy(interpreter)
     root.add_link("usr/local/bin/python3", str(interpreter))
@@ -70,13 +90,13 @@ def add_system(root: ImageRoot) -> str:
         if ".so" in file.suffixes
     ]
     modules = [path for path in library.glob("lib-dynload/*.so") if not _is_unused(path)]
-    users = [interpreter, *modules, *extensions, *programs, *loaded_later]
-    for path in (*loaded_later, *needed_libraries(users)):
+    binaries = [interpreter, *modules, *extensions, *programs, *loaded_later]
+    for path in (*loaded_later, *needed_libraries(binaries)):
         root.copy(path)
         if path.name.startswith("libxtables."):
-            # What iptables matches packets by.
+            # iptables loads its match extensions from this folder.
             root.copy_tree(path.resolve().parent / "xtables")
-    # Where libraries are that are not at the usual places.
+    # The dynamic loader needs this cache to find libraries outside its default folders.
     root.copy(Path("/etc/ld.so.cache"))
     if _AUTHORITIES.exists():
         root.copy(_AUTHORITIES)
@@ -88,13 +108,18 @@ def add_system(root: ImageRoot) -> str:
 
 
 def _sync_programs() -> list[Path]:
-    found = {
+    """Return the programs for syncs that this machine has, followed by git's helpers."""
+    installed = {
         name: path
         for name in _SYNC_PROGRAMS
         if (path := shutil.which(name, path=f"{_SYSTEM_PATH}:/usr/local/bin"))
     }
-    folder = run_blocking([found["git"], "--exec-path"]).output.strip() if "git" in found else ""
-    return [*map(Path, found.values()), *(Path(folder, name) for name in _GIT_HELPERS if folder)]
+    programs = [Path(path) for path in installed.values()]
+    if "git" in installed:
+        helper_folder = run_blocking([installed["git"], "--exec-path"]).output.strip()
+        if helper_folder:
+            programs += [Path(helper_folder, name) for name in _GIT_HELPERS]
+    return programs
 
 
 def _is_unused(path: Path) -> bool:
@@ -105,7 +130,7 @@ def needed_libraries(programs: Iterable[Path]) -> set[Path]:
     """Return the shared libraries that programs or other libraries need, except those that packages bring
     along. Raises UsageError."""
     try:
-        # It fails for programs that need none.
+        # The exit code is ignored on purpose, because ldd fails if one of the programs is statically linked.
         done = run_blocking(["ldd", *map(str, programs)])
     except FileNotFoundError:
         raise UsageError("this machine has no ldd, which finds the libraries that programs need") from None

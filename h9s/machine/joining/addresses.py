@@ -41,7 +41,7 @@ def find_address(settings: MachineSettings) -> str:
 
 def choose_address(addresses: Sequence[HostAddress], *, vip: str) -> str:
     """Return the address on the device with the default route, else the only one. Raises UsageError if there
-    is none, or a choice."""
+    is none, or if there are several."""
     usable = [address for address in addresses if is_usable(address.ip, vip)]
     # The address of a LoadBalancer Service has no subnet, and may be the first of its device.
     usable.sort(key=lambda address: not address.has_subnet)
@@ -103,10 +103,15 @@ def joined_apis(settings: MachineSettings) -> list[str]:
 def gateways_from_here(
     listed: Collection[tuple[str, int]], *, servers: Collection[str], join: Collection[str]
 ) -> set[tuple[str, int]]:
-    """Return the gateways as this machine reaches them: beyond their NAT, at the hosts where it has joined.
+    """Return the addresses at which this machine can try to reach the gateways.
 
-    `servers` are the addresses in its client configuration.
+    `listed` are the gateways' own addresses, and `servers` are those in this machine's client configuration.
+    A machine outside the servers' NAT knows them only by the external hosts at which it has joined. It also
+    tries the gateways' ports on those hosts.
     """
     hosts = {server.rpartition(":")[0] for server in servers}
-    is_beyond = hosts <= {one.rpartition(":")[0] for one in join} and hosts.isdisjoint(dict(listed))
-    return {*listed, *((host, port) for host in hosts for _, port in listed if is_beyond)}
+    join_hosts = {one.rpartition(":")[0] for one in join}
+    is_outside_nat = hosts <= join_hosts and hosts.isdisjoint(host for host, _ in listed)
+    if not is_outside_nat:
+        return set(listed)
+    return {*listed, *((host, port) for host in hosts for _, port in listed)}

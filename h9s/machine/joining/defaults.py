@@ -28,7 +28,8 @@ from h9s.machine_parts.layout import Layout
 from h9s.machine_parts.settings import MachineSettings
 
 #: How long the first server of a new cluster may take to store its defaults after its apiserver answers.
-_FOUNDING_SECONDS, _INTERVAL_SECONDS = 30.0, 0.25
+_FOUNDING_SECONDS = 30.0
+_INTERVAL_SECONDS = 0.25
 
 
 async def await_defaults(client: Client) -> MachineDefaults:
@@ -70,8 +71,8 @@ def take_defaults(
 ) -> MachineDefaults:
     """Save the defaults that fit this machine and return them. Print what it takes and what it leaves out.
 
-    `rivals` say what has the Ingress' ports in the cluster. The call blocks, and must not run in an event
-    loop's thread.
+    `rivals` are findings about a stack's proxy that already uses the Ingress' ports. The call blocks, and
+    must not run in an event loop's thread.
     """
     taken = wanted_defaults(defaults, settings, role)
     if taken.vip and (problem := _vip_problem(replace(settings, vip=taken.vip))):

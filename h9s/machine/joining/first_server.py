@@ -1,8 +1,10 @@
-"""All servers may have the same list of addresses to join at. Then the first one in the list founds the
-cluster, unless there is one already.
+"""Decides whether a new server founds the cluster or joins it, if its own address is in its `--join` list.
 
-That cannot be known for certain: if the first server has lost its disk and reaches no other one, it founds a
-new cluster. A server whose own address is not in its list never does.
+All servers may have the same list. Then the first one in the list founds the cluster, unless there is one
+already.
+
+Whether there is one cannot be known for certain: if the first server has lost its disk and reaches no other
+one, it founds a new cluster. A server whose own address is not in its list never does.
 """
 
 from __future__ import annotations
@@ -22,8 +24,9 @@ from h9s.network.local_address import is_local
 
 logger = logging.getLogger(__name__)
 
-#: For one connection, and from one to the next, in seconds.
+#: The timeout of one connection.
 _TIMEOUT_SECONDS = 2.0
+#: The pause between two rounds of connections.
 _INTERVAL_SECONDS = 0.5
 #: How long no server may have answered before this one founds a cluster. A machine that refuses connections
 #: is up, and has no cluster; a silent one may still be starting with one.
@@ -100,7 +103,7 @@ async def _is_own(address: str, settings: MachineSettings) -> bool:
             host.strip("[]"), int(port), type=socket.SOCK_STREAM
         )
     except OSError:
-        # A machine always knows its own name.
+        # A name that does not resolve is not this machine's, since a machine can always resolve its own.
         return False
     hosts = {str(address_info[0]) for *_, address_info in found} - {settings.vip}
     if settings.external_address in hosts:

@@ -1,7 +1,7 @@
 """Writes the files of a new server: keys, certificates, configurations, and its replica's data directory.
 
-Most are prepared in another folder, which then becomes `Layout.server`: an interruption leaves nothing that
-counts.
+Most are prepared in a staging folder, which is then renamed to `Layout.server`. So an interruption never
+leaves a half-written server.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Cluster:
 
     id: str
     ca: pki.Credential
-    #: The files `secretKeys` and `joinTokens`; empty: there is none.
+    #: The contents of the files `secretKeys` and `joinTokens`. Each is empty if there is no such file.
     secret_keys: bytes
     join_tokens: bytes
     #: The other replicas.
@@ -71,7 +71,7 @@ class ServerFiles:
     ) -> ServerFiles:
         """Return the files that `h9s server` needs. `address` is this machine's."""
         machine = MachineSpec.alone(settings, layout, address, is_server=True)
-        # A replica of this name is this machine's, before it lost its disk.
+        # If the cluster lists a replica of this name, it is this machine before it lost its disk. Replace it.
         others = [replica for replica in cluster.replicas if replica.id != settings.node_name]
         return cls(
             cluster, replace(machine, cluster_id=cluster.id, replicas=[*others, machine.replica]), clock

@@ -45,21 +45,22 @@ def configured_address(layout: Layout) -> str:
 def update_server(settings: MachineSettings, layout: Layout, address: str, *, clock: Clock) -> None:
     """Adapt the server's files before its components start at `address`. Raises UsageError for an unreadable
     file."""
-    apiserver, before = Settings.load(layout.apiserver_config), configured_address(layout)
+    apiserver = Settings.load(layout.apiserver_config)
+    before = configured_address(layout)
     has_moved = address not in _addresses_of(before)
     ca = Credential(certificate=read_pem(apiserver.pki.ca), key=read_pem(apiserver.pki.ca_key))
     components = (GATEWAY, SCHEDULER, CONTROLLER_MANAGER, NOTIFIER, BACKUPS, MACHINE_CONTROLLER, HOWBELET)
     for path in (*map(layout.client_config, components), layout.admin_config):
         if path.exists():
-            config = found = ClientConfig.load(path)
+            config = stored = ClientConfig.load(path)
             if has_moved:
                 config = replace(config, servers=tuple(with_host([*config.servers], before, address)))
-                store_members(config, with_host([*load_members(found)], before, address))
+                store_members(config, with_host([*load_members(stored)], before, address))
             if CertificateInfo.of(config.certificate).not_after < clock.wall():
                 logger.warning("the certificate in %s has expired: it gets a new one", path)
                 renewed = renew(ca, config.certificate, clock=clock)
                 config = replace(config, ca=ca.certificate, certificate=renewed.certificate, key=renewed.key)
-            if config != found:
+            if config != stored:
                 config.save(path)
     if has_moved:
         # This file comes last: after an interruption, its former address shows that there is more to do.
@@ -67,8 +68,8 @@ def update_server(settings: MachineSettings, layout: Layout, address: str, *, cl
         moved = yaml.safe_dump(with_host(document, before, address), sort_keys=False)
         replace_file(layout.apiserver_config, moved.encode())
     GatewayFiles(settings, layout).write_certificate(address, clock=clock)
-    # Earlier versions ran these with the machine controller's certificate, and later the notifier with an
-    # administrator's.
+    # After an upgrade, the notifier and the backups may lack suitable certificates of their own. Earlier
+    # versions ran both with the machine controller's, and later the notifier with an administrator's.
     server = MachineSpec.alone(settings, layout, address, is_server=True)
     write_missing_clients(server, (NOTIFIER, BACKUPS), clock=clock)
 

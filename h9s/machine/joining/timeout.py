@@ -1,4 +1,4 @@
-"""Machines start in any order: what a joining one waits for."""
+"""How long a joining machine waits and retries. Machines start in any order, so its server may not be up."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: Until an apiserver answers. Its first answer takes it some tenths of a second (`join_tokens.derive_key`).
+#: Retry until an apiserver answers. Attempts get a long timeout, because its first answer takes some tenths
+#: of a second (`join_tokens.derive_key`).
 UNLIMITED = RetryPolicy(attempt_timeout=5.0, attempt_timeout_maximum=40.0, deadline=math.inf)
 
-#: How long another machine may seem to have the name of this one. If it is this one, before it lost its disk,
-#: the cluster notices within this time that it is gone.
+#: How long to retry while the cluster says that this machine's name is taken. The holder may be this machine
+#: itself, before it lost its disk. The cluster then notices within this time that the holder is gone.
 NAME_IS_FREE_SECONDS = 20.0
 
 _INTERVAL_SECONDS = 1.0

@@ -64,13 +64,14 @@ async def join_as_worker(
 def point_at_servers(layout: Layout, settings: MachineSettings, *, before: MachineSettings) -> bool:
     """Let a worker that has joined try the servers of `--join` first from its next start on. It still knows
     the others, in case these are wrong. Returns whether any is new to it. Raises UsageError."""
-    path, new = layout.client_config(HOWBELET), joined_apis(settings)
-    found = ClientConfig.load(path)
-    if set(new) <= set(found.servers):
+    path = layout.client_config(HOWBELET)
+    new = joined_apis(settings)
+    stored = ClientConfig.load(path)
+    if set(new) <= set(stored.servers):
         return False
-    kept = [server for server in found.servers if server not in (*new, *joined_apis(before))]
-    config = replace(found, servers=(*new, *kept))
-    store_members(config, [*dict.fromkeys((*new, *(load_members(found) or found.servers)))])
+    kept = [server for server in stored.servers if server not in (*new, *joined_apis(before))]
+    config = replace(stored, servers=(*new, *kept))
+    store_members(config, [*dict.fromkeys((*new, *(load_members(stored) or stored.servers)))])
     with usage_error_from_os(f"cannot write {path}"):
         config.save(path)
     return True

@@ -31,7 +31,12 @@ from h9s.machine.upgrade.lease import MaintenanceLock
 
 logger = logging.getLogger(__name__)
 
-_STEP_SECONDS, _WINDOW_SECONDS, _STATUS_SECONDS = 1.0, 30.0, 5.0
+#: The shortest pause between two decisions.
+_STEP_SECONDS = 1.0
+#: How often to check whether the reboot window has opened.
+_WINDOW_SECONDS = 30.0
+#: The timeout for asking this machine's apiserver whether it leads.
+_STATUS_SECONDS = 5.0
 _RACES = (AlreadyExistsError, ConflictError, NotFoundError)
 #: How many Maintenances are kept of each action and outcome.
 _KEPT = 3
@@ -67,7 +72,7 @@ class Coordinator:
         raise AssertionError("the loop does not end")
 
     async def _look(self) -> float | None:
-        """Do what is due. Return how long to wait for a change before the next look."""
+        """Do what is due. Return how long to wait for a change before the next call; None means no limit."""
         if any(map(maintenance.is_active, self._requests.items())):
             self._is_tidy = False
             own = await self._client.cluster_status(self._api_server, timeout=_STATUS_SECONDS)
@@ -99,6 +104,7 @@ class Coordinator:
             if refusal := await self._try([operations.unchanged(request), operations.evict(pod)]):
                 decision.maintenance.status.message = refusal
         if refusal := await self._store(request, decision, lock):
+            # The decision was refused as a whole. Stay in the present step, and only show the reason.
             waiting = copy.deepcopy(request)
             waiting.status.message = refusal
             if refusal := await self._store(request, Decision(waiting), lock):
@@ -115,6 +121,7 @@ class Coordinator:
         return replace(observed, plan=plan, now=self._client.clock.wall())
 
     async def _store(self, old: Maintenance, decision: Decision, lock: MaintenanceLock) -> str:
+        """Commit a decision, and hold or release the lock with it. Return the refusal, or "" on success."""
         new, name = decision.maintenance, old.metadata.name
         writes = decision.writes + (lock.hold(name) if maintenance.is_active(new) else lock.release(name))
         if new == old and not writes:
@@ -125,7 +132,7 @@ class Coordinator:
         return refusal
 
     async def _try(self, writes: list[operations.Operation]) -> str:
-        """Commit, and return why a budget, a drain guard or a webhook has refused."""
+        """Commit, and return why a budget, a drain guard or a webhook has refused, or "" on success."""
         try:
             await self._client.commit(writes)
         except H9sError as error:
@@ -136,11 +143,13 @@ class Coordinator:
 
     async def _tidy(self) -> None:
         """Delete old Maintenances, and free the node and the lock of one that was deleted while it ran."""
-        nodes, lock = (await self._client.list(Node)).items, await MaintenanceLock.read(self._client)
+        nodes = (await self._client.list(Node)).items
+        lock = await MaintenanceLock.read(self._client)
         requests = maintenance.by_age((await self._client.list(Maintenance)).items)
         if any(map(maintenance.is_active, requests)):
             return
-        writes, seen = [*uncordons(nodes), *lock.release()], Counter[tuple[str, str]]()
+        writes = [*uncordons(nodes), *lock.release()]
+        seen: Counter[tuple[str, str]] = Counter()
         for request in requests:
             seen[request.spec.action, request.status.phase] += 1
             if seen[request.spec.action, request.status.phase] > _KEPT:
@@ -152,6 +161,7 @@ class Coordinator:
         now = self._client.clock.wall()
         if (request := due_reboot(settings, now=now)) is None:
             return
+        # Skip a window that opened before the cluster was restored, since it may have had its reboots.
         restored_at = generations.of_cluster((await self._client.cluster_status()).cluster_id) / 1000
         if due_reboot(settings, now=now, after=restored_at) is not None:
             used = copy.deepcopy(settings)

@@ -1,7 +1,7 @@
 """The nftables rules of drills and reboots. Pure.
 
-They drop packets only while a set has elements, and these time out in the kernel. So no process has to
-survive for a cut to end.
+A *cut* is the time for which a drill disconnects a machine. The rules drop packets only while a set has
+elements, and these time out in the kernel. So no process has to survive for a cut to end.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Decides on the next step of a Maintenance, which is a round of reboots or a drill. Pure.
 
 The invariant: a Maintenance takes at most one machine out of service at a time, `status.remaining[0]`, and
-begins with it only while the cluster is whole. When it ends, for whatever reason, it removes its cordon.
+begins with it only while the cluster is whole. When it ends, for whatever reason, it removes its cordon. The
+cluster is *whole* if no server, node, copy of a volume or pod of a workload is missing (`Observed.missing`).
 
 It goes through these steps, from Planning to Recovering once for each machine:
 
@@ -44,7 +45,7 @@ from h9s.presentation import plans
 from h9s.syntax.durations import exact_duration
 from h9s.syntax.suggestions import suggestion
 
-#: Statuses lag behind the machines, so all must stay whole for this long.
+#: Statuses lag behind the machines, so the cluster must stay whole for this long before the next turn.
 SETTLE_SECONDS = 10
 #: How long a new Maintenance waits for a cluster that is not whole, before it is refused.
 PATIENCE_SECONDS = 10

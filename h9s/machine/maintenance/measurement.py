@@ -36,18 +36,23 @@ logger = logging.getLogger(__name__)
 
 #: A machine announces its cut this long before, so that the news reaches the observer.
 NOTICE_SECONDS = 3.0
-_SAMPLE_SECONDS, _READ_SECONDS = 0.5, 1.0
+#: The shortest pause between two samples of an object.
+_SAMPLE_SECONDS = 0.5
+#: The pause between two readings of the statuses.
+_READ_SECONDS = 1.0
 #: Shorter than TCP's first retransmission, which would hide a second of each outage.
 _CONNECT_SECONDS = 0.9
 _REQUEST_SECONDS = 2.0
 _SAMPLES_A_SECOND = 200
+#: A probe is used only if it succeeds in this many attempts, without a failure, before the cut.
+_TRIAL_PROBES = 4
 #: The results must fit into one object. The least eventful ones are left out.
 _MOST_RESULTS = 2000
 
 
 class Measurement:
-    """Probes Services and Ingresses, and follows the statuses of workloads and volumes. Those lag behind the
-    cut, so nothing on the machine counts while it lasts."""
+    """Probes Services and Ingresses, and follows the statuses of workloads and volumes. Statuses lag behind
+    the cut, so while it lasts, whatever runs on the cut machine counts as not serving."""
 
     def __init__(
         self, client: Client, request: Maintenance, *, send: Callable[[Probe], Awaitable[bool]]
@@ -57,6 +62,7 @@ class Measurement:
         self._watched: dict[Subject, Watched] = {}
         self._presences: dict[Subject, Presence] = {}
         self._cut_begins = self._cut_ends = math.inf
+        #: Whether the cluster ever saw the machine's node as not ready.
         self._was_missed = False
         #: Whether everything was tried once, so that the cut can begin.
         self.has_begun = False
@@ -119,8 +125,12 @@ class Measurement:
 
     async def _try_first(self, watched: Watched) -> None:
         """Keep only a probe that works before the cut. A NetworkPolicy may keep this machine out."""
-        if watched.probe is not None and sum(await asyncio.gather(*map(self._send, [watched.probe] * 4))) < 4:
-            watched.probe, watched.method = None, f"{watched.method} failed before the cut"
+        if watched.probe is None:
+            return
+        successes = await asyncio.gather(*map(self._send, [watched.probe] * _TRIAL_PROBES))
+        if not all(successes):
+            watched.probe = None
+            watched.method = f"{watched.method} failed before the cut"
 
 
 async def send_probe(probe: Probe, *, node_port: int) -> bool:
@@ -137,7 +147,8 @@ async def send_probe(probe: Probe, *, node_port: int) -> bool:
             return True
         tls: dict[str, Any] = {}
         if probe.port == 443:
-            # Nothing secret is sent, and only the status of the answer is read.
+            # The certificate is not verified. That is safe, because nothing secret is sent, and only the
+            # status of the answer is read.
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             tls = {"ssl": context, "server_hostname": probe.host}

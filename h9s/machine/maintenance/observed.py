@@ -1,4 +1,8 @@
-"""What a decision knows of the cluster, and what it means that all is whole. Pure."""
+"""Collects what a decision about a Maintenance needs to know of the cluster. Pure.
+
+The cluster is *whole* if every server has caught up, every node is ready, every replicated volume has both
+copies, and every workload has its pods.
+"""
 
 from __future__ import annotations
 

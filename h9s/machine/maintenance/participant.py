@@ -73,16 +73,17 @@ class Participant:
         raise AssertionError("the loop does not end")
 
     async def _follow(self, request: Maintenance) -> None:
-        step, given = request.status.step, answer_of(request, self._machine)
+        """Answer the present step. If it asks for a reboot or a cut, agree, do it, and report the return."""
+        step = request.status.step
+        given = answer_of(request, self._machine)
         is_disruptive = step in (words.REBOOTING, words.CUTTING)
         if given is None:
             answer = await self._first_answer(request)
-            if (
-                answer is not None
-                and await self._send(request, answer)
-                and is_disruptive
-                and not answer.refusal
-            ):
+            if answer is None:
+                return
+            # Act only after the cluster has stored the agreement, so that a cancellation cannot be missed.
+            is_stored = await self._send(request, answer)
+            if is_stored and is_disruptive and not answer.refusal:
                 await self._act(request)
         elif is_disruptive and not given.returned and not given.refusal:
             if failure := self._failures.get(request.metadata.uid):
@@ -109,12 +110,13 @@ class Participant:
                 )
             except (H9sError, OSError) as error:
                 answer = MachineAnswer(refusal=str(error), reboot_reason="it could not be examined")
-        elif (measuring := self._measurements.get(request.metadata.uid)) is None:
+        elif request.metadata.uid not in self._measurements:
             answer = MachineAnswer(refusal="it was restarted during the drill, and has lost its measurements")
-        elif not measuring[0].has_begun:
-            return None
         else:
-            answer = MachineAnswer(results=measuring[0].results() if status.step == words.REPORTING else ())
+            measurement, _ = self._measurements[request.metadata.uid]
+            if not measurement.has_begun:
+                return None
+            answer = MachineAnswer(results=measurement.results() if status.step == words.REPORTING else ())
         answer.step, answer.boot_id = status.step, self._system.boot_id
         return answer
 

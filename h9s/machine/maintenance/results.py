@@ -31,6 +31,7 @@ from h9s.machine.maintenance.observed import WORKLOADS
 from h9s.placement.volume_matching import is_only_on
 from h9s.presentation import plans
 
+#: The *fate* of an object is what the cut does to it. These go from the best to the worst.
 STAYS, PAUSES, DEGRADED, STOPS = FATES = ("Stays", "Pauses", "Degraded", "Stops")
 #: Until the cluster has noticed a loss, some requests go to the lost machine. No plan mentions that.
 FAILOVER_SECONDS = 20.0
@@ -39,8 +40,8 @@ _END_SECONDS = 5.0
 
 
 class Presence(NamedTuple):
-    """The state of something by its status: whether it serves at all, without the machine, and with all its
-    pods."""
+    """What an object's status says: whether it serves at all, whether it serves without the cut machine, and
+    whether it has all its pods without that machine."""
 
     serves: bool
     serves_without: bool
@@ -65,7 +66,7 @@ class Probe(NamedTuple):
 
 
 class Sample(NamedTuple):
-    """One look, which stands for the `seconds` from the monotonic time `at`."""
+    """One observation, which stands for the `seconds` from the monotonic time `at`."""
 
     at: float
     seconds: float
@@ -86,13 +87,13 @@ class Watched:
 def presences(machine: str, snapshot: Snapshot) -> dict[Subject, Presence]:
     """Return the presence of workloads, claims, and Services that have pods but cannot be probed. This is a
     rule for `Reader.ask`."""
-    found = {}
+    by_subject = {}
     ready_pods: dict[str, list[Pod]] = defaultdict(list)
     for workload, ready in _workloads(snapshot):
         ready_pods[workload.metadata.namespace] += ready
         others = sum(pod.spec.node_name != machine for pod in ready)
         wanted = getattr(workload.spec, "replicas", 0)
-        found[subject_of(workload)] = Presence(bool(ready), others > 0, others >= wanted)
+        by_subject[subject_of(workload)] = Presence(bool(ready), others > 0, others >= wanted)
     for service in snapshot.find(Service):
         if _service_probe(service, {}) is None:
             namespace = service.metadata.namespace
@@ -102,17 +103,20 @@ def presences(machine: str, snapshot: Snapshot) -> dict[Subject, Presence]:
                 if selects_pod(service, namespace, it.metadata.labels)
             }
             if nodes:
-                found[subject_of(service)] = Presence(True, nodes != {machine})
+                by_subject[subject_of(service)] = Presence(True, nodes != {machine})
     for claim in snapshot.find(PersistentVolumeClaim):
         record = snapshot.get(ReplicatedVolume, "", claim.spec.volume_name)
         if record is not None and has_data(record):
+            own = replication.copy_on(record, machine)
+            works = record.status.phase != replication.UNAVAILABLE
             # Writes wait for the machine until its copy is recorded as stale.
-            own, works = replication.copy_on(record, machine), record.status.phase != replication.UNAVAILABLE
             waits = record.status.primary == machine or (own is not None and own.state == replication.CURRENT)
-            found[subject_of(claim)] = Presence(works, works and not waits)
+            by_subject[subject_of(claim)] = Presence(works, works and not waits)
         elif volume := snapshot.get(PersistentVolume, "", claim.spec.volume_name):
-            found[subject_of(claim)] = Presence(True, not is_only_on(volume, machine, snapshot.find(Node)))
-    return found
+            by_subject[subject_of(claim)] = Presence(
+                True, not is_only_on(volume, machine, snapshot.find(Node))
+            )
+    return by_subject
 
 
 def _workloads(snapshot: Snapshot) -> Iterator[tuple[Replicated | Pod, list[Pod]]]:
@@ -136,20 +140,21 @@ def to_watch(drill: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
         fate = {plans.OUTAGE: STOPS, plans.DEGRADED: DEGRADED}.get(each.severity)
         if fate or each.reason == PAUSES:
             predicted.setdefault(each.subject, fate or PAUSES)
-    found = {}
+    watched = {}
     for subject, presence in presences(machine, snapshot).items():
         if presence.serves:
-            found[subject] = Watched(
+            watched[subject] = Watched(
                 predicted.get(str(subject), STAYS if presence.serves_without else PAUSES)
             )
 
     def add(obj: Service | Ingress, behind: Iterable[Subject], probe: Probe | None) -> None:
-        fates = (found[each].planned.replace(DEGRADED, STAYS) for each in behind if each in found)
+        fates = (watched[each].planned.replace(DEGRADED, STAYS) for each in behind if each in watched)
         planned = predicted.get(str(subject_of(obj))) or min(fates, key=FATES.index, default=STAYS)
-        method = "status" if subject_of(obj) in found else str(probe or "it has no address with a TCP port")
-        found[subject_of(obj)] = Watched(planned, method, probe)
+        method = "status" if subject_of(obj) in watched else str(probe or "it has no address with a TCP port")
+        watched[subject_of(obj)] = Watched(planned, method, probe)
 
-    virtual, workloads = held_addresses(snapshot.find(Lease, NAMESPACE)), list(_workloads(snapshot))
+    virtual = held_addresses(snapshot.find(Lease, NAMESPACE))
+    workloads = list(_workloads(snapshot))
     for service in snapshot.find(Service):
         selected = (
             subject_of(workload)
@@ -161,10 +166,11 @@ def to_watch(drill: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
     lost = {each.address for each in node.status.addresses} if node else set()
     for ingress in snapshot.find(Ingress):
         addresses = [each.ip for each in ingress.status.load_balancer.ingress if each.ip]
+        # Prefer a virtual address, and otherwise one that does not belong to the cut machine.
         address = min(addresses, key=lambda each: (each not in virtual, each in lost), default="")
         backend, probe = _first_route(ingress, address)
         add(ingress, [Subject("Service", ingress.metadata.namespace, backend)], probe if address else None)
-    return found
+    return watched
 
 
 def _service_probe(service: Service, virtual: Mapping[str, str]) -> Probe | None:
@@ -184,7 +190,9 @@ def _first_route(ingress: Ingress, address: str) -> tuple[str, Probe]:
             path = rule.http.paths[0]
             # Port 80 would only redirect, also while the pods are away.
             port = 443 if ingress.spec.tls else 80
-            host, plain = rule.host.replace("*", "drill") or address, re.split(r"[^\w/.~-]", path.path)[0]
+            host = rule.host.replace("*", "drill") or address
+            # The path may be a regular expression. Take it up to its first special character.
+            plain = re.split(r"[^\w/.~-]", path.path)[0]
             return path.backend.service.name, Probe(address, port, host, plain or "/")
     return ingress.spec.default_backend.service.name, Probe(address, 80, address, "/")
 

@@ -30,9 +30,11 @@ from h9s.virtual_ip.virtual_addresses import VirtualAddresses
 
 logger = logging.getLogger(__name__)
 
-#: How long open requests get to finish before a virtual address moves, and how long the move may take.
-_FINISH_SECONDS, _MOVE_SECONDS = 2, 2
-#: For the handshakes that have begun.
+#: How long open requests get to finish before a virtual address moves.
+_FINISH_SECONDS = 2
+#: How long the move may take.
+_MOVE_SECONDS = 2
+#: How long TCP handshakes that have begun get to complete, before HAProxy is told to stop.
 _ACCEPT_SECONDS = 0.4
 #: The loopback, and the bridges of pods and of Docker.
 _INSIDE = re.compile(r"lo|docker0|br-[0-9a-f]{12}|h9s-.+|h9p.+")
@@ -75,7 +77,8 @@ class System:
         return next_kernel.drbd_problem() if read_notes(self._layout) else ""
 
     async def is_serving(self) -> bool:
-        """Return whether the node's components are ready. Its conditions may be from before the reboot."""
+        """Return whether the node's components are ready. They are asked directly, because the Node's
+        conditions may be from before the reboot."""
         try:
             for name in self._components:
                 await fetch(self._settings.metrics_host, self._settings.ports.metrics(name), "/readyz")

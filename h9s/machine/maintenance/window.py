@@ -21,6 +21,9 @@ def due_reboot(settings: ClusterSettings, *, now: float, after: float = 0.0) -> 
     request = Maintenance()
     request.metadata.generate_name = "reboot-window-"
     spec = request.spec
-    spec.action, spec.if_required, spec.not_after.seconds = REBOOT, not window.always, int(opened + seconds)
-    spec.delete_empty_dir_data, spec.ignore_unready = window.delete_empty_dir_data, window.ignore_unready
+    spec.action = REBOOT
+    spec.if_required = not window.always
+    spec.not_after.seconds = int(opened + seconds)
+    spec.delete_empty_dir_data = window.delete_empty_dir_data
+    spec.ignore_unready = window.ignore_unready
     return request

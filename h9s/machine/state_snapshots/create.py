@@ -77,14 +77,16 @@ class _Writer:
         self._path = path
         self._unfinished = unfinished(path)
         self._free_bytes = free_bytes
-        # With less than the reserve, the apiserver refuses writes. The cluster's own data grows meanwhile.
+        # With less than its reserve free, the apiserver refuses writes. Leave twice that, because the
+        # cluster's own data grows while the snapshot is written.
         self._reserve_bytes = 2 * settings.disk_reserve_bytes
         self._check = StateSnapshotCheck("what the replica sent")
         with self._explained():
             self._unfinished.unlink(missing_ok=True)
             self._unfinished.touch(mode=0o600, exist_ok=False)
             self._file = self._unfinished.open("wb")
-            # The keys get the hash of the state in the end. They are as long now as they will be then.
+            # The keys include the hash of the state, which is known only at the end. Write them with a
+            # placeholder of the same length, which `finish` overwrites.
             self._write_keys(bytes(hashlib.sha256().digest_size))
             self._file.write(MAGIC)
 

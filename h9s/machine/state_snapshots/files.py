@@ -46,8 +46,8 @@ def list_state_snapshots(directory: Path) -> list[StateSnapshotFile]:
 
 def remove_old(directory: Path, *, keep: int, now: float) -> None:
     """Remove all but the newest `keep` snapshots. Raises UsageError."""
-    # Names later than now come from a clock that was wrong. Those go first: otherwise they would stay, and
-    # each new snapshot would go.
+    # Names later than now come from a clock that was wrong. Remove those first. Otherwise they
+    # would count as the newest, and each new snapshot would be removed instead.
     snapshots = sorted(
         list_state_snapshots(directory), key=lambda snapshot: (snapshot.made_at <= now, snapshot)
     )

@@ -25,7 +25,7 @@ from h9s.machine_parts.layout import HOWBELET, Layout
 
 logger = logging.getLogger(__name__)
 
-#: Its pods are out of reach meanwhile, so it gets no more time than a machine that is merely busy.
+#: The node's pods cannot be reached meanwhile, so it gets no more time than a machine that is merely busy.
 _LONGEST_SECONDS = 20.0
 _INTERVAL_SECONDS = 0.5
 _FAILURE = "no heartbeats are sent until the howbelet runs again"
@@ -43,10 +43,12 @@ def start_interim_heartbeats(node_name: str, former: str, layout: Layout) -> Non
                 await beat_until_moved(client, node_name, former)
 
     def detach() -> None:
-        # It must not keep the supervisor's lock, nor be refused as a clone when the Node has its new address.
+        # Close the inherited files, so that this process does not keep the supervisor's lock. It also stops
+        # claiming the name, or it would be refused as a clone once the Node has its new address.
         os.closerange(3, os.sysconf("SC_OPEN_MAX"))
         OWN.claimant = None
         signal.pthread_sigmask(signal.SIG_SETMASK, ())
+        # After a second fork, the process is not the supervisor's child, so nobody has to wait for it.
         fork(lambda: asyncio.run(beat()), failure=_FAILURE)
 
     try:

@@ -48,7 +48,7 @@ class SupervisorState:
         if (state := cls._read(path)) is None:
             return None
         complete = cls._read(path.with_suffix(_COMPLETE_SUFFIX))
-        # After an upgrade, the second file is of the supervisor before.
+        # After an upgrade, the second file is left over from the previous supervisor, and must be ignored.
         return complete if complete is not None and complete.started_at == state.started_at else state
 
     @classmethod

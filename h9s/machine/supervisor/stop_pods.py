@@ -17,7 +17,7 @@ _TIMEOUT_SECONDS = 80.0
 def stop_pods(layout: Layout, *, clock: Clock) -> bool:
     """End this machine's pods in order and have them replaced elsewhere. Return False if h9s does not run.
 
-    The howbelet stays away until h9s starts again. Raises TimeoutExpiredError.
+    The howbelet is not restarted until h9s starts again. Raises TimeoutExpiredError.
     """
     state = load_supervisor(layout.supervisor_state)
     if state is None:

@@ -44,10 +44,14 @@ logger = logging.getLogger(__name__)
 #: Handled in one place, by `sigtimedwait`; components get them as usual.
 _SIGNALS = frozenset({signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1})
 _STOP_GRACE_SECONDS = 20.0
-#: How often it asks whether the components are outdated, and how long they may then take to stop. Their
-#: connections are dead, so they would only wait for answers while the cluster misses this machine.
-_CHECK_SECONDS, _OUTDATED_GRACE_SECONDS = 1.0, 0.5
-_FIRST_DELAY, _LONGEST_DELAY = 0.1, 15.0
+#: How often the supervisor looks for hangs and for a change of the machine's address.
+_CHECK_SECONDS = 1.0
+#: How long components may take to stop after a change of address. It is short, because their connections are
+#: dead: they would only wait for answers while the cluster cannot reach this machine.
+_OUTDATED_GRACE_SECONDS = 0.5
+#: The delay before a restart, in seconds, doubles with each failure from the first value to the longest.
+_FIRST_DELAY = 0.1
+_LONGEST_DELAY = 15.0
 #: A component that ran for so long starts with the first delay again.
 _STABLE_SECONDS = 60.0
 #: See prctl(2).
@@ -60,7 +64,7 @@ class Ending(enum.Enum):
     STOP = enum.auto()
     #: SIGHUP asked for the installed version.
     RELOAD = enum.auto()
-    #: They have to be planned again.
+    #: The machine's address has changed, so the components need new command lines.
     OUTDATED = enum.auto()
 
 
@@ -144,7 +148,8 @@ class Supervisor:
                 return Ending.RELOAD if number == signal.SIGHUP else Ending.STOP
             if number == signal.SIGUSR1:
                 self._shut_down_pods()
-            # On a machine that shuts down, a new howbelet would start the pods again.
+            # Ignore a new address while the machine shuts down, because a new howbelet would start the pods
+            # again.
             if all(each.is_wanted for each in self._processes.values()) and self._is_outdated():
                 logger.info("this machine has a new address: restarting the components; pods keep running")
                 self._stop_all(_OUTDATED_GRACE_SECONDS)
@@ -162,7 +167,8 @@ class Supervisor:
 
     def _start(self, process: _Process) -> bool:
         """Start a process, and return whether it runs. If not, it is tried again later."""
-        process.started_at, process.started_monotonic = self._clock.wall(), self._clock.monotonic()
+        process.started_at = self._clock.wall()
+        process.started_monotonic = self._clock.monotonic()
         process.restart_at = None
         try:
             process.pulse = Pulse()
@@ -248,13 +254,15 @@ class Supervisor:
                 continue
             delay = self._restart_later(process)
             logger.warning("%s exited %s; it restarts in %.1f s", name, _how(process.last_exit), delay)
-            # A single signal from outside says nothing against the components.
-            if len(process.components) > 1 and (process.failures > 1 or (process.last_exit or 0) > 0):
+            # One death by a signal may have come from outside, so it is no reason to split the process.
+            is_faulty = process.failures > 1 or (process.last_exit or 0) > 0
+            if len(process.components) > 1 and is_faulty:
                 self._split(process)
         if ended:
             self._save()
 
     def _split(self, process: _Process) -> None:
+        """Give each component of a shared process its own process from now on."""
         names = ", ".join(each.name for each in process.components)
         logger.warning("these components run in separate processes until h9s is restarted: %s", names)
         del self._processes[process.name]
@@ -293,7 +301,7 @@ class Supervisor:
             return
         logger.info("the machine is shutting down: its pods stop, and start on other machines")
         if process.restart_at is not None:
-            # It has just failed, but its pods run.
+            # The howbelet has just failed, but its pods still run. Start it now, so that it can end them.
             self._start(process)
         process.is_wanted, process.restart_at = False, None
         if process.pid:
@@ -341,7 +349,7 @@ class Supervisor:
         try:
             SupervisorState(__version__, os.getpid(), self._started_at, components).save(self._state_file)
         except OSError as error:
-            # `h9s status` shows old news then, but everything runs.
+            # Keep running. The only harm is that `h9s status` shows outdated information.
             logger.error("cannot write %s: %s", self._state_file, error)
 
 
@@ -360,5 +368,5 @@ def stop_with(parent: int) -> None:
     """Have this process get SIGTERM when its parent ends, in whatever way."""
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
     if os.getppid() != parent:
-        # It has ended already.
+        # The parent ended before the call above, so no signal will come.
         os._exit(1)

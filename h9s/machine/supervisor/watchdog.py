@@ -20,7 +20,8 @@ from contextvars import ContextVar
 logger = logging.getLogger(__name__)
 
 TIMER_SECONDS = 45
-#: Where systemd listens. It tells that only to processes that it has started with today's unit.
+#: Where systemd listens. It is the fallback for $NOTIFY_SOCKET, which a service that was started with the
+#: unit of an earlier version does not get.
 _SYSTEM_SOCKET = "/run/systemd/notify"
 
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from h9s.client.machines.join_tokens import SERVER, WORKER, JoinTokens
 
-#: As long as random tokens.
+#: The same length as that of the random tokens.
 _LENGTH = 40
 
 

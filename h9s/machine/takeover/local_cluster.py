@@ -59,6 +59,7 @@ class LocalClusterTakeover:
     """The takeover of the local cluster in one state directory."""
 
     local: LocalLayout
+    #: The settings of the local cluster.
     found: Settings
     stop: Callable[[Path], None] = stop_local_cluster
 
@@ -81,17 +82,17 @@ class LocalClusterTakeover:
 
     def options(self) -> machine_pb2.MachineConfiguration:
         """Return the settings that the machine had."""
-        found = machine_pb2.MachineConfiguration(devices=self.found.devices)
+        options = machine_pb2.MachineConfiguration(devices=self.found.devices)
         if self.found.base_port != DEFAULT_BASE_PORT:
-            found.base_port = self.found.base_port
+            options.base_port = self.found.base_port
         if self.found.ingress:
-            found.ingress = True
-            found.ingress_classes.extend(self.found.ingress_classes)
-            found.trusted_proxies.extend(self.found.trusted_proxies)
+            options.ingress = True
+            options.ingress_classes.extend(self.found.ingress_classes)
+            options.trusted_proxies.extend(self.found.trusted_proxies)
             for name in ("max_header_size", "acme_email", "acme_server", "acme_ca_file"):
                 if value := getattr(self.found, name):
-                    setattr(found, name, value)
-        return found
+                    setattr(options, name, value)
+        return options
 
     def describe(self, settings: MachineSettings) -> Iterator[str]:
         """Yield what will change, and what is lost."""
@@ -140,7 +141,7 @@ class LocalClusterTakeover:
             root = layout.data(HOWBELET) / "local-path"
             directories = {path: root / path.name for path in local_directories(state) if path.exists()}
             _copy(directories)
-            is_new = has_local_services(state) and settings.runtime == "docker"
+            needs_new_network = has_local_services(state) and settings.runtime == "docker"
             moved = MovedState(state, node=settings.node_name, directories=directories)
             pki = self.local.pki_dir
             cluster = Cluster(
@@ -151,7 +152,7 @@ class LocalClusterTakeover:
                 join_tokens=format_tokens(tokens),
             )
             files = ServerFiles.of(cluster, settings, layout, address, clock=clock)
-            files.write(state=moved.finish(new_network=is_new))
+            files.write(state=moved.finish(new_network=needs_new_network))
         return save_identity(layout)
 
     def _secret_keys(self) -> bytes:
@@ -159,8 +160,8 @@ class LocalClusterTakeover:
         return format_keys(load_keys(path)) if path.exists() else b""
 
     def _read_state(self) -> StateSnapshot:
-        """Return the state after everything that was committed, without history, at a revision that nobody
-        saw."""
+        """Return the state after everything that was committed, without history. Its revision is higher than
+        any that a client has seen."""
         logs = []
         for replica_id in REPLICA_IDS:
             folder = self.local.data_dir(replica_id)

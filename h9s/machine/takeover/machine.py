@@ -113,18 +113,18 @@ class MachineTakeover:
         for process in self.processes:
             if process.options.get("docker_host"):
                 raise UsageError(f"{process} uses --docker-host; h9s uses the machine's own engine")
-        found = options_of(self.processes, self.apiserver)
-        if not found.address:
-            found.address = next(filter(None, map(source_address, self._others())), "")
-        if not found.address:
-            found.ClearField("address")
-        return found
+        options = options_of(self.processes, self.apiserver)
+        if not options.address:
+            options.address = next(filter(None, map(source_address, self._others())), "")
+        if not options.address:
+            options.ClearField("address")
+        return options
 
     def describe(self, settings: MachineSettings) -> Iterator[str]:
         """Yield what will change."""
         for process in self.processes:
             yield f"{process} is stopped when h9s starts its own"
-        # The paths do not count here.
+        # The default layout will do, because `differences` does not compare paths.
         machine = MachineSpec.alone(
             settings, Layout(), settings.address, is_server=self.apiserver is not None
         )
@@ -248,25 +248,25 @@ def adapted_configuration(
     old: Settings, settings: MachineSettings, layout: Layout
 ) -> apiserver_pb2.ApiserverConfiguration:
     """Return the old configuration with absolute paths, and with what h9s needs besides."""
-    found = apiserver_pb2.ApiserverConfiguration()
-    json_mapping.read(found, read_yaml(old.source, what="the configuration"))
-    found.data_dir = str(old.data_dir)
+    adapted = apiserver_pb2.ApiserverConfiguration()
+    json_mapping.read(adapted, read_yaml(old.source, what="the configuration"))
+    adapted.data_dir = str(old.data_dir)
     for name in ("ca", "ca_key", "certificate", "key"):
-        setattr(found.pki, name, str(getattr(old.pki, name)))
+        setattr(adapted.pki, name, str(getattr(old.pki, name)))
     if old.secret_keys is not None:
-        found.secret_keys = str(old.secret_keys)
-    found.join_tokens = str(layout.join_tokens)
+        adapted.secret_keys = str(old.secret_keys)
+    adapted.join_tokens = str(layout.join_tokens)
     host = old.api_address.rpartition(":")[0]
-    if not found.join_address:
-        found.join_address = f"{host}:{settings.ports.join}"
-    own = next(replica for replica in found.replicas if replica.id == found.replica_id)
-    own.join_address = found.join_address
-    # Others look for it there, such as `h9s upgrade`.
-    found.metrics_address = format_address(settings.metrics_host, settings.ports.metrics(APISERVER))
-    if not found.bind_address:
-        # Virtual addresses come and go while the apiserver runs.
-        found.bind_address = "::" if ":" in host else "0.0.0.0"
-    return found
+    if not adapted.join_address:
+        adapted.join_address = f"{host}:{settings.ports.join}"
+    own = next(replica for replica in adapted.replicas if replica.id == adapted.replica_id)
+    own.join_address = adapted.join_address
+    # Use the standard metrics address, because commands such as `h9s upgrade` look for the apiserver there.
+    adapted.metrics_address = format_address(settings.metrics_host, settings.ports.metrics(APISERVER))
+    if not adapted.bind_address:
+        # Listen on all addresses, because virtual addresses come and go while the apiserver runs.
+        adapted.bind_address = "::" if ":" in host else "0.0.0.0"
+    return adapted
 
 
 async def _require_dispensable(client: Client, replica_id: str) -> None:
@@ -284,8 +284,10 @@ def _link(new: Path, old: Path) -> None:
     """Let `new` lead to the data directory `old`. Raises UsageError if it has files of its own."""
     if new.resolve() == old.resolve():
         return
-    if new.is_symlink() or (new.is_dir() and not any(new.iterdir())):
-        new.unlink() if new.is_symlink() else new.rmdir()
+    if new.is_symlink():
+        new.unlink()
+    elif new.is_dir() and not any(new.iterdir()):
+        new.rmdir()
     if new.exists():
         raise UsageError(f"{new} is not empty, but the data is in {old}: move {new} away")
     new.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -293,7 +295,8 @@ def _link(new: Path, old: Path) -> None:
 
 
 def _keep_label(process: OldProcess) -> None:
-    """Store the label that the command line gave, because containers carry it."""
+    """Save the value of --cluster-label in the data directory. The existing containers carry that label, and
+    the new process does not get the option."""
     label = process.options.get("cluster_label")
     if label:
         ca = ClientConfig.load(process.options["client_config"]).ca

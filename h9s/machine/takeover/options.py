@@ -20,7 +20,8 @@ from h9s.machine_parts.settings import EVICTION_FIELDS, IMAGE_GC_FIELDS
 from h9s.syntax.addresses import is_ip
 
 _PROGRAMS = {HOWBELET: HOWBELET_PROGRAM, PROXY: PROXY_PROGRAM, INGRESS: INGRESS_PROGRAM}
-#: Options that differ in any case: files and names that are taken over, and what the settings have.
+#: `differences` does not report these options. They name files that are taken over, become settings, or do
+#: not apply under a supervisor.
 _TAKEN_OVER = {
     *("client_config", "data_dir", "cluster_label", "node_name", "node_label", "node_taint", "address"),
     *("join", "token", "token_file", "remove_pods", "cleanup", "longest_grace", "warm_sandboxes"),
@@ -36,53 +37,53 @@ def options_of(
 ) -> machine_pb2.MachineConfiguration:
     """Return the settings with which `h9s server` or `h9s agent` goes on as the processes were started.
     `apiserver` is None on a worker."""
-    found = machine_pb2.MachineConfiguration()
+    settings = machine_pb2.MachineConfiguration()
     howbelet = next((process for process in processes if process.program == HOWBELET_PROGRAM), None)
     base = DEFAULT_BASE_PORT
     if apiserver is not None:
-        found.worker = howbelet is not None
-        found.node_name = apiserver.replica_id
+        settings.worker = howbelet is not None
+        settings.node_name = apiserver.replica_id
         host, _, port = apiserver.api_address.rpartition(":")
         if is_ip(host.strip("[]")):
-            found.address = host.strip("[]")
+            settings.address = host.strip("[]")
         base = int(port)
         metrics_host = apiserver.metrics_address.rpartition(":")[0]
         if is_ip(metrics_host.strip("[]")):
-            found.metrics_host = metrics_host.strip("[]")
+            settings.metrics_host = metrics_host.strip("[]")
     if howbelet is not None:
         options = howbelet.options
-        found.node_name = options["node_name"]
+        settings.node_name = options["node_name"]
         if options["address"]:
-            found.address = options["address"]
+            settings.address = options["address"]
         if options["runtime"] != "auto":
-            found.runtime = options["runtime"]
+            settings.runtime = options["runtime"]
         if options["pod_network"] != "auto":
-            found.pod_network = options["pod_network"]
+            settings.pod_network = options["pod_network"]
         for label in options["node_label"]:
             name, _, value = label.partition("=")
-            found.node_labels[name] = value
-        found.node_taints.extend(options["node_taint"])
-        found.devices.extend(options["device"])
-        usual = parse_options(HOWBELET_PROGRAM, ())
+            settings.node_labels[name] = value
+        settings.node_taints.extend(options["node_taint"])
+        settings.devices.extend(options["device"])
+        defaults = parse_options(HOWBELET_PROGRAM, ())
         for name in ("gpus", *IMAGE_GC_FIELDS, *EVICTION_FIELDS):
-            if options[name] != usual[name]:
-                setattr(found, name, options[name])
+            if options[name] != defaults[name]:
+                setattr(settings, name, options[name])
         if apiserver is None:
             base += options["port"] - Ports(base).howbelet
     if base != DEFAULT_BASE_PORT and 1024 <= base <= 65_000:
-        found.base_port = base
+        settings.base_port = base
     for process in processes:
         if process.program == INGRESS_PROGRAM:
-            found.ingress = True
+            settings.ingress = True
             if process.options.get("access_log") is False:
-                found.access_log = False
+                settings.access_log = False
             classes = process.options.get("ingress_class", ())
-            found.ingress_classes.extend(name for name in classes if name != DEFAULT_CLASS)
-            found.trusted_proxies.extend(process.options.get("trusted_proxies", ()))
+            settings.ingress_classes.extend(name for name in classes if name != DEFAULT_CLASS)
+            settings.trusted_proxies.extend(process.options.get("trusted_proxies", ()))
             for name in ("max_header_size", "acme_email", "acme_server", "acme_ca_file"):
                 if value := process.options.get(name):
-                    setattr(found, name, str(value))
-    return found
+                    setattr(settings, name, str(value))
+    return settings
 
 
 def differences(processes: Collection[OldProcess], wanted: Iterable[Component]) -> Iterator[str]:

@@ -119,7 +119,7 @@ def _options_of(process: ProgramProcess, folder: Path) -> dict[str, Any]:
             options[name] = folder / options[name]
     options["client_config"] = options["client_config"] or options["data_dir"] / "howbelet.yaml"
     if options.get("runtime") == "auto" and (chosen := options["data_dir"] / "runtime").exists():
-        # The node's pods run there.
+        # Keep the runtime that the howbelet has chosen, because the node's pods run in it.
         options["runtime"] = chosen.read_text(encoding="ascii").strip() or "auto"
     return options
 
@@ -161,7 +161,8 @@ def stop(processes: Collection[OldProcess]) -> None:
         units = [process.unit for process in group if process.unit]
         if units:
             systemd.systemctl("stop", *units)
-            # Others, such as those of systemd-run, vanish with their process.
+            # Only enabled units need disabling. Transient ones, as from systemd-run, vanish with their
+            # process.
             enabled = [unit for unit in units if _property(unit, "UnitFileState") == "enabled"]
             if enabled:
                 systemd.systemctl("disable", *enabled)

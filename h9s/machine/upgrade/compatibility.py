@@ -52,8 +52,7 @@ def stored_feature_level(layout: Layout) -> int:
 
 
 def ask(program: Path, *, feature_level: int) -> None:
-    """Ask another installed version whether it can take over. Raises RefusedError with its reasons. `claims`
-    are those of which this machine keeps copies."""
+    """Ask another installed version whether it can take over. Raises RefusedError with its reasons."""
     done = run_blocking([str(program), "check-files", f"--feature-level={feature_level}"], error=RefusedError)
     if done.code:
         reason = (done.errors or done.output).strip().removeprefix("error: ")
@@ -61,6 +60,7 @@ def ask(program: Path, *, feature_level: int) -> None:
 
 
 def _check_journal(settings: Settings) -> None:
+    """Decode the start of each segment, which raises an error if this version cannot read its format."""
     storage = FileStorage(settings.data_dir / JOURNAL)
     identity = f"{settings.cluster_id}/{settings.replica_id}"
     for name in storage.names():
@@ -71,6 +71,7 @@ def _check_journal(settings: Settings) -> None:
 
 
 def _check_snapshots(settings: Settings) -> None:
+    """Decode the header of the latest snapshot, which raises an error if this version cannot read it."""
     files = SnapshotFiles(
         FileStorage(settings.data_dir / SNAPSHOTS), identity=settings.cluster_id, examine_only=True
     )

@@ -2,6 +2,9 @@
 
 It lasts for a minute and is renewed, so a machine that dies during its upgrade does not block the others for
 longer.
+
+`h9s upgrade --all` also holds a second Lease, the *reservation*. It keeps reboots and drills from starting
+between the upgrades of two machines.
 """
 
 from __future__ import annotations
@@ -27,7 +30,7 @@ logger = logging.getLogger(__name__)
 _DURATION_SECONDS = 60
 _INTERVAL_SECONDS = 15.0
 _RELEASE_SECONDS = 5.0
-#: How the holder begins if it is a Maintenance. No machine has such a name.
+#: The prefix of the holder's name if the holder is a Maintenance. No machine has such a name.
 _MAINTENANCE = "maintenance/"
 _ALL_MACHINES = "the cluster"
 
@@ -82,10 +85,8 @@ class MaintenanceLock:
 
     def hold(self, maintenance: str) -> list[operations.Operation]:
         """Return the operations that take the Lease, or renew it if that is due."""
-        if (
-            self.maintenance == maintenance
-            and abs(self.now - self.lease.spec.renew_time.seconds) < _INTERVAL_SECONDS
-        ):
+        is_fresh = abs(self.now - self.lease.spec.renew_time.seconds) < _INTERVAL_SECONDS
+        if self.maintenance == maintenance and is_fresh:
             return []
         if self.refusal(maintenance):
             return []
@@ -95,12 +96,11 @@ class MaintenanceLock:
         ]
 
     def release(self, maintenance: str = "") -> list[operations.Operation]:
-        """Return the operations that free the Lease if this Maintenance has it, or by default any."""
-        return (
-            [_held_by(self.lease, "", self.now)]
-            if self.maintenance and maintenance in ("", self.maintenance)
-            else []
-        )
+        """Return the operations that free the Lease if this Maintenance holds it. Without a name, they free
+        it if any Maintenance does."""
+        if self.maintenance and maintenance in ("", self.maintenance):
+            return [_held_by(self.lease, "", self.now)]
+        return []
 
 
 def refusal(lease: coordination_pb2.Lease, machine: str, *, now: float) -> str:
@@ -154,7 +154,7 @@ async def release_lease(client: Client, machine: str, name: str, *, ended: float
 
     try:
         async with time_limit(_RELEASE_SECONDS):
-            # A renewal that was cancelled may still be stored.
+            # Retry after a conflict, because a renewal that was cancelled may still get stored.
             await read_merge_write(client, read, write)
     except (H9sError, TimeoutError) as error:
         logger.info("the lease of the upgrade will expire in a minute: %s", error)

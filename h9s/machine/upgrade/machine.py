@@ -1,4 +1,11 @@
-"""Upgrades this machine, or returns it to the version before."""
+"""Upgrades this machine, or returns it to the version before.
+
+1. `install` puts the new version beside the running one.
+2. `switch` takes the upgrade Lease, checks that the cluster can do without this machine, and asks the new
+version whether it can read the machine's files. Then it restarts h9s with that version, and waits until the
+machine is back.
+3. `remove_old` deletes all versions but the running one and the one before.
+"""
 
 from __future__ import annotations
 
@@ -35,8 +42,9 @@ from h9s.machine_parts.settings import MachineSettings, load_settings
 from h9s.programs.progress import Progress, Step
 from h9s.syntax.addresses import format_address
 
-#: How long a usual machine may take to be ready after its restart, and a component to answer, in seconds.
+#: How long a machine of normal speed may take to be ready after its restart.
 _READY_SECONDS = 120.0
+#: How long a component may take to answer.
 _ANSWER_SECONDS = 20.0
 
 
@@ -91,6 +99,7 @@ class MachineUpgrade:
 
         Raises RefusedError, before anything is installed, if the cluster could not do without this machine.
         """
+        # This raises RefusedError if h9s was not installed by scripts/install.
         self._versions.running()
         asyncio.run(self._check_cluster())
         if source in self._installation.versions:
@@ -106,6 +115,7 @@ class MachineUpgrade:
 
     def previous(self, *, find_links: Sequence[str] = ()) -> str:
         """Return the version to go back to. Raises UsageError, RefusedError."""
+        # This raises RefusedError if h9s was not installed by scripts/install.
         self._versions.running()
         return self._installation.usable(self._versions.previous(), find_links=find_links)
 
@@ -236,8 +246,9 @@ class MachineUpgrade:
         if missing := missing_components(state, started_after=started_after):
             return missing
         assert state is not None
-        # The version that runs now may have components whose ports this one does not know. Two
-        # components also run while another program has their ports.
+        # The version that runs now may have components whose ports this one does not know. The
+        # notifier and the backups are not asked, because they keep running if another program has their
+        # ports.
         asked = PROGRAMS.keys() - {NOTIFIER, BACKUPS}
         for component in (each for each in state.components if each.name in asked):
             port = self._settings.ports.metrics(component.name)
@@ -247,11 +258,9 @@ class MachineUpgrade:
                 return f"{component.name} to be ready"
         if self._identity.role == SERVER:
             leader = await find_leader(client, client.config.servers)
-            if (
-                missing := "a leader"
-                if leader is None
-                else missing_replica(leader, self._identity.replica_id)
-            ):
+            if leader is None:
+                return "a leader"
+            if missing := missing_replica(leader, self._identity.replica_id):
                 return missing
             if not self._settings.worker:
                 return ""

@@ -10,7 +10,8 @@ from h9s.machine.server_calls import find_leader
 from h9s.machine.upgrade.readiness import restart_problem
 
 #: A healthy server also lags for a moment, after a burst of writes or when the leader has just changed.
-_PATIENCE_SECONDS, _LOOK_SECONDS = 5.0, 0.25
+_PATIENCE_SECONDS = 5.0
+_LOOK_SECONDS = 0.25
 
 
 async def check_majority(client: Client, replica_id: str) -> tuple[ClusterStatusResponse | None, str]:

@@ -26,7 +26,9 @@ def restart_problem(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> 
         if not _is_current(replica, leader)
     ]
     needed = min(len(voters) // 2 + 1, len(others))
-    if len(voters) == len(others) or len(others) - len(problems) >= needed:
+    is_voter = len(others) < len(voters)
+    healthy_others = len(others) - len(problems)
+    if not is_voter or healthy_others >= needed:
         return ""
     return f"writes would stop if {machine} restarted now, because {' and '.join(problems)}"
 
@@ -40,8 +42,8 @@ def missing_replica(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> 
 
 
 def missing_components(state: SupervisorState | None, *, started_after: float) -> str:
-    """Return which of the machine's processes do not run yet, or "". `started_after` is when the supervisor
-    that ends had started."""
+    """Return which of the machine's processes do not run yet, or "". `started_after` is the start time of the
+    supervisor that is being replaced."""
     if state is None or state.started_at <= started_after:
         return "h9s to start again"
     for one in state.components:
@@ -51,8 +53,8 @@ def missing_components(state: SupervisorState | None, *, started_after: float) -
 
 
 def broken_component(state: SupervisorState | None, *, started_after: float) -> str:
-    """Return the component that will not run however long one waits, or "". `started_after` is when the
-    supervisor that ends had started."""
+    """Return the component that will not run however long one waits, or "". `started_after` is the start time
+    of the supervisor that is being replaced."""
     if state is None or state.started_at <= started_after:
         return ""
     for one in state.components:

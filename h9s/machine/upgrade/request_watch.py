@@ -48,7 +48,8 @@ class RequestWatch:
     ) -> None:
         self._client = client
         self._machine = machine
-        # The last request that was followed: after its restart, this machine sees the same one again.
+        # This file has the id of the last request that was followed. Without it, the machine would follow the
+        # same request again after its restart.
         self._note = layout.run / "upgrade-order"
         self._start = start
         self._backoff = Backoff(DEFAULT_POLICY, rng)
@@ -61,7 +62,8 @@ class RequestWatch:
         )
 
     async def _read(self) -> None:
-        # Nodes may not list ConfigMaps, and a request that does not exist has no revision.
+        # The watch needs a revision to start from. It comes from the cluster's status, because nodes may not
+        # list ConfigMaps, and the request may not exist.
         self._revision = (await self._client.cluster_status()).revision
         found, _ = await self._client.look_up(config_pb2.ConfigMap, UPGRADE, NAMESPACE)
         if found is not None:

@@ -66,7 +66,8 @@ def older_machines(leader: ClusterStatusResponse, nodes: Iterable[Node]) -> str:
             f"these nodes run an h9s older than {PREVIOUS_VERSION}: {names} (if one is gone for good, remove "
             "it with `howbectl delete node`)"
         )
-    # A server need not have a node. The log records a level once all servers have connected with it.
+    # A server need not have a node, so check the cluster's feature level too. It rises only once all servers
+    # have connected with a version that has it.
     if leader.feature_level < PREVIOUS_LEVEL:
         return (
             f"not every server has been started with h9s {PREVIOUS_VERSION} yet (`howbectl cluster status` "

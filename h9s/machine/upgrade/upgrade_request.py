@@ -17,7 +17,7 @@ from h9s.client.client import Client
 from h9s.clock import now_timestamp
 from h9s.errors import AlreadyExistsError, InvalidError, NotFoundError
 
-#: As much as one message between replicas has: a larger entry would delay others.
+#: A part of a wheel fits into one message between replicas. A larger log entry would delay other writes.
 _PART_BYTES = 256 << 10
 _CONTENT = "wheel"
 #: The reasons of the Event.

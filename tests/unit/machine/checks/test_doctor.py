@@ -319,7 +319,7 @@ async def examine_hanging(tmp_path, monkeypatch):
 
     reach_own, ca = examination._reach, create_ca("h9s")
     credential = issue(ca, common_name="m1", organization=ROLE_NODE)
-    for name in ("_disk", "_kernel", "_docker", "_firewalls", "_node_and_network"):
+    for name in ("_disk", "_kernel", "_docker", "examine_firewalls", "_node_and_network"):
         monkeypatch.setattr(examination, name, AsyncMock(return_value=[]))
     monkeypatch.setattr(examination, "_certificates", Mock(return_value=[]))
     monkeypatch.setattr(examination, "missing_gateway", unready_gateway)
