@@ -1,8 +1,11 @@
 """The coordinator of backups to a target. One server runs it; nodes move their own volumes.
 
-A job is the coordinator's call of a howbelet: it brings the target's keys, and ends when the caller is
-silent. ClusterBackups only mirror the target, which also notes damage. A restore makes ClaimRestores, and
-holds them back until all have their data.
+A *job* is a call in which the coordinator has a howbelet upload or download data. The call carries the
+target's keys, and the job ends if the coordinator falls silent.
+
+The target is the source of truth. ClusterBackup objects only mirror it, and damage is noted on the target
+too. A restore creates a ClaimRestore for each claim, and lets them switch volumes only when all have their
+data.
 """
 
 import os

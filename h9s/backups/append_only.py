@@ -13,7 +13,7 @@ from h9s.errors import H9sError
 from h9s.restic.failures import RemovalRefusedError
 from h9s.restic.repository import Repository
 
-#: How each warning about the test begins. Coordinators of 0.4.0 look for this text.
+#: The prefix of each warning about the test. Coordinators of 0.4.0 look for this text.
 _WARNING = "it is set to be append-only, but "
 #: No backup has this uid, so the snapshot is pruned like the leftovers of a failed one.
 _TAGS = (f"{UID_TAG}append-only-test",)
@@ -36,7 +36,8 @@ async def try_to_delete(target: Target, repository: Repository) -> str:
                 repository, lambda it: it.back_up(folder.parent, [folder.name], host=owner, tags=_TAGS)
             )
         if set(await repository.locks()).difference(locks):
-            # Removing takes an exclusive lock. If that stayed too, it would stop all backups.
+            # The target does not let locks be deleted. Do not go on, because removing a snapshot takes an
+            # exclusive lock, which would stay too and stop all backups.
             return f"{_WARNING}a new lock has stayed on it: it must allow deleting in the folders `locks`"
         await target.locked(repository, lambda it: it.forget([stored.id]))
     except RemovalRefusedError:

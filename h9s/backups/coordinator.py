@@ -1,4 +1,9 @@
-"""Runs on every server. While the cluster has a target, the one that holds a Lease does the work."""
+"""Elects the server that makes backups and restores, and starts that work there.
+
+The coordinator runs on every server. While the cluster has any targets, backups or restores, the servers
+compete for a Lease. Its holder runs a `Keeper` for each target, and a `Restoration` for each restore that is
+due.
+"""
 
 from __future__ import annotations
 
@@ -54,9 +59,11 @@ class Coordinator:
         self._backups = Informer(client, ClusterBackup)
         self._restores = Informer(client, BackupRestore)
         self._informers: tuple[Informer[Any], ...] = (self._targets, self._backups, self._restores)
-        #: By the uids of their targets.
+        #: The keeper of each target, by the target's uid.
         self._keepers: dict[str, Keeper] = {}
-        self._changed, self._has_work = asyncio.Event(), asyncio.Event()
+        #: A change of any of these objects sets both events. The first wakes `run`, and the second `_lead`.
+        self._changed = asyncio.Event()
+        self._has_work = asyncio.Event()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -82,7 +89,8 @@ class Coordinator:
         await load_modules("h9s.backups.keeper", "h9s.backups.restore")
         for informer in self._informers:
             await informer.synced.wait()
-        owner, self._keepers = await self._owner(), {}
+        owner = await self._owner()
+        self._keepers = {}
         async with Tasks(self._has_work) as tasks:
             while True:
                 self._has_work.clear()
@@ -109,9 +117,9 @@ class Coordinator:
         targets = {each.target.record.metadata.name: each.target for each in self._keepers.values()}
         work: dict[str, Callable[[], Awaitable[object]]] = {uid: it.run for uid, it in self._keepers.items()}
         for backup in self._backups.items():
-            if backup.spec.target_name not in targets and (
-                backup.status.phase != backups.FAILED or backup.status.owner
-            ):
+            # `_settle_orphan` fails a backup that never began, and that object then stays.
+            is_settled = backup.status.phase == backups.FAILED and not backup.status.owner
+            if backup.spec.target_name not in targets and not is_settled:
                 work[backup.metadata.uid] = partial(self._settle_orphan, backup)
         for restore in self._restores.items():
             age = self._client.clock.wall() - restore.metadata.creation_timestamp.seconds
@@ -124,13 +132,14 @@ class Coordinator:
         return work | {"advice": self._advise}
 
     def _is_rebuilding(self) -> bool:
+        """Return whether a confirmed restore of the whole cluster has not ended yet."""
         whole = (each for each in self._restores.items() if each.spec.confirmed and not each.spec.namespace)
         return any(each.status.phase not in (backups.SUCCEEDED, backups.FAILED) for each in whole)
 
     async def _owner(self) -> str:
         """Return the name under which this cluster owns its backups.
 
-        Clusters may share an id, and a restored one has the objects of the first. But no two share the id,
+        Clusters may share an id, and a restored one has the objects of its original. But no two share the id,
         the uid of the namespace and the range of revisions.
         """
         status = await self._client.cluster_status()
@@ -139,8 +148,8 @@ class Coordinator:
         return f"h9s-{hashlib.sha256(mark.encode()).hexdigest()[:12]}"
 
     async def _settle_orphan(self, backup: ClusterBackup) -> None:
-        """Delete or fail a backup whose target has been deleted. The objects of a target go with it, but its
-        data stays."""
+        """Delete or fail a backup whose target has been deleted. Only the ClusterBackup is deleted, and its
+        data stays on the target."""
         name = backup.spec.target_name
         if (await self._client.look_up(BackupTarget, name))[0] is not None:
             return
@@ -152,8 +161,8 @@ class Coordinator:
             )
 
     async def _advise(self) -> None:
-        """Tell the pods that wait for a lost volume how to get it back. That gives up all writes since the
-        backup, so a node first gets time to return."""
+        """Tell the pods that wait for a lost volume how to get it back. A restore gives up all writes since
+        the backup, so a volume counts as lost only after its node has had time to return."""
         await asyncio.sleep(_ADVICE_SECONDS)
         if self._is_rebuilding() or not self._backups.items():
             return
@@ -164,23 +173,20 @@ class Coordinator:
         }
         volumes = {each.metadata.name: each for each in (await client.list(PersistentVolume)).items}
         for claim in (await client.list(PersistentVolumeClaim)).items:
-            namespace, name, volume = (
-                claim.metadata.namespace,
-                claim.metadata.name,
-                volumes.get(claim.spec.volume_name),
-            )
+            namespace, name = claim.metadata.namespace, claim.metadata.name
+            volume = volumes.get(claim.spec.volume_name)
             node = volume.metadata.labels.get(storage.HOSTNAME_LABEL) if volume else None
-            is_lost = (
-                storage.is_local_path(volume) and node not in expected
-                if volume
-                else claim.status.phase == "Lost"
-            )
+            if volume:
+                is_lost = storage.is_local_path(volume) and node not in expected
+            else:
+                is_lost = claim.status.phase == "Lost"
             if not is_lost:
                 continue
             owners = {each.status.owner for each in self._targets.items()}
-            having = (each for each in self._backups.items() if backups.has_part(each, namespace, name))
+            with_claim = (each for each in self._backups.items() if backups.has_part(each, namespace, name))
+            # Prefer this cluster's own backups, and among those the newest.
             if best := max(
-                having, key=lambda it: (it.status.owner in owners, it.status.revision), default=None
+                with_claim, key=lambda it: (it.status.owner in owners, it.status.revision), default=None
             ):
                 cause = (
                     f"is on node {node!r}, which is away. Start it again. If it will not return"

@@ -1,4 +1,10 @@
-"""Makes one backup."""
+"""Makes one backup.
+
+1. Take the cluster's objects and keys at one revision.
+2. Decide from these which volumes and images to take (`inventory`).
+3. Have the nodes upload them, all nodes at once, and one group of parts at a time on each.
+4. Store the objects, the keys and the description. This comes last, so the target lists no unfinished backup.
+"""
 
 from __future__ import annotations
 
@@ -55,10 +61,11 @@ class Creation:
         self._backup = copy.deepcopy(backup)
         self._apiserver_config = apiserver_config
         self._tags = (NAME_TAG + backup.metadata.name, UID_TAG + backup.metadata.uid)
-        #: By the position of a group.
+        #: How much of each group has been read, by the group's index.
         self._bytes_read: dict[int, int] = {}
         self._parts: list[BackupPart] = []
-        #: Why nodes cannot use the target. No further pod of theirs is frozen in vain.
+        #: The nodes that cannot use the target, each with the reason. Their remaining groups are skipped, so
+        #: that no more pods are frozen in vain.
         self._given_up: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -67,7 +74,8 @@ class Creation:
         status = backup.status
         status.phase, status.owner, status.message = backups.RUNNING, target.status.owner, ""
         status.version, status.feature_level = __version__, ALL_KINDS_LEVEL
-        status.revision, status.attempts = int(backup.metadata.resource_version), status.attempts + 1
+        status.revision = int(backup.metadata.resource_version)
+        status.attempts += 1
         status.start_time.CopyFrom(now_timestamp(self._client.clock))
         await self._record()
         try:
@@ -84,7 +92,8 @@ class Creation:
             del status.parts[:], status.not_covered[:]
         logger.info("backup %s: %s %s", backup.metadata.name, status.phase, status.message)
         if any(TARGET_FULL in each for each in (status.message, *self._given_up.values())):
-            # Otherwise what a broken upload has left stays until the next cleanup: it need not be sent again.
+            # The target is full, so have the leftovers of this upload removed soon. After other failures,
+            # they stay until the next cleanup, because the next backup need not send them again.
             await change_status(self._client, target, lambda it: it.status.unswept.append(status.repository))
         await self._record()
 
@@ -154,7 +163,8 @@ class Creation:
             elif is_targets_fault(error):
                 self._given_up[node] = problem
         for part in group.parts:
-            # A node says how it went, and nothing else.
+            # Take only the outcome from the node's answer. A node must not be able to change what the part
+            # is.
             result = arrived.get(part.name) or BackupPart(problem=problem)
             if part.files > 1 and result.files == 1:
                 self._backup.status.warnings.append(f"{backups.part_name(part)} is empty, but was not before")
@@ -170,7 +180,8 @@ class Creation:
                 setattr(part, name, getattr(result, name))
 
     async def _store(self, state: SavedState) -> str:
-        # Beside the keys themselves, so that a crash leaves them in no new place.
+        # The archive contains the cluster's keys. Write it beside the keys themselves, so that a crash leaves
+        # them in no new place.
         folder = self._apiserver_config.absolute().with_name(f"backup-{self._target.record.metadata.name}")
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(0o700)

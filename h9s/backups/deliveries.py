@@ -111,8 +111,10 @@ class Placement:
         #: The node that gets the data of each node of the backup.
         self._homes: dict[str, str] = {}
         before = {node.metadata.name for node in state.of(Node)}
-        gone, new = sorted(before - present.nodes.keys()), sorted(present.nodes.keys() - before)
-        #: Which node stands for which. Only if they pair up, so that no later attempt decides otherwise.
+        gone = sorted(before - present.nodes.keys())
+        new = sorted(present.nodes.keys() - before)
+        #: The new node that replaces each node that is gone. They are paired only if there are equally many,
+        #: so that no later attempt pairs them differently.
         self._successors = dict(zip(gone, new, strict=True)) if len(gone) == len(new) else {}
         #: A step for each delivery that has got a node.
         self.steps: list[RestoreStep] = []
@@ -157,7 +159,7 @@ class Placement:
         return deliveries
 
     def _obstacles(self, group: Group, deliveries: Sequence[Delivery]) -> dict[str, str]:
-        """Return for each node that comes into question why it cannot take the group, or "" if it can."""
+        """Return for each candidate node why it cannot take the group, or "" if it can."""
         obstacles = {
             name: self._obstacle(node, group) or self._rival_on(name, deliveries)
             for name, node in self._present.nodes.items()
@@ -203,16 +205,16 @@ class Placement:
         if not any(path for _, path in paths):
             return set()
         uids = {pod.metadata.uid for pod in group.pods}
-        users = [pod for pod in self._present.pods if pod.metadata.uid in uids]
-        if not (users or self._spec.namespace):
+        using_pods = [pod for pod in self._present.pods if pod.metadata.uid in uids]
+        if not (using_pods or self._spec.namespace):
             # The saved pods have been replaced, so their successors are found by the paths.
-            users = [
+            using_pods = [
                 pod
                 for pod in self._present.pods
                 for each in pod.spec.volumes
                 if each.HasField("host_path") and (pod.metadata.namespace, each.host_path.path) in paths
             ]
-        return {pod.spec.node_name for pod in users} - {""}
+        return {pod.spec.node_name for pod in using_pods} - {""}
 
     def _rival_on(self, node: str, deliveries: Sequence[Delivery]) -> str:
         """Return why the node cannot take these folders beside those that it gets already, or "" if it can.
@@ -263,7 +265,8 @@ class Placement:
 
     def _obstacle_for_pod(self, node: Node, pod: Pod, group: Group) -> str:
         """Return why the replacement of a saved pod could not run on the node, or "" if it could."""
-        new, owner = new_from_old(pod, existing_owners=()), controller_of(pod)
+        new = new_from_old(pod, existing_owners=())
+        owner = controller_of(pod)
         if owner is not None and owner.kind == "DaemonSet":
             old_node = pod.spec.node_name
             is_local = not all(part.source.HasField("nfs") for part in group.parts)
@@ -280,7 +283,9 @@ class Placement:
 
     def _assign(self, delivery: Delivery, node: str) -> None:
         """Give the delivery its node and its class, and add its step to the plan."""
-        delivery.node, claim_restore, size = node, delivery.claim_restore, size_text(delivery.part.size_bytes)
+        delivery.node = node
+        claim_restore = delivery.claim_restore
+        size = size_text(delivery.part.size_bytes)
         if claim_restore is None:
             text = f"fill {backups.part_name(delivery.part)} if it is empty: {size} on {node}"
             if delivery.is_host_path:

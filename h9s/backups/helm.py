@@ -54,7 +54,7 @@ def changed_releases(saved: Iterable[ApiObject], current: Iterable[ApiObject]) -
         present = in_cluster.get(name, [])
         if any(saved_data.get(_key(each)) != dict(each.data) for each in present):
             surplus = [each for each in present if _key(each) not in saved_data]
-            # Of two numbers, the shorter one is lower.
+            # Revisions are strings. Comparing their lengths first sorts them as numbers.
             surplus.sort(key=lambda each: (len(revision_of(each)), revision_of(each)))
             changed.append(ChangedRelease(name, records, surplus))
     return changed

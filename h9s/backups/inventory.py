@@ -80,11 +80,12 @@ def has_hooks(pod: Pod) -> bool:
 
 def uses(pod: Pod, part: BackupPart) -> bool:
     """Return whether the pod mounts the part."""
+    # A part is named after its claim, or "POD/VOLUME" if the pod mounts it without a claim.
     owner, is_of_pod, _ = part.name.partition("/")
     if pod.metadata.namespace != part.namespace:
         return False
     if not is_of_pod:
-        # A pod that is older than its tie lacks the claim of its host folder.
+        # A pod that started before its host folder got a claim mounts the folder without naming that claim.
         is_near = part.source.HasField("host_path") and pod.spec.node_name == part.node_name
         return part.name in storage.claim_names(pod) or (
             is_near and part.name in host_folders.possible_claims(pod)
@@ -104,21 +105,21 @@ def would_use(workload: CronJob | DaemonSet, part: BackupPart) -> bool:
 def groups_of(parts: Iterable[BackupPart], all_pods: Sequence[Pod]) -> list[Group]:
     """Return the parts in groups that pods use together. Each group is on one node, and a node's images are
     one group."""
-    near: dict[tuple[str, str], list[Pod]] = {}
+    pods_by_place: dict[tuple[str, str], list[Pod]] = {}
     for pod in filter(pods.is_active, all_pods):
-        near.setdefault((pod.spec.node_name, pod.metadata.namespace), []).append(pod)
-    found: dict[tuple[str, str], list[Group]] = {}
+        pods_by_place.setdefault((pod.spec.node_name, pod.metadata.namespace), []).append(pod)
+    by_place: dict[tuple[str, str], list[Group]] = {}
     for part in parts:
         place = part.node_name, part.namespace
-        group = Group([part], [pod for pod in near.get(place, ()) if uses(pod, part)])
-        others = found.setdefault(place, [])
+        group = Group([part], [pod for pod in pods_by_place.get(place, ()) if uses(pod, part)])
+        others = by_place.setdefault(place, [])
         for other in list(others):
             if part.type == backups.IMAGE or any(uses(pod, part) for pod in other.pods):
                 others.remove(other)
                 group.parts[:0] = other.parts
                 group.pods += [pod for pod in other.pods if pod not in group.pods]
         others.append(group)
-    return [group for groups in found.values() for group in groups]
+    return [group for groups in by_place.values() for group in groups]
 
 
 class Inventory:
@@ -127,6 +128,7 @@ class Inventory:
     def __init__(self, state: SavedState) -> None:
         self._state = state
         self._nodes = {node.metadata.name: node for node in state.of(Node)}
+        #: The names of the nodes that can run a job.
         self._able = [name for name, node in self._nodes.items() if not node_problem(node, name)]
         #: The parts to take. Those that cannot be taken have their problem already.
         self.parts: list[BackupPart] = []
@@ -188,7 +190,8 @@ class Inventory:
         """Complete the claim's part and add it, or else return why the claim is left out.
 
         `mounts` has the pods that use the claim, each with its name for that volume. A volume that h9s has
-        made is taken unless it is excluded, and any other only if it is asked for.
+        made is taken unless it is excluded, and any other only if it is asked for. Here and in the methods
+        below, `wish` is the value of the claim's annotation `backups.INCLUDE`.
         """
         wish = claim.metadata.annotations.get(backups.INCLUDE, "").lower()
         if wish not in ("", "true", "false", backups.LIVE):
@@ -235,13 +238,13 @@ class Inventory:
             _take_from_its_node(part, volume, wish)
         else:
             part.source.CopyFrom(volume.spec)
-            users = {pod.spec.node_name for pod, _ in mounts} - {""}
-            part.node_name, part.problem = self._reader_of(volume, users)
+            pod_nodes = {pod.spec.node_name for pod, _ in mounts} - {""}
+            part.node_name, part.problem = self._reader_of(volume, pod_nodes)
 
-    def _reader_of(self, volume: PersistentVolume, users: set[str]) -> tuple[str, str]:
+    def _reader_of(self, volume: PersistentVolume, pod_nodes: set[str]) -> tuple[str, str]:
         """Return the node that can read a volume and "", or else "" and the problem."""
         terms = node_affinity_terms(volume)
-        nodes = sorted(users) or [
+        nodes = sorted(pod_nodes) or [
             name
             for name, node in self._nodes.items()
             if terms is None or matches_any(terms, name, node.metadata.labels)
@@ -272,7 +275,8 @@ class Inventory:
         """Add a part for a volume that its pod asks for, unless it is no folder, or another part has it."""
         if not _may_have_data(volume) and not volume.host_path.path:
             return
-        claim, source = self._claim_of_folder(pod, volume), _source_of(volume)
+        claim = self._claim_of_folder(pod, volume)
+        source = _source_of(volume)
         for part in self.parts:
             is_its_claim = bool(claim) and part.name == claim
             is_same_folder = source.ByteSize() > 0 and part.source == source
@@ -342,7 +346,8 @@ def _why_without_data(claim: PersistentVolumeClaim, volume: PersistentVolume | N
 
 
 def _take_from_its_node(part: BackupPart, volume: PersistentVolume, wish: str) -> None:
-    """Give the part its volume's name and node. The claim's own annotations are anybody's to write."""
+    """Give the part its volume's name and node. The node is read from the volume, because any user of the
+    namespace can write the claim's annotations."""
     part.volume_name, part.live = volume.metadata.name, wish == backups.LIVE
     part.node_name = volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
 

@@ -35,7 +35,8 @@ from h9s.stacks.members import plain_name, stack_of
 
 _NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 _SOCKETS = re.compile(r"/(?:var/)?run(?!/media(?:/|$))(?:/|$)|.*\.sock$")
-#: Where the name of a namespace is no address, or is repeated from elsewhere in the object.
+#: These fields are not searched for the original's namespace. In them, its name is no address, or is only
+#: repeated from elsewhere in the object.
 _SKIPPED = frozenset(
     {"labels", "matchLabels", "selector", "image", "managedFields", "status"}
     | {"kubectl.kubernetes.io/last-applied-configuration", backups.COPY_OF}
@@ -106,6 +107,7 @@ def narrow(policy: NetworkPolicy) -> bool:
 
 
 def _leads_out(policy: NetworkPolicy) -> bool:
+    """Return whether the policy allows connections to anything outside its namespace."""
     return "Egress" in policy.spec.policy_types and any(
         not rule.to or any(to.HasField("ip_block") or to.HasField("namespace_selector") for to in rule.to)
         for rule in policy.spec.egress
@@ -153,18 +155,18 @@ def gaps(nodes: Collection[Node], others: Iterable[NetworkPolicy]) -> list[str]:
     unprotected = [
         node.metadata.name
         for node in nodes
-        # Only nodes with the cluster's pod network report on it.
+        # Policies need the proxy and the cluster's pod network. Only nodes with both have these conditions.
         if not all(
             conditions.get(node.status.conditions, it) for it in (SERVICE_PROXY_READY, "NetworkUnavailable")
         )
     ]
-    found = {
+    names_by_warning = {
         "nothing keeps the copy from the original on nodes that cannot enforce network policies": unprotected,
         "these policies of the copy's namespace may let it reach more": [
             each.metadata.name for each in others if _leads_out(each) and not is_policy(each)
         ],
     }
-    return [f"{text}: {_some(names)}" for text, names in found.items() if names]
+    return [f"{text}: {_some(names)}" for text, names in names_by_warning.items() if names]
 
 
 def ties(new: ApiObject, specs: Iterable[PodSpec], namespace: str) -> Iterator[str]:
@@ -196,8 +198,8 @@ def _content(new: ApiObject) -> dict[str, Any]:
 
 
 def _mentions(value: object, namespace: str, path: str) -> Iterator[str]:
-    """Yield the paths of the texts that have the namespace in a host name or after the word, or that are
-    it."""
+    """Yield the field paths of the strings that mention the namespace: in a host name, after the word
+    "namespace" or "-n", or as their whole value. `namespace` is escaped for a regular expression."""
     if isinstance(value, dict):
         for key in sorted(value.keys() - _SKIPPED):
             yield from _mentions(value[key], namespace, f"{path}.{key}".lstrip("."))

@@ -37,10 +37,14 @@ from h9s.restic.repository import Repository, Snapshot
 
 logger = logging.getLogger(__name__)
 
-#: The pause between rounds: usually, and while the target has a warning about a node.
-_ROUND_SECONDS, _NODE_SECONDS = 20.0, 5.0
-#: How often the target is looked at and a failed cleanup is repeated; how often if it could not be opened.
-_CHECK_SECONDS, _RETRY_SECONDS = 3600.0, 300.0
+#: The pause between two rounds.
+_ROUND_SECONDS = 20.0
+#: The shorter pause while a node cannot open the target.
+_NODE_SECONDS = 5.0
+#: How often the target is opened and compared with its objects. A failed cleanup is repeated as often.
+_CHECK_SECONDS = 3600.0
+#: How soon that check is repeated if this server or a ready node could not open the target.
+_RETRY_SECONDS = 300.0
 #: The name of the task that always runs. The other tasks are named by the uids of their backups.
 _HOLDERS = "holders"
 
@@ -68,7 +72,10 @@ class Keeper:
         self.woken = asyncio.Event()
         #: The name of the task that makes a backup.
         self._last_created = ""
-        self._next_check, self._may_clean_again = 0.0, True
+        #: When the target is checked next, on the monotonic clock.
+        self._next_check = 0.0
+        #: Each successful check allows one more attempt at a cleanup that has failed.
+        self._may_clean_again = True
         #: The names of the nodes that could not open the target, each with its `node_problem` at that time.
         self._failed_nodes: dict[str, str] = {}
 
@@ -84,7 +91,10 @@ class Keeper:
                     logger.warning("target %s: %s", self.target.record.metadata.name, error.message)
                 due_in = schedule.next_backup_time(self.target.record) - self._client.clock.wall()
                 pause = _NODE_SECONDS if self._failed_nodes else _ROUND_SECONDS
-                await is_set_within(self.woken, max(due_in, 1) if -1 < due_in < pause else pause)
+                if -1 < due_in < pause:
+                    # Wake up in time for the next scheduled backup.
+                    pause = max(due_in, 1)
+                await is_set_within(self.woken, pause)
 
     async def _round(self, tasks: Tasks) -> None:
         """Start whatever is due. A backup in the making, and a removal, keep the later steps waiting."""
@@ -97,22 +107,22 @@ class Keeper:
 
         # Stop the work on backups that were deleted, or are to be removed.
         await target.refresh()
-        found = await self._backups()
-        wanted = {each.metadata.uid for each in found if not each.spec.remove}
+        all_backups = await self._backups()
+        wanted = {each.metadata.uid for each in all_backups if not each.spec.remove}
         for key in busy - wanted - {_HOLDERS}:
             await tasks.stop(key)
 
         # Bring the objects and the target's status up to date.
-        if await self._is_check_due(found, is_creating=is_creating):
+        if await self._is_check_due(all_backups, is_creating=is_creating):
             await self._check()
-            found = await self._backups()
-        own = self._own(found)
+            all_backups = await self._backups()
+        own = self._own(all_backups)
         await self._change(partial(schedule.sum_up, own=own, now=clock.wall()))
 
         # Make the backups that were asked for, in the order in which they were last written.
         if is_creating:
             return
-        if waiting := _waiting(found):
+        if waiting := _waiting(all_backups):
             first = min(waiting, key=lambda each: int(each.metadata.resource_version))
             self._last_created = first.metadata.uid
             tasks.start(first.metadata.uid, Creation(target, first, self._apiserver_config).run)
@@ -121,16 +131,16 @@ class Keeper:
         # Remove old backups and start a trial. Both come before the next scheduled backup, which is always
         # due if each takes longer than the schedule allows.
         if busy == {_HOLDERS}:
-            if await self._clean_up(found, own):
+            if await self._clean_up(all_backups, own):
                 self.woken.set()
                 return
-            self._start_trial(tasks, found, own)
+            self._start_trial(tasks, all_backups, own)
 
         # A cluster that still waits for its volumes would make a backup without their data.
         if not self._is_rebuilding() and schedule.is_backup_due(target.record, own, clock.wall()):
             await self._schedule()
 
-    async def _is_check_due(self, found: Sequence[ClusterBackup], *, is_creating: bool) -> bool:
+    async def _is_check_due(self, all_backups: Sequence[ClusterBackup], *, is_creating: bool) -> bool:
         """Return whether the target has to be opened and compared with its objects now."""
         phase = self.target.record.status.phase
         if await self._has_failed_node_changed():
@@ -143,15 +153,16 @@ class Keeper:
         if self._client.clock.monotonic() >= self._next_check:
             return True
         # Before a backup, a target that has had trouble gets another chance.
-        waiting = _waiting(found)
+        waiting = _waiting(all_backups)
         is_retried = any(each.status.attempts for each in waiting)
-        return bool(waiting) and (phase != backups.READY or bool(self._failed_nodes) or is_retried)
+        had_trouble = phase != backups.READY or bool(self._failed_nodes) or is_retried
+        return bool(waiting) and had_trouble
 
     def _start_trial(
-        self, tasks: Tasks, found: Sequence[ClusterBackup], own: Sequence[ClusterBackup]
+        self, tasks: Tasks, all_backups: Sequence[ClusterBackup], own: Sequence[ClusterBackup]
     ) -> None:
         """Start the trial restore that a person has asked for, or else the one that is due, if any."""
-        asked = [each for each in _finished(found) if each.spec.trial != each.status.trial.number]
+        asked = [each for each in _finished(all_backups) if each.spec.trial != each.status.trial.number]
         now = self._client.clock.wall()
         backup = asked[0] if asked else schedule.backup_to_try(self.target.record, own, now)
         if backup is not None:
@@ -161,9 +172,11 @@ class Keeper:
         listed = await self._client.list(ClusterBackup)
         return [each for each in listed.items if each.spec.target_name == self.target.record.metadata.name]
 
-    def _own(self, found: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+    def _own(self, all_backups: Sequence[ClusterBackup]) -> list[ClusterBackup]:
         """Return this cluster's finished backups, the newest first."""
-        return backups.newest_first(each for each in _finished(found) if each.status.owner == self._owner)
+        return backups.newest_first(
+            each for each in _finished(all_backups) if each.status.owner == self._owner
+        )
 
     async def _change(self, edit: Callable[[BackupTarget], None]) -> None:
         self.target.record = await change_status(self._client, self.target.record, edit)
@@ -173,7 +186,8 @@ class Keeper:
 
     async def _schedule(self) -> None:
         """Create a scheduled backup, in one transaction with its time, so that no failover repeats it."""
-        record, now = copy.deepcopy(self.target.record), int(self._client.clock.wall())
+        record = copy.deepcopy(self.target.record)
+        now = int(self._client.clock.wall())
         record.status.last_schedule_time.seconds = now
         backup = ClusterBackup()
         backup.metadata.name = f"{record.metadata.name}-{datetime.fromtimestamp(now, UTC):%Y%m%d-%H%M%S}"
@@ -188,7 +202,8 @@ class Keeper:
         All nodes open it too if it is new, was changed, or has warnings.
         """
         target, clock = self.target, self._client.clock
-        before, self._failed_nodes = target.record.status, {}
+        before = target.record.status
+        self._failed_nodes = {}
         if before.owner != self._owner:
             now = now_timestamp(clock)
             await self._note(owner=self._owner, owner_time=now, last_schedule_time=now)
@@ -231,9 +246,9 @@ class Keeper:
             return f"{folder} is on the same disk as the cluster's data, and would be lost with it"
         return ""
 
-    def _coming_loss(self, found: Sequence[ClusterBackup]) -> str:
+    def _coming_loss(self, all_backups: Sequence[ClusterBackup]) -> str:
         """Return a warning if retention is about to remove backups from a target that was just added."""
-        record, own = self.target.record, self._own(found)
+        record, own = self.target.record, self._own(all_backups)
         if record.spec.append_only or not schedule.is_new(record, own):
             return ""
         count = len(schedule.expired(record.spec, own))
@@ -255,21 +270,22 @@ class Keeper:
         return ""
 
     async def _mirror(self) -> None:
-        """Give each backup on the target an object, and take it from those that are not there any more."""
-        found = await self._backups()
+        """Give each backup on the target an object, and delete or fail the objects of backups that are
+        gone."""
+        all_backups = await self._backups()
         stored = {each.id: each for each in await self.target.repository().snapshots() if each.tag(UID_TAG)}
         # Old backups of an append-only target are meant to be removed from outside, so only the newest is
         # missed there.
-        own = [each for each in self._own(found) if each.status.snapshot]
+        own = [each for each in self._own(all_backups) if each.status.snapshot]
         expected = own[:1] if self.target.record.spec.append_only else own
-        for backup in found:
+        for backup in all_backups:
             if backup.status.snapshot and stored.pop(backup.status.snapshot, None) is None:
                 if backup in expected:
                     gone = "it is not on the target any more"
                     await records.note(self._client, backup, phase=backups.FAILED, message=gone, snapshot="")
                 else:
                     await self._client.commit([operations.delete(backup)])
-        unrecorded = {each.metadata.uid: each for each in found if not each.status.snapshot}
+        unrecorded = {each.metadata.uid: each for each in all_backups if not each.status.snapshot}
         for snapshot in stored.values():
             await self._add(snapshot, unrecorded.pop(snapshot.tag(UID_TAG), None))
         await self._look_for_parts()
@@ -277,16 +293,16 @@ class Keeper:
     async def _look_for_parts(self) -> None:
         """Mark the backups as damaged whose parts somebody has removed from the target, or has found
         damaged."""
-        found = [
+        intact = [
             each for each in await self._backups() if each.status.phase in (backups.COMPLETE, backups.PARTIAL)
         ]
-        for name in sorted({each.status.repository for each in found if each.status.parts}):
+        for name in sorted({each.status.repository for each in intact if each.status.parts}):
             stored = []
             with suppress(NotFoundError):
                 stored = await self.target.repository(name).snapshots()
             if any(each.tag(DAMAGED_TAG) for each in stored):
                 await give_up_repository(self.target, name)
-            for backup in found:
+            for backup in intact:
                 if backup.status.repository == name and (message := damage_of(backup, stored)):
                     await records.note(self._client, backup, phase=backups.DAMAGED, message=message)
 
@@ -307,6 +323,8 @@ class Keeper:
         if known is not None:
             await change_status(self._client, known, lambda it: it.status.CopyFrom(backup.status))
             return
+        # Repositories are named "volumes", "volumes-2" and so on, and each earlier one was given up as
+        # damaged.
         given_up = int(backup.status.repository.partition("-")[2] or 1) - 1
         if given_up > self.target.record.status.damaged_repositories:
             await self._note(damaged_repositories=given_up)
@@ -318,11 +336,11 @@ class Keeper:
 
     # -- removing
 
-    async def _clean_up(self, found: Sequence[ClusterBackup], own: Sequence[ClusterBackup]) -> bool:
+    async def _clean_up(self, all_backups: Sequence[ClusterBackup], own: Sequence[ClusterBackup]) -> bool:
         """Remove the backups that have expired or that a person wants gone, and return whether it tried
         to."""
         target, status = self.target, self.target.record.status
-        asked = [each for each in found if each.spec.remove]
+        asked = [each for each in all_backups if each.spec.remove]
         expired = [] if schedule.is_new(target.record, own) else schedule.expired(target.record.spec, own)
         doomed = [*asked, *expired]
 
@@ -339,17 +357,19 @@ class Keeper:
         awaits_next_check = status.cleanup_problem and not self._may_clean_again
         if not has_work or target.readers or awaits_next_check:
             return False
-        await self._try_to_remove(doomed, found)
+        await self._try_to_remove(doomed, all_backups)
         return True
 
-    async def _try_to_remove(self, doomed: Sequence[ClusterBackup], found: Sequence[ClusterBackup]) -> None:
-        """Remove the doomed backups if the target still has all that were found, and store any failure."""
+    async def _try_to_remove(
+        self, doomed: Sequence[ClusterBackup], all_backups: Sequence[ClusterBackup]
+    ) -> None:
+        """Remove the doomed backups if the target still has `all_backups`, and store any failure."""
         self._may_clean_again = False
         try:
             async with self.target.cleaning:
                 # Retention must not count on a backup that somebody has taken from the target.
                 await self._mirror()
-                if await self._backups() == found:
+                if await self._backups() == all_backups:
                     await self._remove(doomed)
         except (H9sError, OSError) as error:
             problem = f"old backups cannot be removed: {error}"
@@ -400,11 +420,11 @@ class Keeper:
             await self._note(unswept=unswept)
 
 
-def _waiting(found: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+def _waiting(all_backups: Sequence[ClusterBackup]) -> list[ClusterBackup]:
     """Return the backups that have yet to be made."""
-    return [each for each in found if backups.is_unfinished(each) and not each.spec.remove]
+    return [each for each in all_backups if backups.is_unfinished(each) and not each.spec.remove]
 
 
-def _finished(found: Sequence[ClusterBackup]) -> list[ClusterBackup]:
+def _finished(all_backups: Sequence[ClusterBackup]) -> list[ClusterBackup]:
     """Return the backups that have ended, and that nobody wants removed."""
-    return [each for each in found if not backups.is_unfinished(each) and not each.spec.remove]
+    return [each for each in all_backups if not backups.is_unfinished(each) and not each.spec.remove]

@@ -58,7 +58,7 @@ async def choose_backup(repository_at: Callable[[str], Repository], name: str) -
     nor between a partial or damaged backup and an older one. Raises H9sError."""
     repository = repository_at(CLUSTER)
     stored = [each for each in await repository.snapshots() if each.tag(UID_TAG)]
-    # By the clusters' revisions, since a clock may have been wrong.
+    # Sort by the cluster's revision first, since a clock may have been wrong.
     stored.sort(key=lambda each: (int(each.tag(REVISION_TAG) or 0), each.time), reverse=True)
     if not stored:
         raise RefusedError("the target has no backups")
@@ -72,7 +72,7 @@ async def choose_backup(repository_at: Callable[[str], Repository], name: str) -
         parts = await repository_at(backup.status.repository).snapshots() if backup.status.parts else []
         damage = damage_of(backup, parts)
     except H9sError as error:
-        # Whoever names it still gets its objects and keys.
+        # This is no error, because a user who names the backup can still restore its objects and keys.
         damage = f"its volumes cannot be read: {error.message}"
     if damage:
         backup.status.phase, backup.status.message = backups.DAMAGED, damage
@@ -104,10 +104,8 @@ def without_machines(
     """Return the state, with a request to restore all volumes and images when so many `nodes` are ready. The
     target gets the `url` and `keys` with which it has just been read: it may be a copy."""
     name = backup.spec.target_name
-    target, secret = (
-        state.find(BackupTarget, "", name),
-        state.find(Secret, backups.NAMESPACE, backups.secret_name(name)),
-    )
+    target = state.find(BackupTarget, "", name)
+    secret = state.find(Secret, backups.NAMESPACE, backups.secret_name(name))
     if target is None or secret is None:
         raise RefusedError(
             "the backup's target was being deleted when it was made: choose another with --backup"
@@ -115,7 +113,8 @@ def without_machines(
     target.spec.url, target.status.phase = url, backups.PENDING
     secret.data.clear()
     secret.data.update(keys)
-    restore, backup = BackupRestore(), copy.deepcopy(backup)
+    backup = copy.deepcopy(backup)
+    restore = BackupRestore()
     restore.metadata.name, restore.metadata.uid = "new-cluster", new_uid(rng)
     restore.metadata.creation_timestamp.seconds = backup.metadata.creation_timestamp.seconds = int(now)
     restore.spec.backup_name, restore.spec.nodes, restore.spec.confirmed = backup.metadata.name, nodes, True
@@ -150,6 +149,8 @@ def _applied(transaction: Transaction, snapshot: StateSnapshot) -> StateSnapshot
 
 
 def _gone(state: SavedState) -> Iterator[ApiObject]:
+    """Yield the objects that the new cluster does not get as they are, mostly because they describe the lost
+    machines. `_changed` brings some of the pods back."""
     for cls in (Node, ReplicatedVolume, ClaimSnapshot, ClaimRestore, ClusterBackup, BackupRestore):
         yield from state.of(cls)
     yield from filter(is_provisioned, state.of(PersistentVolume))
@@ -158,7 +159,7 @@ def _gone(state: SavedState) -> Iterator[ApiObject]:
     for each in state.of(EndpointSlice):
         if each.metadata.namespace == API_NAMESPACE and each.metadata.name.startswith(SLICE_PREFIX):
             yield each
-    # Jobs may still have to count those that have ended.
+    # Pods that have ended stay, because their Jobs may still have to count them.
     yield from (each for each in state.of(Pod) if not pods.is_terminal(each))
 
 

@@ -80,20 +80,20 @@ def _asked_for(
     saved: Sequence[ApiObject], spec: BackupRestoreSpec, remarks: list[RestoreStep]
 ) -> list[ApiObject]:
     """Return the claim, the stack's objects or all objects of the namespace. Raises RefusedError for none."""
-    found = [each for each in saved if each.metadata.namespace]
+    asked = [each for each in saved if each.metadata.namespace]
     what = f"namespace {spec.namespace!r}"
     if spec.claim_name:
-        found = [claim for claim in _claims_among(found) if claim.metadata.name == spec.claim_name]
+        asked = [claim for claim in _claims_among(asked) if claim.metadata.name == spec.claim_name]
         what = f"claim {spec.claim_name!r} in {what}"
     elif spec.stack:
-        found = [each for each in found if stack_of(each) == spec.stack]
+        asked = [each for each in asked if stack_of(each) == spec.stack]
         what = f"stack {spec.stack!r} in {what}"
-        for name in _external_claims(found):
+        for name in _external_claims(asked):
             text = f"the stack uses claim {name!r}, which is not its own and is left out"
             remarks.append(warning(f"{text}: restore that claim separately"))
-    if not found:
+    if not asked:
         raise RefusedError(f"the backup has no {what}")
-    return found
+    return asked
 
 
 def _claims_among(saved: Sequence[ApiObject]) -> list[volumes_pb2.PersistentVolumeClaim]:
@@ -149,7 +149,8 @@ def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:
         return owner is not None and owner.kind == "Pod"
     if kind in _TRANSIENT or obj.metadata.HasField("deletion_timestamp"):
         return True
-    # A Secret, and what an operator has made, may hold passwords that would come out differently.
+    # A built-in controller creates its objects again. Secrets and an operator's objects are restored anyway,
+    # because they may hold passwords that would be generated differently.
     if owner is not None and kind != "Secret" and not is_custom_group(owner.api_version.rpartition("/")[0]):
         return True
     return (kind == "Endpoints" and name in selecting) or _is_built_in(obj)
@@ -243,11 +244,13 @@ def _is_needed(
 
     `names` has the references of the chosen objects, and `kinds` their groups and kinds.
     """
-    # h9s makes its own volumes and those of host folders again, and a copy must not get the original's.
-    if isinstance(obj, volumes_pb2.PersistentVolume) and (
-        spec.copy_to or is_provisioned(obj) or host_folders.is_folder(obj)
-    ):
-        return False
+    if isinstance(obj, volumes_pb2.PersistentVolume):
+        # A copy must not get the original's volumes.
+        if spec.copy_to:
+            return False
+        # h9s creates its own volumes and those of host folders again.
+        if is_provisioned(obj) or host_folders.is_folder(obj):
+            return False
     if isinstance(obj, rbac_pb2.ClusterRoleBinding) and spec.copy_to:
         return False
     if isinstance(obj, CustomResourceDefinition) and (obj.spec.group, obj.spec.names.kind) in kinds:
@@ -260,8 +263,9 @@ def _is_needed(
 def _creation_key(obj: ApiObject) -> tuple[object, ...]:
     """Return the key that sorts objects into an order in which they can be created.
 
-    Webhooks, APIServices and quotas come last, because they have no server yet or have not counted yet.
-    Custom objects come after built-in ones, so that operators find what they had made.
+    Webhooks, APIServices and quotas come last, because they would block the other objects: their servers do
+    not run yet, and a new quota has not counted its usage yet. Custom objects come after built-in ones, so
+    that operators find what they had made.
     """
     kind = kind_of(obj)
     is_last = kind.group == ADMISSION_GROUP or kind.built_in_name in ("ResourceQuota", "APIService")

@@ -27,7 +27,7 @@ class Present:
     classes: Mapping[str, StorageClass]
     volumes: Mapping[str, PersistentVolume]
     allocations: Container[str]
-    #: Those that an earlier attempt has made.
+    #: The ClaimRestores that an earlier attempt of this restore has created.
     claim_restores: Mapping[str, ClaimRestore]
     pods: Sequence[Pod] = ()
     #: For a copy: the policies of its namespace, and where the API is.

@@ -37,7 +37,7 @@ async def read_contents(repository: Callable[[str], Repository]) -> Contents:
     listed = [each for each in await repository(CLUSTER).snapshots(all_or_none=True) if each.tag(UID_TAG)]
     described, parts = [], {}
     for snapshot in listed:
-        # Retention neither counts on such a backup nor removes it.
+        # Skip a backup whose description is damaged. Retention neither counts on it nor removes it.
         with suppress(DamagedError):
             described.append(await read_description(repository(CLUSTER), snapshot.id))
     for name in {"volumes", *(each.status.repository for each in described)}:

@@ -18,8 +18,11 @@ logger = logging.getLogger(__name__)
 
 R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
 
-#: Each report is a revision in the history, so they become rarer.
-_FIRST_REPORT_SECONDS, _REPORT_SECONDS, _SLOWDOWN = 1.0, 15.0, 1.1
+#: Each progress report adds a revision to the history. So the pause between them grows by `_SLOWDOWN`, from
+#: the first value up to `_REPORT_SECONDS`.
+_FIRST_REPORT_SECONDS = 1.0
+_REPORT_SECONDS = 15.0
+_SLOWDOWN = 1.1
 #: An object has room for about a megabyte.
 _MOST_LINES = 1500
 

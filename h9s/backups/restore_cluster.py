@@ -101,7 +101,8 @@ class ClusterRestore:
         """Fill the folders of one node or NFS server, the outer ones first."""
         failed: list[Delivery] = []
         for delivery in queue:
-            # The next attempt must find the outer folder empty.
+            # Skip a folder inside one that has failed. Only empty folders are filled, so the next attempt
+            # must find the outer one empty.
             is_inside_failed = any(delivery.path.is_relative_to(outer.path) for outer in failed)
             if is_inside_failed or not await self._attempt(self._parts.deliver(delivery)):
                 failed.append(delivery)

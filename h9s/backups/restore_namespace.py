@@ -40,7 +40,8 @@ from h9s.client.objects.updates import read_merge_write
 from h9s.errors import RefusedError
 
 #: The limits of one commit. A transaction has room for twice as much.
-_COMMIT_OBJECTS, _COMMIT_BYTES = 200, 700_000
+_COMMIT_OBJECTS = 200
+_COMMIT_BYTES = 700_000
 #: Admission checks other objects against objects of these kinds.
 _PREREQUISITES = ("CustomResourceDefinition", "ServiceAccount", "PriorityClass", "RuntimeClass")
 
@@ -78,7 +79,7 @@ class NamespaceRestore:
         if self._plan.namespace is not None:
             await self._client.create(self._plan.namespace)
 
-        # An earlier attempt that has let pods stop had all the data.
+        # If an earlier attempt has already let pods stop, it had finished all downloads.
         if not any(each.status.backup.may_stop for each in self._claim_restores):
             await self._download()
         await self._parts.stop_pods(self._claim_restores)
@@ -103,7 +104,8 @@ class NamespaceRestore:
 
     async def _check_again(self, *, has_changed_before: bool) -> None:
         """Raise H9sError if a node was lost during the download, or others have written objects."""
-        # A sound volume must not give way to one on a lost node, unless others have done so already.
+        # A sound volume must not be replaced by one on a lost node. But if an earlier attempt has already
+        # changed something, finish the restore rather than leave it half done.
         if not has_changed_before and (problems := await self._volumes_on_lost_nodes()):
             raise RefusedError(problems[0])
         if self._plan.helm_records:
@@ -134,7 +136,8 @@ class NamespaceRestore:
                     renewed = copy.deepcopy(reference)
                     renewed.uid = owner.metadata.uid
                     owners.append(renewed)
-            read, write = partial(self._current, saved), partial(self._set_owners, owners)
+            read = partial(self._current, saved)
+            write = partial(self._set_owners, owners)
             await read_merge_write(self._client, read, write)
 
     async def _current(self, saved: ApiObject) -> ApiObject | None:

@@ -40,7 +40,8 @@ from h9s.errors import RefusedError
 #: How long a node may take to report a download that has ended, before it gets another one.
 _REPORT_SECONDS = 20.0
 #: The pause between two looks at a ClaimRestore grows from the first to the longest.
-_FIRST_POLL_SECONDS, _LONGEST_POLL_SECONDS = 0.02, 1.0
+_FIRST_POLL_SECONDS = 0.02
+_LONGEST_POLL_SECONDS = 1.0
 
 
 class PartWriter:
@@ -138,7 +139,7 @@ class PartWriter:
             try:
                 await send()
             except RefusedError:
-                # The node takes no download if it was only late with the report of an earlier one.
+                # The node also refuses if an earlier download has succeeded and its report was only late.
                 if not _is_unpacked(await self._read(claim_restore)):
                     raise
             with suppress(TimeoutError):

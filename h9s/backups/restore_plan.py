@@ -85,6 +85,7 @@ class RestorePlan:
         self._deliveries: dict[tuple[str, str], Delivery] = {}
         #: The claims of host folders that are created, once it is known where their files go.
         self._ties: list[PersistentVolumeClaim] = []
+        #: The node of each claim's present volume, by the saved claim's namespace and name.
         self._places = present.nodes_of_claims(self._spec)
         self._warnings: list[str] = []
         #: The pods that are created with a `nodeName`, each with its item of `writes`.
@@ -207,11 +208,11 @@ class RestorePlan:
         bound = {restored_data.claim_place(name) for home, name in self._places if home == namespace}
 
         # Data belongs together if a pod uses it together, now or at the time of the backup.
-        users = [pod for pod in self._present.pods if pod.metadata.namespace == (spec.copy_to or namespace)]
+        pods = [pod for pod in self._present.pods if pod.metadata.namespace == (spec.copy_to or namespace)]
         if not spec.copy_to:
-            users += [pod for pod in saved_pods if pod.metadata.namespace == namespace]
+            pods += [pod for pod in saved_pods if pod.metadata.namespace == namespace]
         kept = set()
-        for place in restored_data.beside(users, delivered):
+        for place in restored_data.beside(pods, delivered):
             # A claim without a volume has no data.
             is_claim = place.startswith(restored_data.claim_place(""))
             if not is_claim or place in bound:
@@ -240,7 +241,7 @@ class RestorePlan:
         elif current is None:
             self._create(new, saved)
         elif isinstance(current, PersistentVolume) and current.status.phase == "Released":
-            # Its claim comes back with another uid.
+            # The volume's claim comes back with another uid. Clear the old one, so that they can bind again.
             freed = copy.deepcopy(current)
             freed.spec.claim_ref.uid = ""
             self.writes.append([operations.update(freed)])
@@ -264,6 +265,7 @@ class RestorePlan:
         ):
             objects.give_up_addresses(new)
             remark = ": with other node ports or another address, because its own are taken"
+        # A new namespace gets the ServiceAccount `default` automatically, so that one is updated instead.
         is_built_in = isinstance(new, ServiceAccount) and new.metadata.name == "default"
         writes = [operations.update(new) if is_built_in and self.namespace else operations.create(new)]
         if isinstance(saved, Job) and objects.has_finished(saved):
@@ -335,7 +337,7 @@ class RestorePlan:
         wanted = restored(current, new, kind_of(current))
         if wanted != current and self._may_replace(object_name(new)):
             self._say(REPLACE, f"replace {object_name(new)}")
-            # Controllers write its status while the volumes are downloaded.
+            # Do not require its revision, because controllers write its status while volumes are downloaded.
             wanted.metadata.resource_version = ""
             self.writes.append([operations.update(wanted, uid=current.metadata.uid)])
 
@@ -530,7 +532,8 @@ class RestorePlan:
 
     def _add_folder_of_pod(self, part: BackupPart) -> None:
         """Fill a pod's host path or NFS export. An emptyDir has no place to go, and neither has a copy."""
-        is_copy, has_place = bool(self._spec.copy_to), part.source.ByteSize() > 0
+        is_copy = bool(self._spec.copy_to)
+        has_place = part.source.ByteSize() > 0
         if part.snapshot and has_place and not is_copy:
             self._deliveries[part.namespace, part.name] = Delivery(part)
             return

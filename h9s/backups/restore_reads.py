@@ -21,7 +21,7 @@ from h9s.client.client import Client
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import InvalidError
 
-#: The ends of the keys of the taints that a node keeps for a moment after it has become ready.
+#: The suffixes of the keys of the taints that a node keeps for a moment after it has become ready.
 _PASSING_TAINTS = ("/not-ready", "/unreachable", "/network-unavailable")
 
 

@@ -20,7 +20,10 @@ from h9s.syntax.durations import DAY, HOUR, MINUTE
 
 #: The clocks of two servers may differ by this much.
 _SKEW = 10 * MINUTE
-_RETRY_BACKUP, _RETRY_TRIAL = HOUR, 6 * HOUR
+#: How long after an unusable backup the next one is made.
+_RETRY_BACKUP = HOUR
+#: How long after a failed trial restore it is repeated.
+_RETRY_TRIAL = 6 * HOUR
 #: How long a backup may take before it is overdue, unless the next one is due sooner.
 _PATIENCE = 6 * HOUR
 #: Two times are in the same period if they read the same in its format. Weeks are those of ISO 8601.

@@ -36,14 +36,16 @@ from h9s.store.keyspace import KeyspaceView
 DESCRIPTION, ARCHIVE = "backup.json", "cluster.tar.gz"
 OBJECTS, CA, CA_KEY = "cluster.backup", "ca.crt", "ca.key"
 SECRET_KEYS, JOIN_TOKENS = "secret-keys.yaml", "join-tokens.yaml"
-#: How the tags of its snapshot begin. Those of the parts have the first two.
+#: The prefixes of the tags of a backup's restic snapshot. The snapshots of its parts have only the first two.
 NAME_TAG, UID_TAG, PHASE_TAG, REVISION_TAG = "backup=", "uid=", "status=", "revision="
-#: Of a snapshot among the parts that tells other clusters in which backup a restore has met damage.
+#: The prefix of the tag of a *mark of damage*: a snapshot among the parts that tells other clusters in which
+#: backup a restore has met damage.
 DAMAGED_TAG = "damaged="
 
 
 class SavedState:
-    """The content of the archive. All but `find` and `of` take long, and belong in a thread."""
+    """The objects and keys in a backup's archive. All methods but `find` and `of` are slow, so call them in a
+    thread."""
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         """Read the files of the archive, and check the objects against their checksum. Raises DamagedError,

@@ -1,7 +1,8 @@
 """An open target: its repositories, their locks, and the jobs that nodes do with them.
 
-Whoever opens a repository reads all of it, so there are two. The user's password opens both. Nodes get a
-password that opens only that of the volumes; it is derived from the master key of the other.
+Whoever can open a restic repository can read all of it. So a target has two: one for the cluster's objects
+and keys, and one for the volumes. The user's password opens both. Nodes get a password that opens only the
+second, and that is derived from the master key of the first.
 """
 
 from __future__ import annotations
@@ -45,12 +46,17 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: After so long, a job's restic has ended: the node notices the silence, or else the dead man's switch does.
+#: This long after a job has fallen silent, its restic has certainly ended. Either its node has noticed the
+#: silence and stopped it, or the dead man's switch has.
 DEAD_SECONDS = 2.0 * dead_mans_switch.SILENCE_SECONDS + dead_mans_switch.CLEANUP_SECONDS
 #: restic itself gives up a lock that it could not renew for so long.
 _ABANDONED_SECONDS = 30 * 60.0
-_LOCK_CHECK_SECONDS, _STATE_SECONDS = 5.0, 60.0
+#: How often a locked repository is checked again.
+_LOCK_CHECK_SECONDS = 5.0
+#: How long `state_of` caches a saved state.
+_STATE_SECONDS = 60.0
 _REMEMBERED_HOLDERS = 200
+#: These errors of a job keep their class, because callers react to them. Any other becomes a RefusedError.
 _KEPT_ERRORS = (ConflictError, DamagedError, DiskFullError)
 
 
@@ -62,15 +68,17 @@ class Target:
         self._data: dict[str, bytes] = {}
         self._nodes_password = ""
         self._states: dict[str, SavedState] = {}
-        #: By repository.
+        #: The id of the nodes' key in each repository, by the repository's name.
         self._key_ids: dict[str, str] = {}
         #: The processes that may have left a lock, and when their jobs ended on the monotonic clock.
         self._holders = dict.fromkeys(record.status.lock_holders, client.clock.monotonic())
         self._holders_changed = asyncio.Event()
         #: By the URL of a repository and the id of a lock: its holder, and when it was first seen.
         self._locks: dict[str, dict[str, tuple[str, float]]] = {}
-        #: Held while data is removed, which must not happen under `readers`.
-        self.cleaning, self.readers = asyncio.Lock(), 0
+        #: This lock is held while data is removed. New readers wait for it.
+        self.cleaning = asyncio.Lock()
+        #: How many restores and trials are reading. No data may be removed unless this is 0.
+        self.readers = 0
 
     async def refresh(self) -> None:
         """Read the target's settings and keys again."""
@@ -103,20 +111,21 @@ class Target:
         """Return a repository of volumes, with the nodes' password."""
         if not self._nodes_password:
             await self.open(may_create=False)
-        users, nodes = self.repository(name), self.repository(name)
-        nodes.access.password = self._nodes_password
+        as_user = self.repository(name)
+        as_node = self.repository(name)
+        as_node.access.password = self._nodes_password
         if name not in self._key_ids:
             try:
-                self._key_ids[name] = await nodes.key_id()
+                self._key_ids[name] = await as_node.key_id()
             except (NotFoundError, UnauthenticatedError) as error:
                 if not may_create:
                     raise
                 if isinstance(error, NotFoundError):
-                    await users.create()
-                await self.locked(users, lambda it: it.add_password(self._nodes_password))
-                self._key_ids[name] = await nodes.key_id()
-        nodes.access.key_id = self._key_ids[name]
-        return nodes
+                    await as_user.create()
+                await self.locked(as_user, lambda it: it.add_password(self._nodes_password))
+                self._key_ids[name] = await as_node.key_id()
+        as_node.access.key_id = self._key_ids[name]
+        return as_node
 
     @asynccontextmanager
     async def reading(self) -> AsyncIterator[None]:
@@ -143,14 +152,17 @@ class Target:
     async def locked(self, repository: Repository, work: Callable[[Repository], Awaitable[T]]) -> T:
         """Do work that takes a lock. It waits for others' locks until the target's timeout."""
         clock = self.client.clock
-        deadline, timeout = None, self.record.spec.timeout_seconds
+        timeout = self.record.spec.timeout_seconds
+        # The time counts from the first conflict.
+        deadline = None
         while True:
             try:
                 return await self._noting_holders(repository, work)
             except ConflictError as error:
                 is_late = deadline is not None and clock.monotonic() >= deadline
                 deadline = deadline or clock.monotonic() + timeout
-                # The work itself is not repeated meanwhile: it may freeze pods.
+                # Poll the locks rather than repeat the work, which may freeze pods. A conflict after the
+                # deadline fails at once, even if the repository looks unlocked.
                 while is_late or not await self._is_unlocked(repository):
                     if clock.monotonic() >= deadline:
                         raise RefusedError(
@@ -160,6 +172,8 @@ class Target:
                     await asyncio.sleep(min(_LOCK_CHECK_SECONDS, timeout))
 
     async def _noting_holders(self, repository: Repository, work: Callable[[Repository], Awaitable[T]]) -> T:
+        """Do the work, and keep track of the restic processes that it starts, which may leave locks behind.
+        One that still runs has the end time infinity in `_holders`."""
         started = set()
 
         def on_holder(holder: str, holds: bool) -> None:
@@ -178,7 +192,8 @@ class Target:
     async def _is_unlocked(self, repository: Repository) -> bool:
         """Return whether the repository is free of locks, after removing them if all are known to be dead. No
         wall clock is asked."""
-        locks, now = await repository.locks(), self.client.clock.monotonic()
+        locks = await repository.locks()
+        now = self.client.clock.monotonic()
         before = self._locks.get(repository.access.url, {})
         known = self._locks[repository.access.url] = {lock: before[lock] for lock in locks if lock in before}
         for lock in locks:
@@ -189,7 +204,10 @@ class Target:
                     logger.info("lock %s has gone, or cannot be read: %s", lock, error.message)
                     return False
         for holder, first_seen in known.values():
-            if now - self._holders.get(holder, now) <= DEAD_SECONDS and now - first_seen < _ABANDONED_SECONDS:
+            # A holder that this cluster does not know may still run.
+            may_still_run = now - self._holders.get(holder, now) <= DEAD_SECONDS
+            is_abandoned = now - first_seen >= _ABANDONED_SECONDS
+            if may_still_run and not is_abandoned:
                 return False
         if locks:
             if await repository.locks() != locks:
@@ -232,7 +250,9 @@ class Target:
                         # If the call has ended, reading says why.
                         with suppress(asyncio.InvalidStateError):
                             await call.write(request)
-                        request, news = BackupJobRequest(), await call.read()
+                        # Only the first request describes the job. The later, empty ones keep it alive.
+                        request = BackupJobRequest()
+                        news = await call.read()
                     if not isinstance(news, BackupJobResponse):
                         return
                     if holder := news.lock_holder or news.released_holder:
@@ -242,6 +262,7 @@ class Target:
             raise RefusedError(f"node {node_name!r} has stopped answering") from None
         except H9sError as error:
             known = next((each for each in _KEPT_ERRORS if isinstance(error, each)), RefusedError)
-            cure = ". A folder must be mounted at the same path on all machines"
-            cure *= isinstance(error, NotFoundError) and self.record.spec.url.startswith("/")
+            cure = ""
+            if isinstance(error, NotFoundError) and self.record.spec.url.startswith("/"):
+                cure = ". A folder must be mounted at the same path on all machines"
             raise known(f"node {node_name!r}: {error.message}{cure}") from error

@@ -1,4 +1,7 @@
-"""Trial restores, and what follows when any restore meets damage."""
+"""Runs trial restores, and records the damage that any restore meets.
+
+A *trial restore* reads all of a backup to prove that it can be restored, and changes nothing in the cluster.
+"""
 
 from __future__ import annotations
 
@@ -42,8 +45,8 @@ async def give_up_repository(target: Target, name: str) -> None:
 
 
 async def _mark_as_damaged(target: Target, backup: ClusterBackup, message: str) -> None:
-    """Mark a backup as damaged on the target, where the mark outlives this cluster. It goes with its
-    repository's last backup."""
+    """Mark a backup as damaged on the target, where the mark outlives this cluster. The mark is removed with
+    the last backup in its repository."""
     status = backup.status
     try:
         uid = (await read_description(target.repository(), status.snapshot)).metadata.uid
@@ -86,17 +89,20 @@ async def download(
 
 async def try_backup(target: Target, backup: ClusterBackup) -> None:
     """Restore the objects and one part after the other, and record the result."""
-    client, trial, verdict = target.client, BackupTrial(number=backup.spec.trial), {}
+    client = target.client
+    trial = BackupTrial(number=backup.spec.trial)
+    verdict = {}
     try:
         async with target.reading():
             state = await read_state(target.repository(), backup)
             described = (await read_description(target.repository(), backup.status.snapshot)).status
-            # Each is decoded, and each Secret decrypted with the backup's own keys.
+            # A deque of length 0 only consumes the iterator. That decodes every object, and decrypts every
+            # Secret with the backup's own keys.
             await asyncio.to_thread(deque, state.objects(), 0)
             for part in described.parts:
                 if part.snapshot:
                     await download_anywhere(target, backup, BackupJobRequest.Download(part=part, trial=True))
-        # One that was damaged may have been repaired.
+        # Go back to the backup's original phase, since one that was marked as damaged may have been repaired.
         verdict = {"phase": described.phase, "message": described.message}
     except (H9sError, OSError) as error:
         trial.problem = str(error)
