@@ -729,10 +729,13 @@ class SignInResponse(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     EXPIRES_AT_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     """Empty if the link is not valid."""
     error: _builtins.str
     """Why it is not valid."""
+    fault: _builtins.str
+    """The code of the error, if it has one, such as "TooManyFailedSignIns"."""
     @_builtins.property
     def expires_at(self) -> _timestamp_pb2.Timestamp: ...
     def __init__(
@@ -741,10 +744,11 @@ class SignInResponse(_message.Message):
         token: _builtins.str = ...,
         expires_at: _timestamp_pb2.Timestamp | None = ...,
         error: _builtins.str = ...,
+        fault: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["expires_at", b"expires_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "expires_at", b"expires_at", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "expires_at", b"expires_at", "fault", b"fault", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -908,6 +912,7 @@ class AskProviderResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ERROR_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
     ISSUER_FIELD_NUMBER: _builtins.int
     URL_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
@@ -927,6 +932,8 @@ class AskProviderResponse(_message.Message):
     GATEWAYS_FIELD_NUMBER: _builtins.int
     error: _builtins.str
     """Why the person is not signed in."""
+    fault: _builtins.str
+    """The code of the error, if it has one, such as "TooManyFailedSignIns"."""
     issuer: _builtins.str
     """For "describe". Empty: the cluster has no provider."""
     url: _builtins.str
@@ -961,6 +968,7 @@ class AskProviderResponse(_message.Message):
         self,
         *,
         error: _builtins.str = ...,
+        fault: _builtins.str = ...,
         issuer: _builtins.str = ...,
         url: _builtins.str = ...,
         state: _builtins.str = ...,
@@ -981,7 +989,7 @@ class AskProviderResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["expires_at", b"expires_at"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca", "certificate", b"certificate", "code", b"code", "error", b"error", "expires_at", b"expires_at", "gateways", b"gateways", "groups", b"groups", "id_token", b"id_token", "interval_seconds", b"interval_seconds", "issuer", b"issuer", "refresh_token", b"refresh_token", "servers", b"servers", "state", b"state", "url", b"url", "user_code", b"user_code", "username", b"username", "verifier", b"verifier", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca", b"ca", "certificate", b"certificate", "code", b"code", "error", b"error", "expires_at", b"expires_at", "fault", b"fault", "gateways", b"gateways", "groups", b"groups", "id_token", b"id_token", "interval_seconds", b"interval_seconds", "issuer", b"issuer", "refresh_token", b"refresh_token", "servers", b"servers", "state", b"state", "url", b"url", "user_code", b"user_code", "username", b"username", "verifier", b"verifier", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -101,6 +101,11 @@ def fault_of_finding(finding: PlanFinding) -> str:
     return Fault.DISRUPTION_BUDGET if "PodDisruptionBudget" in finding.message else ""
 
 
+def fault_of_sign_in(message: str) -> str:
+    """Return the fault of the error in the answer to a sign-in, or "" if it would have none."""
+    return _cause_of(errors.UnauthenticatedError(message)).get("fault", "")
+
+
 def short_reason(answer: ReviewAccessResponse) -> str:
     """Return the reason of an access review without the statement that the user has no rule for it."""
     if 'forbidden: User "' not in answer.reason:

@@ -91,7 +91,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
             # Failures beyond the rate limit are kept out of the audit log.
             if answer is error:
                 self.audit.record(behind(caller, request.request, Identity(name="", role="")), _LOGIN, error)
-            return AskProviderResponse(error=answer.message)
+            return AskProviderResponse(error=answer.message, fault=answer.fault)
 
     @contextmanager
     def _counted(self, network: str) -> Iterator[None]:

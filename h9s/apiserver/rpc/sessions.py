@@ -62,7 +62,7 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
                 self.audit.record(
                     behind(caller, request.request, Identity(name="", role="")), _SIGN_IN, error
                 )
-            return access_pb2.SignInResponse(error=answer.message)
+            return access_pb2.SignInResponse(error=answer.message, fault=answer.fault)
         expires_at = Timestamp(seconds=session.expires_at)
         self.audit.record(
             behind(caller, request.request, session.owner),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from h9s._pb import access_pb2
+from h9s.client import previous_release
 from h9s.client.connection import transport as methods
 from h9s.client.connection.calls import Calls
 
@@ -27,7 +28,9 @@ class Sessions:
         may call it."""
         attempt = self._calls.rng.randbytes(_ATTEMPT_BYTES)
         message = access_pb2.SignInRequest(code=code, attempt=attempt, request=request)
-        return await self._call(methods.SIGN_IN, message)
+        answer = await self._call(methods.SIGN_IN, message)
+        answer.fault = answer.fault or previous_release.fault_of_sign_in(answer.error)
+        return answer
 
     async def sign_out(self, token: str, request: access_pb2.RequestInfo) -> None:
         """End the token's session, if it has one. Only gateways may call this."""
@@ -43,9 +46,11 @@ class Sessions:
 
         Raises RefusedError if the provider does not answer.
         """
-        return await self._call_provider(
+        answer = await self._call_provider(
             methods.ASK_PROVIDER, request, at_leader=request.step == "redeem-page"
         )
+        answer.fault = answer.fault or previous_release.fault_of_sign_in(answer.error)
+        return answer
 
     async def _call_provider(
         self, method: methods.Method[methods.Q, methods.R], request: methods.Q, *, at_leader: bool = False

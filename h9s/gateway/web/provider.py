@@ -11,6 +11,7 @@ from google.protobuf import json_format
 
 from h9s._pb.access_pb2 import AskProviderRequest, AskProviderResponse
 from h9s.api.access.oidc import PROVIDER_PATH
+from h9s.api.details import Details
 from h9s.client import Client
 from h9s.errors import RefusedError, UnauthenticatedError
 from h9s.gateway.authentication import describe
@@ -40,7 +41,7 @@ async def serve(http: web.BaseRequest, client: Client) -> web.Response:
         # The cluster has no provider, so the page offers none.
         answer = AskProviderResponse()
     if answer.error:
-        raise UnauthenticatedError(answer.error)
+        raise Details(answer.fault).attach_to(UnauthenticatedError(answer.error))
     body = orjson.dumps(json_format.MessageToDict(answer))
     return web.Response(body=body, content_type=JSON, headers={"Cache-Control": "no-store"})
 

@@ -7,6 +7,7 @@ from aiohttp import web
 
 from h9s._pb.access_pb2 import RequestInfo
 from h9s.api.access.sessions import PAGE_PATH
+from h9s.api.details import Details
 from h9s.client import Client
 from h9s.errors import UnauthenticatedError
 from h9s.gateway.authentication import bearer_token, describe
@@ -39,6 +40,6 @@ async def _sign_in(http: web.BaseRequest, client: Client, info: RequestInfo) -> 
         raise bad_request('the body must be {"code": "CODE"}, with the last part of a sign-in link')
     answer = await client.sessions.sign_in(code, info)
     if answer.error:
-        raise UnauthenticatedError(answer.error)
+        raise Details(answer.fault).attach_to(UnauthenticatedError(answer.error))
     body = orjson.dumps({"token": answer.token, "expirationTimestamp": answer.expires_at.ToJsonString()})
     return web.Response(status=201, body=body, content_type=JSON, headers={"Cache-Control": "no-store"})

@@ -28,7 +28,7 @@ class StoreWithMembers(MemoryStore):
 
     def status(self) -> cluster_pb2.ClusterStatusResponse:
         status = super().status()
-        status.replicas.add(id="r1", api_address=self.api_address)
+        status.replicas.add(id="r1", api_address=self.api_address, voter=True)
         return status
 
 

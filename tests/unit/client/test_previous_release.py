@@ -5,10 +5,19 @@ The texts here are those of 0.4.0. Its clients and gateways search them, so this
 
 from __future__ import annotations
 
+from random import Random
+from types import SimpleNamespace
+
 import pytest
 
 from h9s._pb import api_pb2
-from h9s._pb.access_pb2 import ReviewAccessResponse
+from h9s._pb.access_pb2 import (
+    AskProviderRequest,
+    AskProviderResponse,
+    RequestInfo,
+    ReviewAccessResponse,
+    SignInResponse,
+)
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.maintenance_pb2 import MaintenanceSpec
 from h9s._pb.plans_pb2 import PlanFinding, PlanResponse
@@ -19,6 +28,8 @@ from h9s.apiserver import errors
 from h9s.apiserver.auth.attributes import Attributes, forbidden_error
 from h9s.apiserver.rpc.error_mapping import detail_of
 from h9s.client import previous_release
+from h9s.client.access.sessions import Sessions
+from h9s.client.connection import transport
 from h9s.client.connection.grpc_errors import to_error
 from h9s.client.machines.maintenance_plans import plan_refusal
 from h9s.errors import (
@@ -90,6 +101,21 @@ def test_both_releases_name_a_message_that_is_no_kind():
 )
 def test_an_error_of_the_previous_release_gets_its_fault(reason, message, fault):
     assert from_previous_release(reason, message).fault == fault
+
+
+@pytest.mark.parametrize(
+    ("error", "fault"),
+    [(f"{TooManyFailuresError.PREFIX}no such link", "TooManyFailedSignIns"), ("no such link", ""), ("", "")],
+)
+async def test_a_sign_in_at_the_previous_release_gets_its_fault(error, fault):
+    async def answer(method, _request, **_options):
+        if method is transport.SIGN_IN:
+            return SignInResponse(error=error)
+        return AskProviderResponse(error=error)
+
+    sessions = Sessions(SimpleNamespace(rng=Random(0), call_leader=answer, call_any=answer))
+    assert (await sessions.sign_in("code", RequestInfo())).fault == fault
+    assert (await sessions.ask_provider(AskProviderRequest(step="refresh"))).fault == fault
 
 
 def test_the_message_of_this_release_is_never_read():

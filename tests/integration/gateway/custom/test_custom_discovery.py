@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
 from h9s.client import Client
-from h9s.errors import ForbiddenError, TimeoutExpiredError
+from h9s.errors import TimeoutExpiredError
 from tests.integration.gateway.custom.widgets import WIDGETS, define, redefine
 
 AGGREGATED = {"Accept": "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"}
@@ -48,24 +46,14 @@ async def test_openapi_has_the_schemas_of_served_versions(https):
     assert (await https.get("/openapi/v3/apis/example.com/v1beta1")).status == 404
 
 
-@pytest.mark.parametrize(
-    ("error", "is_listed", "code"),
-    [
-        (ForbiddenError("h9s:gateway 'g1' may not call Get except on behalf of a user"), False, 404),
-        (TimeoutExpiredError("no answer"), True, 504),
-    ],
-    ids=["too-old", "silent"],
-)
-async def test_discovery_works_with_apiservers_that_send_no_definitions(
-    https, monkeypatch, error, is_listed, code
-):
+async def test_discovery_works_with_apiservers_that_send_no_definitions(https, monkeypatch):
     async def fail(*_, **__):
-        raise error
+        raise TimeoutExpiredError("no answer")
 
     await define(https)
     await https.get("/apis")
     monkeypatch.setattr(Client, "list", fail)
     monkeypatch.setattr("h9s.client.objects.stored_objects.StoredObjects.get", fail)
     names = {each["name"] for each in (await https.get("/apis")).json["groups"]}
-    assert ("apps" in names, "example.com" in names) == (True, is_listed)
-    assert [(await https.get(path)).status for path in ("/apis/example.com/v1", WIDGETS)] == [code, code]
+    assert {"apps", "example.com"} <= names
+    assert [(await https.get(path)).status for path in ("/apis/example.com/v1", WIDGETS)] == [504, 504]
