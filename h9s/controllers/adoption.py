@@ -38,18 +38,18 @@ def claim_objects(owner: ApiObject, selector: Selector, candidates: Iterable[M])
     write.
     """
     held, adopt, release = [], [], []
-    idle = owner.metadata.HasField("deletion_timestamp")
+    is_owner_deleted = owner.metadata.HasField("deletion_timestamp")
     for candidate in candidates:
         controller = controller_of(candidate)
         matches = bool(selector) and selector.matches(candidate.metadata.labels)
-        settled = idle or candidate.metadata.HasField("deletion_timestamp")
+        must_not_change = is_owner_deleted or candidate.metadata.HasField("deletion_timestamp")
         if controller is None:
-            if matches and not settled:
+            if matches and not must_not_change:
                 adopt.append(candidate)
         elif controller.uid == owner.metadata.uid:
             if matches:
                 held.append(candidate)
-            elif not settled:
+            elif not must_not_change:
                 release.append(candidate)
     return ClaimedObjects(tuple(held), tuple(first_batch(adopt)), tuple(first_batch(release)))
 

@@ -107,7 +107,7 @@ class Cluster:
         self.disruption_budgets_by_namespace = Index(self.disruption_budgets, _namespace)
         self.pods_by_namespace = Index(self.pods, _namespace)
         self.pods_by_node = Index(self.pods, _node)
-        #: Under True: the terminated pods.
+        #: The key True has the terminated pods, and the key False all others.
         self.pods_by_end = Index(self.pods, lambda pod: (pods.is_terminal(pod),))
         self._pods_by_label = Index(self.pods, _labels)
         self.services_by_pod = ServicesByPod()
@@ -144,8 +144,8 @@ class Cluster:
         return [pod for pod in found if selects_pod(service, namespace, pod.metadata.labels)]
 
     def candidates(self, namespace: str, labels: Mapping[str, str]) -> list[core_pb2.Pod]:
-        """Return the pods of a namespace that have the rarest of these labels; without labels, all of
-        them."""
+        """Return the pods of a namespace that may have all these labels: those with the rarest of them, or
+        all pods if no label is given. The caller has to check the other labels."""
         if not labels:
             return self.pods_by_namespace.get(namespace)
         keys = ((namespace, name, labels[name]) for name in sorted(labels))
@@ -158,7 +158,8 @@ class Cluster:
         found = []
         for name in storage.claim_names(pod):
             claim = self.claims.get(pod.metadata.namespace, name)
-            # Anybody may write the name of another's volume into a claim, which then stays Pending.
+            # Only a bound claim counts. Anybody can write the name of another user's volume into a claim, but
+            # that claim then stays Pending.
             if claim is not None and claim.status.phase == "Bound":
                 found.append(self.replicated_volumes.get("", claim.spec.volume_name))
         return list(filter(None, found))

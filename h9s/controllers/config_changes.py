@@ -1,10 +1,11 @@
 """Rolls a workload out when the data of one of its ConfigMaps or Secrets changes, if it asks for that.
 
-One update changes the template and records the new versions, so each change causes one rollout, whichever
-process sees it and however late. The record is not in the template: a rollback stays. A deletion causes no
-rollout, since the new pods might not start.
+An annotation of the workload records the versions of that data. One update changes the template and records
+the new versions, so each change causes one rollout, whichever process sees it and however late. The
+annotation is outside the template, so a rollback does not restore old versions and is not undone by a new
+rollout. Deleting a ConfigMap or Secret causes no rollout, since the new pods might not start.
 
-A Secret's version says nothing about its data: it is the uid, and the generation that apiservers count.
+A Secret's version reveals nothing about its data: it is the uid, and the generation that apiservers count.
 """
 
 from __future__ import annotations
@@ -27,7 +28,9 @@ from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, format_names
 
 _Key: TypeAlias = tuple[type[Any], str, str]
+#: One entry of the annotation: NAME=DATA@REVISION.
 _ENTRY = re.compile(r"([^=]+)=([^@]+)@([0-9]{1,19})")
+#: When to decide again while the watch of Secrets has not listed them yet.
 _SYNC_SECONDS = 2.0
 
 
@@ -77,26 +80,29 @@ def decide(workload: Workload, versions: Mapping[str, Version]) -> Decision:
     by the names of `followed`, and leave out what is not known."""
     stored = workload.metadata.annotations.get(CONFIG_VERSIONS, "")
     entries = filter(None, map(_ENTRY.fullmatch, stored.split()))
-    seen = {each[1]: Version(each[2], int(each[3])) for each in entries}
-    record, causes = [], []
+    recorded = {each[1]: Version(each[2], int(each[3])) for each in entries}
+    new_entries, causes = [], []
     for name, is_optional in sorted(followed(workload).items()):
-        old, new = seen.get(name), versions.get(name)
+        old = recorded.get(name)
+        new = versions.get(name)
         # The watch of Secrets can be behind what an earlier leader has recorded.
         if old and new and new.data != old.data and new.revision > old.revision:
             causes.append(name)
         elif old or (new == ABSENT and not is_optional):
+            # Keep the entry as it is. A missing required object gets none, so its creation causes no rollout.
             new = old
         if new:
-            record.append(f"{name}={new.data}@{new.revision}")
-    if " ".join(record) == stored or workload.metadata.HasField("deletion_timestamp"):
+            new_entries.append(f"{name}={new.data}@{new.revision}")
+    if " ".join(new_entries) == stored or workload.metadata.HasField("deletion_timestamp"):
         return NOTHING_TO_DO
     changed = copy.deepcopy(workload)
-    changed.metadata.annotations[CONFIG_VERSIONS] = " ".join(record)
-    if not record:
+    changed.metadata.annotations[CONFIG_VERSIONS] = " ".join(new_entries)
+    if not new_entries:
         del changed.metadata.annotations[CONFIG_VERSIONS]
     if not causes:
         return Decision((operations.update(changed),))
-    names, revision = format_names(causes), max(versions[name].revision for name in causes)
+    names = format_names(causes)
+    revision = max(versions[name].revision for name in causes)
     changed.spec.template.metadata.annotations[CONFIG_CHANGE] = f"{names} at revision {revision}"
     note = EventNote(workload, "Normal", "ConfigChanged", f"{names} changed, so the pods will be replaced")
     return Decision((operations.update(changed),), (note,))

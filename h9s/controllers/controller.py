@@ -95,7 +95,7 @@ def watch_own(collection: Collection[Any]) -> Watch[Key]:
 class Controller(ABC, Generic[K]):
     """Defines which changes enqueue which keys, and decides what to do about a key."""
 
-    #: In metrics and logs.
+    #: The controller's name in metrics and logs.
     name: ClassVar[str]
     #: How many keys are reconciled at the same time.
     workers: ClassVar[int] = 4
@@ -140,12 +140,14 @@ class ControlLoop(Generic[K]):
         self._queue: WorkQueue[K] = WorkQueue(name=controller.name, clock=client.clock, rng=client.rng)
         #: The revision of each key's last commit. The next decision waits until the cache has reached it.
         self._written: dict[K, int] = {}
+        #: How many conflicts in a row each key has had.
         self._conflicts: Counter[K] = Counter()
         #: Whether changes are queued: while it runs, and for `RESUME_SECONDS` after. A standby that queued
         #: them would collect the keys of all objects that ever existed.
         self._is_queueing = False
-        #: Whether all existing objects have been queued since then.
+        #: Whether all existing objects have been queued since the queueing began.
         self._has_begun = False
+        #: The timer that calls `_forget` when it is too late to resume.
         self._forgetting: asyncio.TimerHandle | None = None
         self._decision_seconds = _DECISION_SECONDS.labels(controller.name)
         for watch in controller.watches():
@@ -199,6 +201,9 @@ class ControlLoop(Generic[K]):
         return await self._carry_out(key, decision)
 
     async def _carry_out(self, key: K, decision: Decision) -> float | None:
+        """Commit the decision and those that follow from it, and record their events. Return the seconds
+        after which to reconcile the key again, or None. An error is raised to the queue, which retries with
+        backoff."""
         while decision.operations:
             try:
                 response = await self._client.commit(decision.operations)
@@ -219,6 +224,7 @@ class ControlLoop(Generic[K]):
                 break
             decision = decision.then(response.objects)
         else:
+            # The decision has nothing to commit, but it may have events.
             self._conflicts.pop(key, None)
             self._record(decision.event_notes, ())
         if decision.failure is not None:
@@ -226,6 +232,7 @@ class ControlLoop(Generic[K]):
         return decision.requeue_after
 
     def _after_conflict(self, key: K, error: H9sError) -> float:
+        """Count a conflict, and return the seconds after which to decide again."""
         logger.debug("%s: %s: conflict, decided on a stale state: %s", self.name, key, error.message)
         _COMMITS.labels(self.name, "Conflict").inc()
         self._conflicts[key] += 1

@@ -27,6 +27,9 @@ from h9s.syntax import names
 
 LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 
+#: How many unused revisions are kept if the owner has no `revisionHistoryLimit`.
+DEFAULT_HISTORY_LIMIT = 10
+
 RevisionOwner: TypeAlias = apps_pb2.StatefulSet | apps_pb2.DaemonSet
 
 
@@ -63,13 +66,14 @@ def history_of(owner: RevisionOwner, revisions: Sequence[apps_pb2.ControllerRevi
     """
     own = sorted((each for each in revisions if is_controlled_by(each, owner)), key=_order)
     wanted = owner.spec.template
-    alike = [
-        each
-        for each in own
-        if (isinstance(owner, apps_pb2.DaemonSet) or is_valid_label(each.metadata.name))
-        and (kept := _template(each)) is not None
-        and same_template(kept, wanted)
-    ]
+    alike = []
+    for revision in own:
+        # The pods of a StatefulSet have the name of their revision in a label.
+        if not isinstance(owner, apps_pb2.DaemonSet) and not is_valid_label(revision.metadata.name):
+            continue
+        template = _template(revision)
+        if template is not None and same_template(template, wanted):
+            alike.append(revision)
     latest = own[-1].revision if own else 0
     if not alike:
         created = new_revision(owner, latest + 1)

@@ -33,10 +33,14 @@ from h9s.syntax import cron_schedules
 from h9s.syntax.cron_schedules import schedule_changed_at
 
 SCHEDULED_ANNOTATION = "batch.kubernetes.io/cronjob-scheduled-timestamp"
+#: A warning is recorded if more scheduled times than this were missed.
 _MANY_MISSED = 100
 #: Differences between clocks of up to this many seconds are ignored.
 _CLOCK_SECONDS = 60
-_SUCCESSFUL_KEPT, _FAILED_KEPT = 3, 1
+#: The default of `successfulJobsHistoryLimit`.
+_SUCCESSFUL_KEPT = 3
+#: The default of `failedJobsHistoryLimit`.
+_FAILED_KEPT = 1
 
 
 @dataclass(frozen=True)
@@ -85,8 +89,8 @@ def _or_without(decision: Decision, observed: ObservedCronJob) -> Decision:
 
     def if_refused(error: H9sError) -> Decision:
         note = failed_create(observed.cron_job, error, error.message, "Error creating job")
-        less = decide(replace(observed, may_start=False))
-        return replace(less, event_notes=(*less.event_notes, note), failure=error)
+        without_job = decide(replace(observed, may_start=False))
+        return replace(without_job, event_notes=(*without_job.event_notes, note), failure=error)
 
     return replace(decision, if_refused=if_refused)
 
@@ -164,7 +168,7 @@ class _Run:
         self.note("Normal", "SuccessfulCreate", f"Created job {job.metadata.name}")
 
     def delete_old(self) -> None:
-        """Delete finished Jobs beyond the history limits, oldest first."""
+        """Delete the oldest finished Jobs, which are beyond the history limits."""
         spec = self._cron_job.spec
         limits = {
             COMPLETE: (spec.HasField("successful_jobs_history_limit"), spec.successful_jobs_history_limit),
@@ -172,8 +176,9 @@ class _Run:
         }
         defaults = {COMPLETE: _SUCCESSFUL_KEPT, FAILED: _FAILED_KEPT}
         for kind, (given, limit) in limits.items():
-            over = sorted((job for job in self._own if _has(job, kind)), key=_age, reverse=True)
-            for job in over[limit if given else defaults[kind] :][:BATCH_SIZE]:
+            newest_first = sorted((job for job in self._own if _has(job, kind)), key=_age, reverse=True)
+            kept = limit if given else defaults[kind]
+            for job in newest_first[kept:][:BATCH_SIZE]:
                 if not job.metadata.HasField("deletion_timestamp"):
                     self._delete(job)
 
@@ -189,7 +194,8 @@ class _Run:
 
     def _observe(self) -> None:
         """Update the status from the Jobs, and record events for those that have finished or disappeared."""
-        own, status = {job.metadata.uid: job for job in self._own}, self._status
+        own = {job.metadata.uid: job for job in self._own}
+        status = self._status
         for known in status.active:
             job = own.get(known.uid)
             if job is None:
@@ -213,6 +219,7 @@ def _last(cron_job: batch_pb2.CronJob, now: float) -> float:
     started = cron_job.status.HasField("last_schedule_time")
     last = cron_job.status.last_schedule_time if started else cron_job.metadata.creation_timestamp
     changed_at = schedule_changed_at(cron_job)
+    # A time of change in the future is ignored, because a clock was ahead.
     return float(max(last.seconds, changed_at if changed_at <= now + _CLOCK_SECONDS else 0))
 
 

@@ -30,7 +30,9 @@ def decide(
         return Decision(tuple(operations.delete(obj) for obj in first_batch(remaining)))
     if objects:
         return NOTHING_TO_DO
-    # The garbage collector leaves an object alone whose owner's kind is unknown, so it must come first.
+    # The garbage collector leaves an object alone whose owner's kind is unknown. So the definition stays
+    # until the deletion of each dependent has begun. If the kind is namespaced, cluster-scoped dependents are
+    # not waited for, because they cannot have such an owner.
     is_namespaced = kind_of_definition(definition).namespaced
     if any(
         not obj.metadata.HasField("deletion_timestamp") and (obj.metadata.namespace or not is_namespaced)

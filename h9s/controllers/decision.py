@@ -51,7 +51,7 @@ class Decision:
     - `is_in_cache` says whether the shared cache gets the commit's changes, so that the key's next decision
       waits for them.
     - `then` gives the next batch from the written objects after a success, which saves looking at thousands
-      of objects again. It may be left out.
+      of objects again. It is optional.
     """
 
     operations: tuple[api_pb2.Operation, ...] = ()

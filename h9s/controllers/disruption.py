@@ -76,7 +76,8 @@ def _fill(status: policy_pb2.PodDisruptionBudgetStatus, observed: ObservedDisrup
         pods.is_ready(pod) and not pod.metadata.HasField("deletion_timestamp") for pod in observed.pods
     )
     allowed = max(0, healthy - desired) if expected > 0 else 0
-    status.expected_pods, status.desired_healthy = min(expected, _MAX_INT32), min(desired, _MAX_INT32)
+    status.expected_pods = min(expected, _MAX_INT32)
+    status.desired_healthy = min(desired, _MAX_INT32)
     status.current_healthy, status.disruptions_allowed = healthy, allowed
     condition = meta_pb2.Condition(
         type=ALLOWED,
@@ -94,6 +95,7 @@ def _expected_and_desired(observed: ObservedDisruption) -> tuple[int, int]:
         expected = _expected(observed)
         unavailable = int_or_string.resolve(spec.max_unavailable, expected, round_up=True)
         return expected, max(0, expected - unavailable)
+    # A string is a percentage.
     if spec.min_available.WhichOneof("value") == "string_value":
         expected = _expected(observed)
         return expected, int_or_string.resolve(spec.min_available, expected, round_up=True)
@@ -124,7 +126,8 @@ class DisruptionController(Controller[Key]):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        #: By namespace. Every change of a pod is compared with them. A budget without one selects nothing.
+        #: The selectors of the budgets, by namespace and budget. Every change of a pod is compared with them.
+        #: A budget without a selector selects nothing, and is left out.
         self._selectors: dict[str, dict[Key, Selector]] = {}
         cluster.disruption_budgets.add_handler(self._observe)
 

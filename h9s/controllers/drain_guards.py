@@ -1,5 +1,9 @@
 """Deletes a node's drain guard when the node is uncordoned, and creates it again while a volume needs the
-drained node, so that another drain does not succeed either."""
+drained node, so that another drain does not succeed either.
+
+A drain guard is a placeholder pod that holds up the drain of a node until its replicated volumes can do
+without the node.
+"""
 
 from __future__ import annotations
 

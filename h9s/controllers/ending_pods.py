@@ -41,7 +41,8 @@ def affected_pods(
     cluster: Cluster, old: core_pb2.Node | None, new: core_pb2.Node | None
 ) -> list[core_pb2.Pod]:
     """Return the pods whose wait may end sooner after this change of their node."""
-    before, after = _ready(old), _ready(new)
+    before = _ready(old)
+    after = _ready(new)
     if old is None or (before.status, before.reason) == (after.status, after.reason):
         return []
     return list(filter(is_ending, cluster.pods_by_node.get(old.metadata.name)))

@@ -11,6 +11,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller
 from h9s.controllers.decision import Decision
 
+#: The controller's only key.
 _EVERYTHING = "events"
 _LONGEST_INTERVAL_SECONDS = 600.0
 _BATCH_SIZE = 500
@@ -26,8 +27,8 @@ def decide(
     later if none will be old by then: a large cluster has very many to list.
     """
     old = [event for event in events if abs(now - _last_seen(event)) > ttl_seconds]
-    first = min([now, *map(_last_seen, events)])
-    wait = max(requeue_after, min(first + ttl_seconds - now, _LONGEST_INTERVAL_SECONDS))
+    oldest = min([now, *map(_last_seen, events)])
+    wait = max(requeue_after, min(oldest + ttl_seconds - now, _LONGEST_INTERVAL_SECONDS))
 
     def delete_from(start: int) -> Decision:
         end = start + _BATCH_SIZE

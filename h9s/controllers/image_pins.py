@@ -1,6 +1,11 @@
 """Looks after ImagePins: gives them their owner and their standby nodes, and deletes old ones.
 
-A second controller gathers what each node should keep in one object, so that a node watches only its own.
+A pin records which images the tags of one revision of a workload stand for. A standby node of a pin fetches
+these images in advance, so that it can take over a pod quickly. The recent nodes of a pin are those that have
+had its images lately.
+
+A second controller gathers the images that each node should keep in one StandbyImageSet, so that a node
+watches only its own.
 """
 
 from __future__ import annotations
@@ -10,7 +15,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import islice
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple
 
 from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.core_pb2 import Node, Pod
@@ -40,19 +45,37 @@ from h9s.placement.volume_matching import node_affinity_terms
 
 #: How many pins without pods a workload keeps for rollbacks, unless its own history is longer.
 _HISTORY = 10
-#: How long a pin waits for its workload, as after a restore, and how often it looks; seconds.
-_ORPHAN_SECONDS, _LOOK_SECONDS = 24 * 3600.0, 60.0
-#: How long a workload without pods keeps its standby nodes. A failover can leave it without for a moment.
+#: How long a pin without an owner is kept for its workload to appear, as after a restore.
+_ORPHAN_SECONDS = 24 * 3600.0
+#: How often such a pin is checked.
+_LOOK_SECONDS = 60.0
+#: How long a workload without pods keeps its standby nodes. A failover can leave it without pods for a
+#: moment.
 _IDLE_SECONDS = 600.0
-#: How long a node that is not ready stays a standby. So no pulls compete with the pods that replace its own.
+#: How long a node that is not ready stays a standby. A new standby would pull images just when the pods of
+#: the lost node are being replaced, and compete with them.
 _AWAY_SECONDS = 60.0
 #: How often a standby node is checked for room, and how long a full disk counts against a node.
 _ROOM_SECONDS = 600.0
+#: How many recent nodes a pin records.
 _RECENT_NODES = 4
 #: Among how many suitable nodes a new standby is chosen.
 _SAMPLE = 6
-#: A decision reads all pods of the workload. With many, the next one waits so long for each of them.
-_MANY_PODS, _SECONDS_PER_POD = 100, 0.001
+#: A decision reads all pods of the workload. With more pods than this, decisions are spaced out.
+_MANY_PODS = 100
+#: The pause between two such decisions, for each pod.
+_SECONDS_PER_POD = 0.001
+
+
+class _Rank(NamedTuple):
+    """How good a node is as a standby. The node with the lowest rank is chosen."""
+
+    lacks_room: bool
+    #: 0 for a standby, 1 for a recent node, 2 for a standby that cannot get the images, and 3 for any other.
+    preference: int
+    has_other_platform: bool
+    #: A hash that breaks ties, so that workloads choose different nodes.
+    tie_breaker: int
 
 
 class ImagePinController(Controller[Workload]):
@@ -63,7 +86,8 @@ class ImagePinController(Controller[Workload]):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self._pins, self._sets = cluster.cache.of(ImagePin), cluster.cache.of(StandbyImageSet)
+        self._pins = cluster.cache.of(ImagePin)
+        self._sets = cluster.cache.of(StandbyImageSet)
         self._by_workload = Index(self._pins, lambda pin: (_workload_of(pin),))
         self._by_standby = Index(self._pins, lambda pin: set(pin.spec.standby_nodes))
         self._pods = Index(cluster.pods, _workloads_of_pod)
@@ -79,7 +103,7 @@ class ImagePinController(Controller[Workload]):
         }
         #: The nodes that have images, as if they had no pods.
         self._nodes: dict[str, ObservedNode] = {}
-        #: For workloads that could use another standby: whether a node would do.
+        #: For each workload that lacks a working standby: a function that says whether a node could be one.
         self._wishes: dict[Workload, Callable[[str], bool]] = {}
         #: For workloads with many pods: the earliest time of the next decision.
         self._not_before: dict[Workload, float] = {}
@@ -105,40 +129,42 @@ class ImagePinController(Controller[Workload]):
         self._not_before.pop(key, None)
         self._wishes.pop(key, None)
         pins = sorted(self._by_workload.get(key), key=image_pins.last_use, reverse=True)
-        members = defaultdict[object, list[Pod]](list)
+        pods_by_pin = defaultdict[object, list[Pod]](list)
         if pins:
             for pod in self._pods.get(key):
-                members[image_pins.pin_key(pod)].append(pod)
-        if (count := sum(map(len, members.values()))) > _MANY_PODS:
+                pods_by_pin[image_pins.pin_key(pod)].append(pod)
+        if (count := sum(map(len, pods_by_pin.values()))) > _MANY_PODS:
             self._not_before[key] = now + count * _SECONDS_PER_POD
         owner = self._owner(key)
-        is_used = any(key_of(pin) in members for pin in pins)
-        spare = max(_HISTORY, getattr(getattr(owner, "spec", None), "revision_history_limit", 0))
+        is_used = any(key_of(pin) in pods_by_pin for pin in pins)
+        history_left = max(_HISTORY, getattr(getattr(owner, "spec", None), "revision_history_limit", 0))
         changes: list[api_pb2.Operation] = []
         wait = None
         for pin in pins:
-            new, own = copy.deepcopy(pin), members.get(key_of(pin), [])
-            if not new.metadata.owner_references:
-                new.metadata.owner_references.extend(_references(key, owner, own, self._owners))
-            new.spec.restored &= not is_used
-            if own:
-                wait = earliest(wait, self._serve(new, own))
+            changed = copy.deepcopy(pin)
+            own_pods = pods_by_pin.get(key_of(pin), [])
+            if not changed.metadata.owner_references:
+                changed.metadata.owner_references.extend(_references(key, owner, own_pods, self._owners))
+            if is_used:
+                changed.spec.restored = False
+            if own_pods:
+                wait = earliest(wait, self._update_used(changed, own_pods))
             else:
-                spare -= 1
-                is_wanted, delay = self._let_rest(new, is_latest=not is_used and pin is pins[0])
-                if spare < 0 or not is_wanted:
+                history_left -= 1
+                is_wanted, delay = self._update_idle(changed, is_latest=not is_used and pin is pins[0])
+                if history_left < 0 or not is_wanted:
                     changes.append(operations.delete_unchanged(pin))
                     continue
                 wait = earliest(wait, delay)
-            if new != pin:
-                changes.append(operations.update(new))
+            if changed != pin:
+                changes.append(operations.update(changed))
         return Decision(tuple(changes), requeue_after=wait)
 
     def _owner(self, key: Workload) -> ApiObject | None:
         found = self._owners[key.kind].get(key.namespace, key.name) if key.kind in self._owners else None
         return None if found is None or found.metadata.HasField("deletion_timestamp") else found
 
-    def _let_rest(self, pin: ImagePin, *, is_latest: bool) -> tuple[bool, float | None]:
+    def _update_idle(self, pin: ImagePin, *, is_latest: bool) -> tuple[bool, float | None]:
         """Change a pin without pods in place. Return whether it stays, and when to look again."""
         spec = pin.spec
         if not spec.HasField("idle_since"):
@@ -147,11 +173,14 @@ class ImagePinController(Controller[Workload]):
         if not is_latest or idle >= _IDLE_SECONDS:
             del spec.standby_nodes[:]
         if not pin.metadata.owner_references:
-            return bool(spec.restored or spec.recent_nodes) and idle < _ORPHAN_SECONDS, _LOOK_SECONDS
-        return True, _IDLE_SECONDS - idle if spec.standby_nodes else None
+            is_kept = bool(spec.restored or spec.recent_nodes) and idle < _ORPHAN_SECONDS
+            return is_kept, _LOOK_SECONDS
+        wait = _IDLE_SECONDS - idle if spec.standby_nodes else None
+        return True, wait
 
-    def _serve(self, pin: ImagePin, own: Sequence[Pod]) -> float | None:
-        """Change a pin with pods in place. Return when to look again."""
+    def _update_used(self, pin: ImagePin, own: Sequence[Pod]) -> float | None:
+        """Update the pull secrets, standby nodes and recent nodes of a pin with pods, in place. Return when
+        to look again."""
         spec = pin.spec
         spec.ClearField("idle_since")
         running = [pod for pod in own if pod.status.phase == pods.RUNNING]
@@ -159,14 +188,16 @@ class ImagePinController(Controller[Workload]):
             return None
         pod = min(running, key=lambda each: each.metadata.name)
         spec.pull_secrets[:] = sorted({each.name for each in pod.spec.image_pull_secrets if each.name})
-        used = {each.spec.node_name for each in running}
+        nodes_in_use = {each.spec.node_name for each in running}
         states = {name: self._state(name, pin) for name in spec.standby_nodes}
         recent = [name for name in spec.recent_nodes if states.get(name) != image_pins.FAILED]
         standby, wait = self._second_copies(own), None
         if standby is None:
-            standby, wait = self._further_node(pin, pod, used, recent, states)
-        # With many pods, the list would change with each of them.
-        arrived = sorted(used) if len(used) <= _RECENT_NODES // 2 or not recent else []
+            standby, wait = self._choose_standby(pin, pod, nodes_in_use, recent, states)
+        # The nodes of the pods become recent nodes, and so do former standbys that have the images. If the
+        # pods are on many nodes, these are added only to an empty list, which would otherwise change with
+        # each pod.
+        arrived = sorted(nodes_in_use) if len(nodes_in_use) <= _RECENT_NODES // 2 or not recent else []
         arrived += (name for name in states if name not in standby and states[name] == image_pins.PRESENT)
         if not set(arrived) <= set(recent):
             recent = list(dict.fromkeys((*arrived, *recent)))
@@ -174,36 +205,41 @@ class ImagePinController(Controller[Workload]):
         return wait
 
     def _state(self, node: str, pin: ImagePin) -> str:
+        """Return the state of the pin's images on the node, or "" if there is none."""
         return image_pins.pin_states(self._sets.get("", node), key_of(pin)).get(key_of(pin), "")
 
     def _second_copies(self, own: Iterable[Pod]) -> list[str] | None:
-        """Return the other nodes with copies of the pods' replicated volumes; None if they cannot move with
-        any."""
-        found: set[tuple[str, str]] = set()
+        """Return the other nodes with copies of the pods' replicated volumes. Return None if no pod has a
+        replicated volume that it can move with."""
+        node_pairs: set[tuple[str, str]] = set()
         for pod in own:
             records = self._cluster.records_of(pod)
             if records and not self._is_tied(pod):
                 copies = (each for record in records for each in record.status.copies)
-                found.update((pod.spec.node_name, each.node_name) for each in copies)
-        return sorted({other for node, other in found if other != node}) if found else None
+                node_pairs.update((pod.spec.node_name, each.node_name) for each in copies)
+        return sorted({other for node, other in node_pairs if other != node}) if node_pairs else None
 
-    def _further_node(
+    def _choose_standby(
         self, pin: ImagePin, pod: Pod, used: Collection[str], recent: Sequence[str], states: dict[str, str]
     ) -> tuple[list[str], float | None]:
-        """Return one node that could take the pod, if there is any, and when to look again."""
+        """Return a list with the best standby node for the pod, empty if there is none, and when to look
+        again.
+
+        The current standbys (the keys of `states`) and the recent nodes are considered first. Only if none of
+        them suits the pod and has room, a sample of the other nodes is ranked too. The nodes in `used` run
+        the pin's pods, and are never chosen.
+        """
         key = _workload_of(pin)
         if key.kind in ("Pod", "DaemonSet") or pods.is_pinned(pod) or self._is_tied(pod):
             return [], None
-        suits, now = self._test_for(pod), self._clock.monotonic()
-        for name in states:
-            reports = image_pins.reports(self._sets.get("", name), key_of(pin))
-            faults = (report.fault or previous_release.fault_of_report(report) for _, report in reports)
-            if Fault.NO_ROOM in faults:
-                self._full_until[name] = now + _ROOM_SECONDS
+        suits = self._test_for(pod)
+        now = self._clock.monotonic()
+        self._remember_full_disks(pin, states, now)
         known = [name for name in (*states, *recent) if name not in used]
-        requirements, platform = requirements_of(pod), self._platform(pod.spec.node_name)
+        requirements = requirements_of(pod)
+        platform = self._platform(pod.spec.node_name)
 
-        def rank(name: str) -> tuple[bool, int, bool, int]:
+        def rank(name: str) -> _Rank:
             held = (
                 held_by(each) for each in self._cluster.pods_by_node.get(name) if not pods.is_terminal(each)
             )
@@ -211,24 +247,39 @@ class ImagePinController(Controller[Workload]):
             has_room &= states.get(name) == image_pins.PRESENT or self._full_until.get(name, now) <= now
             # A node that has room but cannot get the images gives way only to one that has had them.
             if name in states:
-                place = 2 if states[name] == image_pins.FAILED else 0
+                preference = 2 if states[name] == image_pins.FAILED else 0
             else:
-                place = 1 if name in recent else 3
-            return not has_room, place, self._platform(name) != platform, zlib.crc32(f"{name} {key}".encode())
+                preference = 1 if name in recent else 3
+            return _Rank(
+                not has_room,
+                preference,
+                self._platform(name) != platform,
+                zlib.crc32(f"{name} {key}".encode()),
+            )
 
         ranks = {name: rank(name) for name in known if suits(name)}
-        if all(lacks_room for lacks_room, *_ in ranks.values()):
+        if all(each.lacks_room for each in ranks.values()):
             for name in known:
                 if (left := _AWAY_SECONDS - self._away_seconds(name)) > 0:
                     return [name], left
             others = (name for name in self._ring(key) if name not in used and suits(name))
             ranks |= {name: rank(name) for name in islice(others, _SAMPLE)}
-        best = [min(ranks, key=ranks.__getitem__)] if ranks else []
-        if not best:
+        if not ranks:
             self._wishes[key] = lambda name: name not in used and suits(name)
-        elif states.get(best[0]) == image_pins.FAILED:
+            return [], None
+        best = min(ranks, key=ranks.__getitem__)
+        if states.get(best) == image_pins.FAILED:
             self._wishes[key] = recent.__contains__
-        return best, _ROOM_SECONDS if best and (any(requirements.requests) or ranks[best[0]][0]) else None
+        must_check_room = any(requirements.requests) or ranks[best].lacks_room
+        return [best], (_ROOM_SECONDS if must_check_room else None)
+
+    def _remember_full_disks(self, pin: ImagePin, standbys: Iterable[str], now: float) -> None:
+        """Note the standby nodes that report having no room for the pin's images."""
+        for name in standbys:
+            reports = image_pins.reports(self._sets.get("", name), key_of(pin))
+            faults = (report.fault or previous_release.fault_of_report(report) for _, report in reports)
+            if Fault.NO_ROOM in faults:
+                self._full_until[name] = now + _ROOM_SECONDS
 
     def _affinities(self, pod: Pod) -> list[Terms]:
         """Return where the volumes are that stay behind if the pod moves."""
@@ -249,7 +300,8 @@ class ImagePinController(Controller[Workload]):
 
     def _test_for(self, pod: Pod) -> Callable[[str], bool]:
         """Return a function that says whether a node could take the pod if it had no others."""
-        requirements, affinities = requirements_of(pod), self._affinities(pod)
+        requirements = requirements_of(pod)
+        affinities = self._affinities(pod)
 
         def suits(name: str) -> bool:
             node = self._nodes.get(name)
@@ -278,7 +330,7 @@ class ImagePinController(Controller[Workload]):
             return float("inf")
         return self._clock.wall() - ready.last_transition_time.seconds
 
-    # -- what changes mean
+    # -- which changes enqueue which workloads
 
     def _observe_node(self, old: Node | None, new: Node | None) -> None:
         if new is not None and image_pins.has_images(new):
@@ -289,13 +341,17 @@ class ImagePinController(Controller[Workload]):
 
     def _keys_of_node(self, old: Node | None, new: Node | None) -> Iterator[Workload]:
         node = new or old
-        if node is None or not self._pins or (old and new and observed_node(old) == observed_node(new)):
+        if node is None or not self._pins:
+            return
+        if old and new and observed_node(old) == observed_node(new):
             return
         yield from map(_workload_of, self._by_standby.get(node.metadata.name))
         yield from (key for key, would_do in self._wishes.items() if would_do(node.metadata.name))
 
     def _keys_of_pod(self, old: Pod | None, new: Pod | None) -> Iterable[Workload]:
-        if not self._pins or (old and new and _what_matters(old) == _what_matters(new)):
+        if not self._pins:
+            return ()
+        if old and new and _what_matters(old) == _what_matters(new):
             return ()
         found = (key for pod in (old, new) if pod is not None for key in _workloads_of_pod(pod))
         return [key for key in found if key in self._by_workload]
@@ -305,15 +361,19 @@ class ImagePinController(Controller[Workload]):
     ) -> Iterable[Workload]:
         if old is None or new is None or old.spec.volume_name == new.spec.volume_name:
             return ()
-        return self._users(*key_of(new))
+        return self._workloads_with_claim(*key_of(new))
 
     def _keys_of_record(
         self, old: ReplicatedVolume | None, new: ReplicatedVolume | None
     ) -> Iterable[Workload]:
         before, after = ([it.node_name for it in each.status.copies] if each else [] for each in (old, new))
-        return self._users(new.spec.claim_namespace, new.spec.claim_name) if new and before != after else ()
+        return (
+            self._workloads_with_claim(new.spec.claim_namespace, new.spec.claim_name)
+            if new and before != after
+            else ()
+        )
 
-    def _users(self, namespace: str, claim: str) -> list[Workload]:
+    def _workloads_with_claim(self, namespace: str, claim: str) -> list[Workload]:
         return [key for pod in self._pods_by_claim.get((namespace, claim)) for key in _workloads_of_pod(pod)]
 
     def _keys_of_set(self, old: StandbyImageSet | None, new: StandbyImageSet | None) -> Iterable[Workload]:
@@ -359,15 +419,19 @@ def _is_ephemeral(claim: Any, pod: Pod) -> bool:
 def _references(
     key: Workload, owner: ApiObject | None, own: Sequence[Pod], built_in: Collection[str]
 ) -> list[meta_pb2.OwnerReference]:
-    """Return the workload if it is known, or else the pods' own controller."""
+    """Return the owner references for a pin: to the workload if it is known, or else to the pods' own
+    controller. `built_in` are the kinds that `owner` was looked for among."""
     if owner is not None:
         return [new_owner_ref(owner)]
-    found = eventual_controller_of(own[0]) if own else None
-    if found is None or (found.kind == key.kind and key.kind in built_in and "." not in found.api_version):
+    controller = eventual_controller_of(own[0]) if own else None
+    if controller is None:
+        return []
+    # The controller is the workload itself, which is missing or being deleted.
+    if controller.kind == key.kind and key.kind in built_in and "." not in controller.api_version:
         return []
     return [
         meta_pb2.OwnerReference(
-            api_version=found.api_version, kind=found.kind, name=found.name, uid=found.uid
+            api_version=controller.api_version, kind=controller.kind, name=controller.name, uid=controller.uid
         )
     ]
 
@@ -379,7 +443,8 @@ class StandbyImageController(Controller[str]):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self._pins, self._sets = cluster.cache.of(ImagePin), cluster.cache.of(StandbyImageSet)
+        self._pins = cluster.cache.of(ImagePin)
+        self._sets = cluster.cache.of(StandbyImageSet)
         self._by_standby = Index(self._pins, lambda pin: set(pin.spec.standby_nodes))
 
     def watches(self) -> Sequence[Watch[str]]:

@@ -24,7 +24,7 @@ from h9s.syntax.addresses import is_ip
 @dataclass(frozen=True)
 class ObservedLoadBalancer:
     """A Service, the ClusterNetwork, and the addresses of nodes that load balancers may use.
-    `shared_addresses` are those that always one of several nodes has."""
+    `shared_addresses` are virtual addresses, which one of several nodes holds at any time."""
 
     service: services_pb2.Service
     network: network_pb2.ClusterNetwork
@@ -35,8 +35,8 @@ class ObservedLoadBalancer:
 def decide(observed: ObservedLoadBalancer) -> Decision:
     """Update the status if its addresses are wrong. Services with another `loadBalancerClass` are ignored."""
     service = observed.service
-    is_others = service.spec.type == "LoadBalancer" and not uses_builtin_load_balancer(service.spec)
-    if service.metadata.HasField("deletion_timestamp") or is_others:
+    has_other_class = service.spec.type == "LoadBalancer" and not uses_builtin_load_balancer(service.spec)
+    if service.metadata.HasField("deletion_timestamp") or has_other_class:
         return NOTHING_TO_DO
     updated = copy.deepcopy(service)
     updated.status.ClearField("load_balancer")
@@ -57,8 +57,9 @@ def address_of_node(node: core_pb2.Node, kind: str = "InternalIP") -> str:
 
 
 def _addresses(observed: ObservedLoadBalancer) -> list[str]:
-    """Return the Service's address from the pools; if there are none or it is older, the addresses of the
-    nodes, shared ones first."""
+    """Return the Service's address from the network's pools. If there are no pools, or the Service has no
+    `loadBalancerIP` because it is older than they are, return the addresses of the nodes, shared ones
+    first."""
     if not uses_builtin_load_balancer(observed.service.spec):
         return []
     if observed.network.spec.load_balancer_addresses and observed.service.spec.load_balancer_ip:
@@ -104,7 +105,8 @@ class LoadBalancerController(Controller[Key]):
 
     async def decide(self, key: Key) -> Decision:
         cluster = self._cluster
-        service, network = cluster.services.get(*key), cluster.networks.get("", cluster_network.NAME)
+        service = cluster.services.get(*key)
+        network = cluster.networks.get("", cluster_network.NAME)
         if service is None or network is None:
             return NOTHING_TO_DO
         found = (

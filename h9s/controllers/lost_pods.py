@@ -21,12 +21,16 @@ from h9s.placement.volume_matching import node_affinity_terms
 def can_move(
     pod: core_pb2.Pod, volumes: Iterable[volumes_pb2.PersistentVolume], nodes: Iterable[core_pb2.Node]
 ) -> bool:
-    """Return whether a replacement of the pod could start on another node now, if that had room. Room can be
-    made, and a pod that waits shows the need. `volumes` are those of the pod's claims."""
+    """Return whether a replacement of the pod could start on another node now. `volumes` are those of the
+    pod's claims.
+
+    Free capacity is ignored on purpose: room can be made, and a pending replacement shows that it is needed.
+    """
     owner = controller_of(pod)
     if pods.was_created_with_node(pod) or (owner is not None and owner.kind == "DaemonSet"):
         return False
-    requirements, kept = requirements_of(pod), _claim_names(pod)
+    requirements = requirements_of(pod)
+    kept = _claim_names(pod)
     # A new pod gets new ephemeral volumes.
     needed = [node_affinity_terms(each) for each in volumes if each.spec.claim_ref.name in kept]
     return any(
@@ -41,7 +45,7 @@ def can_move(
 
 def tied_folder(pod: core_pb2.Pod, claims: Collection[volumes_pb2.PersistentVolumeClaim]) -> str:
     """Return the host folder that would tie a replacement of the pod to its node; "" if there is none. The
-    pod may be older than the tie, and show nothing of it."""
+    ties are read from the claims, because a pod that was created before its tie does not show it."""
     labels, names = pod.metadata.labels, sorted(host_folders.possible_claims(pod))
     for claim in filter(None, (claims.get(pod.metadata.namespace, name) for name in names)):
         if host_folders.is_tie(claim) and host_folders.is_for(claim, labels):

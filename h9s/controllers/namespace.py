@@ -33,10 +33,11 @@ def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject], *, now: 
         batch = first_batch(remaining)
         deletions = tuple(operations.delete(obj) for obj in batch)
         return Decision(deletions, requeue_after=0.0 if len(remaining) > len(batch) else _RETRY_SECONDS)
-    # One that goes now need not say any more that it is empty.
+    # An empty namespace that loses its finalizer now needs no conditions that say that it is empty.
     is_going = not content and FINALIZER in namespace.spec.finalizers
     if not is_going and (content or namespace.status.conditions):
-        updated, time = copy.deepcopy(namespace), Timestamp(seconds=int(now))
+        updated = copy.deepcopy(namespace)
+        time = Timestamp(seconds=int(now))
         changes = [
             conditions.set_condition(updated.status.conditions, each, time) for each in _conditions(content)
         ]
@@ -52,7 +53,8 @@ def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject], *, now: 
 
 
 def _conditions(content: Sequence[ApiObject]) -> list[meta_pb2.Condition]:
-    """Return what holds a namespace, in Kubernetes' words, which scripts look for."""
+    """Return the conditions that say what keeps a namespace from being deleted. They have Kubernetes'
+    wording, which scripts look for."""
     kinds = Counter(f"{kind.plural}.{kind.group}" for kind in map(kind_of, content))
     finalizers = Counter(name for obj in content for name in obj.metadata.finalizers)
     left = format_names(
@@ -96,7 +98,7 @@ class NamespaceController(Controller[str]):
         namespace = self._cluster.namespaces.get("", key)
         if namespace is None or not namespace.metadata.HasField("deletion_timestamp"):
             return NOTHING_TO_DO
-        # The cache has them at the same revision as the namespace.
+        # The cache has the custom objects at the same revision as the namespace, so they need no list.
         content: list[Any] = self._cluster.custom_objects_by_namespace.get(key)
         for kind in KINDS:
             if kind.namespaced:
@@ -104,6 +106,8 @@ class NamespaceController(Controller[str]):
         return decide(namespace, content, now=self._clock.wall())
 
     async def _list(self, kind: Kind, namespace: str) -> Sequence[ApiObject]:
+        """Return the metadata of the namespace's objects of one kind. A kind that is too new for the
+        apiserver counts as empty."""
         try:
             return (await self._client.list(kind, namespace, metadata_only=True)).items
         except InvalidError as error:

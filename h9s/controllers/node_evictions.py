@@ -112,7 +112,7 @@ class _Eviction(NamedTuple):
 class _Case(enum.Enum):
     """The situation of a pod on a lost node. `_case_of` takes the first one that applies."""
 
-    #: It was deleted before, and its status lacks no explanation of why it is not replaced.
+    #: It was deleted before. Either it can be replaced, or its status already says why not.
     ALREADY_DELETED = enum.auto()
     #: The machine shuts down. The pod has not started and has no owner, so it starts when the node is back.
     AWAITS_REBOOT = enum.auto()

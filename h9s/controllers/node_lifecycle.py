@@ -55,13 +55,14 @@ class NodeLifecycleController(Controller[str]):
         self._marked: dict[str, set[str]] = {}
         #: The same for those whose status says that they are on a lost node.
         self._told: dict[str, set[str]] = {}
-        #: By node and uid.
+        #: When each pod was first seen given up by its howbelet, by node and uid.
         self._given_up_since: dict[str, dict[str, float]] = {}
         #: The nodes with pods that stay only until another node can run them.
         self._keeping: set[str] = set()
         self._ready: set[str] = set()
         self._leading_since = 0.0
         self._some_ready_since = 0.0
+        #: By node: the event about its last change of readiness, until a decision records it.
         self._announcements: dict[str, EventNote] = {}
         cluster.nodes.add_handler(self._observe)
         cluster.pods.add_handler(self._observe_pod)
@@ -92,10 +93,10 @@ class NodeLifecycleController(Controller[str]):
         is_troubled = key in self._not_ready_since or key in self._given_up_since
         self._keeping.discard(key)
         if announcement is None and node is not None and not is_troubled and not node.spec.taints:
-            # Each new pod leads here, and must not cost a look at all the others.
+            # The node is healthy. Each new pod enqueues it, so return before all its pods are read.
             return NOTHING_TO_DO
         members = tuple(sorted(self._cluster.pods_by_node.get(key), key=eviction_order))
-        led = self._led_from(key, members) if key in self._not_ready_since else {}
+        with_primary = self._with_primary_on(key, members) if key in self._not_ready_since else {}
         staying = self._staying(key, members) if is_troubled else frozenset()
         if staying:
             self._keeping.add(key)
@@ -118,8 +119,8 @@ class NodeLifecycleController(Controller[str]):
                 marked=frozenset(self._marked.get(key, ())),
                 time=now_timestamp(self._clock),
                 volumes=self._volumes_on(key, members) if key in self._not_ready_since else (),
-                with_primary=frozenset(led),
-                connected=frozenset(uid for uid, is_connected in led.items() if is_connected),
+                with_primary=frozenset(with_primary),
+                connected=frozenset(uid for uid, is_connected in with_primary.items() if is_connected),
                 given_up_since=self._given_up_since.get(key, {}),
                 staying=staying,
                 told=frozenset(self._told.get(key, ())),
@@ -170,18 +171,18 @@ class NodeLifecycleController(Controller[str]):
                     groups.add(_group_of(record))
         return groups
 
-    def _led_from(self, node: str, members: Iterable[core_pb2.Pod]) -> dict[str, bool]:
+    def _with_primary_on(self, node: str, members: Iterable[core_pb2.Pod]) -> dict[str, bool]:
         """Return, for the uid of each pod that has primaries of volumes on this node, whether all of them are
         connected to their peers."""
-        found = {}
+        connected_by_uid = {}
         for pod in members:
-            if led := [each for each in self._cluster.records_of(pod) if each.status.primary == node]:
-                peers = (replication.peer_of(each, node) for each in led)
-                found[pod.metadata.uid] = all(
+            if records := [each for each in self._cluster.records_of(pod) if each.status.primary == node]:
+                peers = (replication.peer_of(each, node) for each in records)
+                connected_by_uid[pod.metadata.uid] = all(
                     peer and peer.node_name in self._ready and peer.report.connection in replication.CONNECTED
                     for peer in peers
                 )
-        return found
+        return connected_by_uid
 
     def _volumes_of(self, members: Iterable[core_pb2.Pod]) -> Iterable[volumes_pb2.PersistentVolume]:
         cluster = self._cluster
@@ -233,6 +234,7 @@ class NodeLifecycleController(Controller[str]):
         self._observe_giving_up(old, new)
 
     def _observe_giving_up(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
+        """Keep `_given_up_since` current. A pod that is still given up keeps its first time."""
         since = {}
         if old is not None and old.metadata.uid in (
             known := self._given_up_since.get(old.spec.node_name, {})
@@ -258,10 +260,10 @@ class NodeLifecycleController(Controller[str]):
             return () if same else (new.metadata.name,)
         node = new if new is not None else old
         assert node is not None
-        is_decisive = len(self._ready) <= 1 and any(
+        is_first_or_last_ready = len(self._ready) <= 1 and any(
             each is not None and is_ready(each) for each in (old, new)
         )
-        return (node.metadata.name, *(self._not_ready_since if is_decisive else ()))
+        return (node.metadata.name, *(self._not_ready_since if is_first_or_last_ready else ()))
 
 
 def _group_of(record: ReplicatedVolume) -> str:
@@ -275,9 +277,15 @@ def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable
         return ()
     if old is None or not old.spec.node_name:
         return (new.spec.node_name,)
-    going = new.metadata.HasField("deletion_timestamp") and not old.metadata.HasField("deletion_timestamp")
-    is_told = new.status.reason == pods.NODE_LOST != old.status.reason
-    return (new.spec.node_name,) if going or is_told or is_given_up(old) != is_given_up(new) else ()
+    is_newly_deleted = new.metadata.HasField("deletion_timestamp") and not old.metadata.HasField(
+        "deletion_timestamp"
+    )
+    is_newly_lost = new.status.reason == pods.NODE_LOST and old.status.reason != pods.NODE_LOST
+    return (
+        (new.spec.node_name,)
+        if is_newly_deleted or is_newly_lost or is_given_up(old) != is_given_up(new)
+        else ()
+    )
 
 
 def _taint_keys(node: core_pb2.Node) -> list[TaintKey]:

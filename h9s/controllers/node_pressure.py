@@ -1,5 +1,5 @@
-"""Taints a node for as long as it reports pressure on its memory, disk or pids. A node may not do that
-itself."""
+"""Taints a node for as long as it reports pressure on its memory, disk or pids. A node is not allowed to set
+these taints itself."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ from h9s.placement.taints import PRESSURE_TAINTS, Taint, read_taint
 
 def _differences(node: core_pb2.Node) -> set[Taint]:
     """Return the taints to add or to remove."""
-    present = set(map(read_taint, node.spec.taints))
-    return {
-        taint
-        for name, taint in PRESSURE_TAINTS.items()
-        if (condition := conditions.get(node.status.conditions, name)) is not None
-        and (condition.status == "True")
-        != any((each.key, each.effect) == (taint.key, taint.effect) for each in present)
-    }
+    node_taints = set(map(read_taint, node.spec.taints))
+    differences = set()
+    for name, taint in PRESSURE_TAINTS.items():
+        condition = conditions.get(node.status.conditions, name)
+        if condition is None:
+            continue
+        has_pressure = condition.status == "True"
+        has_taint = any((each.key, each.effect) == (taint.key, taint.effect) for each in node_taints)
+        if has_pressure != has_taint:
+            differences.add(taint)
+    return differences
 
 
 def decide(node: core_pb2.Node | None) -> Decision:

@@ -17,7 +17,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import BATCH_SIZE, NOTHING_TO_DO, Decision, EventNote, first_batch
 
-#: No node has this name.
+#: The key for all terminated pods. The other keys are names of nodes, and no node can have this name.
 _EVERYTHING = "ended pods"
 #: With this taint, a person confirms that a machine is off.
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"

@@ -1,4 +1,4 @@
-"""Words the refusal of a pod alike each time."""
+"""Builds messages and events about objects that the apiserver has refused to create."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from h9s.errors import H9sError
 def stable_message(error: H9sError) -> str:
     """Return why a pod with a generated name was refused, with its generateName in place of the name.
 
-    Each attempt has another name. Without it, repeats count up one event and leave the status as it is.
+    Each attempt has another name. Without the name, repeated refusals have the same message, so they only
+    raise the count of one event and leave the status as it is.
     """
     name = error.details.get("generated_name")
     if not name:

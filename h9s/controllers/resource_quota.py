@@ -42,7 +42,7 @@ class ResourceQuotaController(Controller[Key]):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._quotas = cluster.resource_quotas
-        #: When each was last counted.
+        #: When each quota was last counted, in monotonic seconds.
         self._counted: dict[Key, float] = {}
 
     def watches(self) -> Sequence[Watch[Key]]:

@@ -43,8 +43,8 @@ class WorkloadController(Controller[Key]):
         return [key_of(each) for each in self._by_namespace.get(namespace) if is_wanted(each)]
 
     def _watch_obstacles(self, lacks_pods: Callable[[Any], bool]) -> Sequence[Watch[Key]]:
-        """Return the watches that enqueue the workloads of a namespace that lack pods, when a refusal may
-        have lost its cause: a quota may admit more, or a service account is new."""
+        """Return the watches that retry refused pods when the cause may be gone: a quota may admit more, or a
+        service account is new. They enqueue the namespace's workloads for which `lacks_pods` is true."""
 
         def of_quota(old: config_pb2.ResourceQuota | None, new: config_pb2.ResourceQuota | None) -> list[Key]:
             return (
@@ -62,8 +62,9 @@ class WorkloadController(Controller[Key]):
 def guarded(
     workload: Any, status: Any, changes: Sequence[api_pb2.Operation]
 ) -> tuple[api_pb2.Operation, ...]:
-    """Return the changes, after an operation that fails if the workload has changed since it was read: the
-    update of its status, or a check if that stays. Nothing if there is nothing to write."""
+    """Return the changes, preceded by an operation that fails if the workload has changed since it was read.
+    That operation is the update of its status, or a check if the status stays the same. The result is empty
+    if there is nothing to write."""
     if status == workload.status:
         return (operations.unchanged(workload), *changes) if changes else ()
     updated = copy.deepcopy(workload)

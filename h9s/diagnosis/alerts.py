@@ -1,7 +1,7 @@
-"""Which verdicts are worth a message to somebody who is not looking.
+"""Decides which verdicts are worth a notification.
 
-That is not the same as being unwell: a workload that only starts is a problem if it stays so, and a Job that
-tries again is none.
+That is not the same as being unwell. A workload that is only starting is a problem if it stays so, and a Job
+that retries is no problem.
 """
 
 from __future__ import annotations
@@ -36,9 +36,14 @@ def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
     Raises only UnreadError.
     """
     try:
-        found, origin = _judge(obj, snapshot), origin_of(obj)
+        problem = _judge(obj, snapshot)
+        origin = origin_of(obj)
         # The origin goes in front, since a message cuts a long cause short.
-        return found._replace(cause=f"last synced {origin}: {found.cause}") if found and origin else found
+        return (
+            problem._replace(cause=f"last synced {origin}: {problem.cause}")
+            if problem and origin
+            else problem
+        )
     except UnreadError:
         raise
     except Exception as error:  # noqa: BLE001 - one odd object must not end the messages about all others
@@ -66,7 +71,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
             return None
         case Pod() if (verdict := of_pod(obj, snapshot)).state not in (State.RUNNING, State.COMPLETED):
             return verdict._replace(cause=verdict.cause or "it is not ready", is_final=pods.is_terminal(obj))
-        # The workloads behind an Ingress have messages of their own.
+        # Only the Ingress itself is judged, because the workloads behind it have notifications of their own.
         case Ingress() if (found := ingress_problem(obj, snapshot)) and found.is_unwell:
             return found
         case DaemonSet() if (verdict := state_of(obj, snapshot)).state is State.NO_NODES:
@@ -85,19 +90,19 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
     own = pods_of(workload, snapshot)
     ready = max(ready - stale_ready_count(own, snapshot), 0)
     # A DaemonSet's pods cannot move, and the lost node has a message of its own.
-    lost = {
+    lost_nodes = {
         pod.spec.node_name
         for pod in own
         if isinstance(workload, DaemonSet)
         and (pods.is_on_lost_node(pod) or snapshot.is_down(pod.spec.node_name))
     }
-    active = [pod for pod in own if pods.is_active(pod) and pod.spec.node_name not in lost]
-    if ready >= wanted - len(lost) and all(of_pod(pod, snapshot).level == "ok" for pod in active):
+    active = [pod for pod in own if pods.is_active(pod) and pod.spec.node_name not in lost_nodes]
+    if ready >= wanted - len(lost_nodes) and all(of_pod(pod, snapshot).level == "ok" for pod in active):
         return None
-    verdict = (trouble_of(active, snapshot) if lost else None) or state_of(workload, snapshot)
-    # The cause of a workload that starts begins with the same numbers.
+    verdict = (trouble_of(active, snapshot) if lost_nodes else None) or state_of(workload, snapshot)
+    # Prefer the detail, because the cause of a starting workload would repeat the numbers in the summary.
     cause = verdict.cause if verdict.detail is None else verdict.detail
-    summary = readiness_text(ready, wanted - len(lost))
+    summary = readiness_text(ready, wanted - len(lost_nodes))
     if cause:
         summary += f"; {cause}"
     return verdict._replace(cause=summary, progress=updated)

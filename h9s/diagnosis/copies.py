@@ -33,7 +33,7 @@ class Copies:
         self._records = list(filter(has_data, records))
         nodes_taking_copies = sum(not replication.offer_of(node).refusal for node in nodes)
         self._can_replicate = nodes_taking_copies >= replication.COPY_COUNT
-        #: The volumes that not all nodes can use, each with those that can.
+        #: The volumes with a node affinity, each with the names of the nodes that can use it.
         self._local: list[tuple[PersistentVolume, set[str]]] = []
         #: The claimed host paths that name no node. Their data is wherever their pods have run.
         self.unplaced: list[PersistentVolume] = []

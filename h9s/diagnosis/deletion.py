@@ -12,6 +12,7 @@ from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import State, Verdict, command, condition, listed
 from h9s.syntax.durations import human_duration
 
+#: A deletion that takes longer than this is reported as a warning.
 _STUCK_SECONDS = 30
 #: The kinds in which to look for what a namespace or an owner still has.
 _CONTENT = (
@@ -35,6 +36,7 @@ def of_deleted(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 
 def _obstacle(obj: ApiObject, snapshot: Snapshot) -> tuple[str, str]:
+    """Return what holds up the deletion, and the next step. Both are "" if nothing is known."""
     name, namespace, finalizers = obj.metadata.name, obj.metadata.namespace, obj.metadata.finalizers
     if isinstance(obj, PersistentVolumeClaim) and (
         users := [pod for pod in snapshot.find(Pod, namespace) if name in claim_names(pod)]
@@ -60,14 +62,18 @@ def _obstacle(obj: ApiObject, snapshot: Snapshot) -> tuple[str, str]:
         return f"it is waiting for the {noun} {listed(finalizers)}", step
     if not isinstance(obj, Pod):
         return "", ""
-    node, step = snapshot.get(Node, "", obj.spec.node_name), f"run `howbectl why node/{obj.spec.node_name}`"
+    node = snapshot.get(Node, "", obj.spec.node_name)
+    step = f"run `howbectl why node/{obj.spec.node_name}`"
     if node and not condition(node, "Ready", "True"):
         return f"its node {node.metadata.name} is not responding", step
     return "its containers have not stopped yet", step
 
 
 def _content(snapshot: Snapshot, namespace: str, *by: str) -> list[ApiObject]:
+    """Return the objects of the kinds in `_CONTENT` in a namespace. `by` narrows them as in
+    `Snapshot.find`."""
     classes = [find_kind(each).message for each in _CONTENT]
+    # The result is not needed. This call has all the lists read together, instead of one after the other.
     snapshot.sees(*(Query(cls, namespace) for cls in classes))
     return [each for cls in classes for each in snapshot.find(cls, namespace, by)]
 

@@ -1,4 +1,5 @@
-"""Replicated volumes that have run full. Only an event tells of it: they may have room again."""
+"""Warns of replicated volumes that have run full. That is read from events, because the volume may have room
+again by now."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from h9s.api.volumes import replication, storage
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import Verdict
 
-#: For so long, a failed write is worth a warning.
+#: For how long after a volume has run full there is a warning.
 _RECENT_SECONDS = 3600
 
 
@@ -44,7 +45,7 @@ def _ran_full(namespace: str, name: str, snapshot: Snapshot) -> Event | None:
     named = PersistentVolumeClaim(metadata=ObjectMeta(namespace=namespace, name=name))
     for event in snapshot.warnings(named):
         if event.reason == replication.RAN_FULL and snapshot.is_recent(event.last_timestamp, _RECENT_SECONDS):
-            # A node knows only the claim's name, which an earlier one may have had.
+            # The event has only the claim's name, so it may be about an earlier claim of that name.
             claim = snapshot.get(PersistentVolumeClaim, namespace, name)
             created = claim.metadata.creation_timestamp.seconds if claim else 0
             return event if created <= event.last_timestamp.seconds else None

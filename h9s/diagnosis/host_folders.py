@@ -17,7 +17,8 @@ from h9s.diagnosis.verdict import Verdict, listed
 
 
 def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
-    """Return a warning about a service that nothing ties to its folder, or that is apart from the others."""
+    """Return a warning about a service that nothing ties to the node of its host folder, or that uses the
+    folder on another node than the rest of its stack."""
     if not (isinstance(obj, Deployment) and SERVICE_LABEL in obj.metadata.labels and has_one_pod(obj)):
         return None
     template, namespace = obj.spec.template, obj.metadata.namespace
@@ -39,7 +40,8 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
     for claim in filter(host_folders.is_tie, claims):
         node = host_folders.services_apart(claim).get(obj.metadata.labels[SERVICE_LABEL])
         if node and host_folders.is_for(claim, template.metadata.labels):
-            folder, home = host_folders.folder_of(claim), host_folders.node_of(claim)
+            folder = host_folders.folder_of(claim)
+            home = host_folders.node_of(claim)
             return Verdict(
                 "warning",
                 "Apart",

@@ -36,35 +36,38 @@ def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
     """Return the verdict on an Ingress that nobody serves, or that is closed to all clients. Its status is
     no proof, since the address stays there when the last controller has gone."""
     if snapshot.sees(Query(IngressClass), Query(Node)):
-        classes, nodes = snapshot.find(IngressClass), snapshot.find(Node)
+        classes = snapshot.find(IngressClass)
+        nodes = snapshot.find(Node)
         errors = ingress_classes.why_unserved(ingress, classes, ingress_classes.announced_classes(nodes))
         if (error := next(iter(errors), None)) is not None:
             step = f"change {error.path}: {command('edit', ingress)}"
             return Verdict("error", "Not served", error.message, step)
         if not (is_ours := ingress_classes.is_ours(ingress, classes, nodes)):
             return None
-        found = [*_without_controller(ingress, snapshot), *_closed(ingress, snapshot)]
+        problems = [*_without_controller(ingress, snapshot), *_closed(ingress, snapshot)]
     else:
         is_ours = ingress_classes.class_of(ingress) in ("", ingress_classes.DEFAULT_CLASS)
-        found = list(_closed(ingress, snapshot)) if is_ours else []
+        problems = list(_closed(ingress, snapshot)) if is_ours else []
         if not ingress.status.load_balancer.ingress:
             cause = "it has no address, and you are not allowed to see whether a controller serves it"
-            found.append(Verdict("idle", State.UNKNOWN, cause))
+            problems.append(Verdict("idle", State.UNKNOWN, cause))
     addresses = [each.ip for each in ingress.status.load_balancer.ingress if each.ip]
     if is_ours and addresses and snapshot.may_read(Query(ClusterSettings)):
         servers = [each for stored in snapshot.find(ClusterSettings) for each in stored.status.servers]
-        found += filter(None, (of_virtual_address(each, servers) for each in addresses))
-    return worst(found) if found else None
+        problems += filter(None, (of_virtual_address(each, servers) for each in addresses))
+    return worst(problems) if problems else None
 
 
 def of_virtual_address(address: str, servers: Iterable[MachineReport]) -> Verdict | None:
     """Return a warning if a server without the Ingress can hold this address of an Ingress. It depends only
     on the servers' settings, so restarts and moves of the address do not change it."""
-    idle = [it for it in servers if it.shared.vip == address and not (it.worker and it.shared.ingress)]
-    if not idle:
+    without_ingress = [
+        it for it in servers if it.shared.vip == address and not (it.worker and it.shared.ingress)
+    ]
+    if not without_ingress:
         return None
-    names = ", ".join(each.name for each in idle)
-    options = "--ingress" if all(each.worker for each in idle) else "--worker --ingress"
+    names = ", ".join(each.name for each in without_ingress)
+    options = "--ingress" if all(each.worker for each in without_ingress) else "--worker --ingress"
     return Verdict(
         "warning",
         PARTLY_SERVED,
@@ -83,12 +86,14 @@ def lacks_controller(
     has_rival = any(each.spec.controller != ingress_classes.CONTROLLER for each in classes)
     if has_rival and has_address and not ingress_classes.class_of(ingress):
         return False
+    # `is_ours(nodes)` says whether the Ingress is meant for howbe-ingress, given the classes of these nodes.
     is_ours = partial(ingress_classes.is_ours, ingress, classes)
     return not any(is_ours([each]) for each in filter(ingress_classes.serves, nodes)) and is_ours(nodes)
 
 
 def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
-    classes, nodes = snapshot.find(IngressClass), snapshot.find(Node)
+    classes = snapshot.find(IngressClass)
+    nodes = snapshot.find(Node)
     if not lacks_controller(ingress, classes, nodes, has_address=bool(ingress.status.load_balancer.ingress)):
         return
     label, cause, step = "Not served", "no ingress controller is running", START_CONTROLLER
@@ -111,11 +116,13 @@ def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdic
 
 
 def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
+    """Yield a verdict for each reason why the Ingress turns away all clients, or lacks some of its routes."""
     # This is imported here, because most commands end sooner without it.
     from h9s.api.ingress.routing.annotations import annotations_of
 
     services = filter(None, (snapshot.get(Service, *key) for key in service_keys_of(ingress)))
-    asked, is_router = annotations_of(ingress, services), STACK_LABEL in ingress.metadata.labels
+    annotations = annotations_of(ingress, services)
+    is_router = STACK_LABEL in ingress.metadata.labels
     step = f"fix it: {command('edit', ingress)}"
     if is_router:
         step = (
@@ -123,35 +130,40 @@ def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
             "protects nothing, or to let your own Traefik serve it, see `--harmless-middlewares` and "
             "`--docker-socket` in `howbectl stack deploy --help`"
         )
-    if asked.backend.is_closed:
-        yield Verdict("error", "Closed", asked.closed_because, asked.way_out or step)
-    if _denies_everybody(asked.backend):
+    if annotations.backend.is_closed:
+        yield Verdict("error", "Closed", annotations.closed_because, annotations.way_out or step)
+    if _denies_everybody(annotations.backend):
         why = ingress.metadata.annotations.get(CLOSED_BECAUSE) or "denylist-source-range covers all clients"
         # People close a path such as /metrics on purpose.
         paths = [each.path for rule in ingress.spec.rules for each in rule.http.paths]
         is_meant = not is_router and paths and all(each.strip("/*") for each in paths)
         level: Level = "idle" if is_meant else "warning"
-        requests = "requests" if "::/0" in asked.backend.denied else "requests over IPv4"
+        requests = "requests" if "::/0" in annotations.backend.denied else "requests over IPv4"
         yield Verdict(
             level, "Closed", f"all its {requests} get status 403, because {why}", "" if is_meant else step
         )
-    if asked.backend.auth:
-        yield from _without_users(ingress, asked.backend.auth, snapshot)
-    for message in _lost_routes(ingress, snapshot, signs_in=asked.backend.external_auth is not None):
+    if annotations.backend.auth:
+        yield from _without_users(ingress, annotations.backend.auth, snapshot)
+    for message in _lost_routes(ingress, snapshot, signs_in=annotations.backend.external_auth is not None):
         yield Verdict("warning", "Not routed", message, step)
 
 
 def _denies_everybody(options: BackendOptions) -> bool:
+    """Return whether the denied address ranges cover all allowed ones."""
+
     def merged(ranges: Iterable[str]) -> list[IPv4Network]:
         return list(collapse_addresses(IPv4Network(each) for each in ranges if ":" not in each))
 
-    allowed, denied = options.allowed or ("0.0.0.0/0",), options.denied
+    allowed = options.allowed or ("0.0.0.0/0",)
+    denied = options.denied
     if not denied or ("::/0" not in denied and any(":" in each for each in allowed)):
         return False
     return merged(denied) == merged((*allowed, *denied))
 
 
 def _without_users(ingress: Ingress, auth: BasicAuth, snapshot: Snapshot) -> Iterator[Verdict]:
+    """Yield an error if the Secret with the passwords for basic authentication is missing or lacks its
+    key."""
     namespace, named = ingress.metadata.namespace, str(FieldRequirement("metadata.name", True, auth.secret))
     cause = f"nobody can sign in, because the Secret “{auth.secret}”"
     secret = snapshot.get(Secret, namespace, auth.secret, fields=named)
@@ -163,15 +175,20 @@ def _without_users(ingress: Ingress, auth: BasicAuth, snapshot: Snapshot) -> Ite
 
 
 def _lost_routes(ingress: Ingress, snapshot: Snapshot, *, signs_in: bool) -> list[str]:
-    """Run the controller's own rules on the Ingresses that share a host with this one."""
+    """Return the problems that keep routes of the Ingress from being served. They are found by running the
+    controller's own rules on the Ingresses that share a host with this one. `signs_in` says that it uses an
+    external sign-in service."""
     from h9s.api.ingress.routing.protections import UNAPPLIED
     from h9s.api.ingress.routing.rules import rules_of
 
-    namespace, name = key_of(ingress)[0], ingress_classes.class_of(ingress)
-    names, classes = {name}, list[IngressClass]()
+    namespace = key_of(ingress)[0]
+    class_name = ingress_classes.class_of(ingress)
+    class_names = {class_name}
+    classes = list[IngressClass]()
     sees_all = snapshot.may_read(Query(IngressClass), Query(Node), Query(Ingress), Query(Service))
     if sees_all:
-        names, classes = ingress_classes.announced_classes(snapshot.find(Node)), snapshot.find(IngressClass)
+        class_names = ingress_classes.announced_classes(snapshot.find(Node))
+        classes = snapshot.find(IngressClass)
     rivals = {
         key_of(each): each
         for host in {rule.host for rule in ingress.spec.rules}
@@ -182,13 +199,16 @@ def _lost_routes(ingress: Ingress, snapshot: Snapshot, *, signs_in: bool) -> lis
     reasons, namespaces, domain = {"BadPath", "DuplicatePath", "ClosedHost", UNAPPLIED}, None, DEFAULT_DOMAIN
     # A sign-in service may be in any namespace.
     if signs_in and snapshot.sees(Query(Service), Query(Namespace)):
-        services, namespaces = snapshot.find(Service), snapshot.find(Namespace)
+        services = snapshot.find(Service)
+        namespaces = snapshot.find(Namespace)
         reasons.add("BadAuthURL")
         if snapshot.may_read(Query(ClusterNetwork)):
             for network in snapshot.find(ClusterNetwork):
                 domain = network.spec.cluster_domain or domain
     by_key = {key_of(each): each for each in services}
-    rules = rules_of(rivals.values(), classes, by_key, names=names, namespaces=namespaces, domain=domain)
+    rules = rules_of(
+        rivals.values(), classes, by_key, names=class_names, namespaces=namespaces, domain=domain
+    )
     return [
         each.message for each in rules.problems if each.ingress == key_of(ingress) and each.reason in reasons
     ]

@@ -10,7 +10,7 @@ from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.verdict import State, Verdict, command, condition, count, listed
 from h9s.syntax import quantity
 
-#: New pods have no measurements for a while.
+#: For this long, missing measurements cause no warning, because new pods have none for a while.
 _METRICS_SECONDS = 90
 
 
@@ -62,12 +62,12 @@ def of_budget(budget: PodDisruptionBudget, _: Snapshot) -> Verdict:
 
 def of_quota(quota: ResourceQuota, _: Snapshot) -> Verdict:
     """Judge a quota by whether it is used up. A limit of zero is a ban, and never counts as used up."""
-    full = [
+    used_up = [
         f"{name} ({limit})"
         for name, limit in sorted(quota.status.hard.items())
         if 0 < quantity.parse(limit) <= quantity.parse(quota.status.used.get(name) or "0")
     ]
-    if not full:
+    if not used_up:
         return Verdict("ok", "Within limits")
     step = f"delete what you do not need, or increase the quota: {command('edit', quota)}"
-    return Verdict("warning", "Used up", f"its limit is reached for {listed(full)}", step)
+    return Verdict("warning", "Used up", f"its limit is reached for {listed(used_up)}", step)

@@ -9,8 +9,8 @@ from h9s.diagnosis.verdict import Verdict
 
 
 def of_maintenance(request: Maintenance, snapshot: Snapshot) -> Verdict:
-    """Judge a round of reboots or a drill. A bad outcome needs attention until a later Maintenance of the
-    same action has another."""
+    """Judge a round of reboots or a drill. A bad outcome is a warning until there is a later Maintenance with
+    the same action."""
     status, name = request.status, request.metadata.name
     if maintenance.is_active(request):
         return Verdict("busy", status.step or "Pending", status.message)
@@ -46,14 +46,15 @@ def planned_absence(machine: str, snapshot: Snapshot) -> Verdict | None:
 
 
 def _rest_of(request: Maintenance) -> str:
+    """Return the command that reboots the machines which a round has not rebooted; "" if there are none."""
     spec, status = request.spec, request.status
-    gone = {
+    rebooted = {
         name for name, it in status.answers.items() if it.step == maintenance.REBOOTING and not it.refusal
     }
     rest = [
-        name for name in [*sorted(status.skipped), *status.remaining] or spec.machines if name not in gone
+        name for name in [*sorted(status.skipped), *status.remaining] or spec.machines if name not in rebooted
     ]
-    if gone and not rest:
+    if rebooted and not rest:
         return ""
     options = {
         "--if-required": spec.if_required,

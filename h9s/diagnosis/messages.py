@@ -8,7 +8,7 @@ from h9s.api.kinds import ApiObject
 from h9s.diagnosis.verdict import Verdict, command
 
 _LOAD = "load the image onto the nodes with `howbectl image load`"
-#: By the reason with which the container waits, or else by the fault.
+#: The cause and the next step for a failed pull, by the container's waiting reason or else by the fault.
 _PULLS = {
     "InvalidImageName": ("“{}” is not a valid image name", "fix the image name"),
     "ErrImageNeverPull": ("the image {} is not on the node, and its pull policy is Never", _LOAD),
@@ -67,8 +67,9 @@ def failed_pull(image: str, waiting: ContainerStateWaiting, details: Details) ->
 
 
 def refusal(message: str, details: Details, owner: ApiObject) -> tuple[str, str]:
-    """Return why a controller may not create a pod or a Job."""
-    cause, rule = details.text or message, f"{details.kind.lower()}/{details.name}"
+    """Return why the apiserver refuses to create an object for `owner`, and the next step."""
+    cause = details.text or message
+    rule = f"{details.kind.lower()}/{details.name}"
     match details.fault:
         case Fault.QUOTA_EXCEEDED:
             step = f"request fewer resources, or increase the quota: {command('edit', owner, rule)}"

@@ -1,4 +1,4 @@
-"""Services with the network policies before their pods, Ingresses, and their certificates."""
+"""Judges Services, including the network policies of their pods, Ingresses, and certificates."""
 
 from __future__ import annotations
 
@@ -37,9 +37,12 @@ from h9s.errors import InvalidError
 
 TLS_TYPE = "kubernetes.io/tls"
 _READY = Verdict("ok", "Ready")
-#: A certificate is reported in this part of its life, which is after the usual time to renew it...
+_NO_ENDPOINTS = "No endpoints"
+#: How the cause begins for a Service without endpoints.
+_BECAUSE = "nothing responds, because"
+#: A certificate is reported in this last fraction of its lifetime, which is after the usual time to renew it.
 _LAST_PART = 1 / 5
-#: ...and at most this many seconds before its end.
+#: A certificate is reported no earlier than this before it expires.
 _LAST_SECONDS = 14 * 86_400
 
 
@@ -66,7 +69,7 @@ def _of_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
     namespace, name = service.metadata.namespace, service.metadata.name
     if service.spec.type == "ExternalName":
         return Verdict("ok", "External")
-    # Each node's proxy answers for it.
+    # The DNS Service needs no endpoints, because each node's proxy answers for it.
     if (namespace, name) == ("kube-system", "kube-dns"):
         return Verdict("ok", "Built in")
     if not snapshot.sees(Query(EndpointSlice, namespace)):
@@ -101,19 +104,31 @@ def _selected(service: Service, snapshot: Snapshot) -> list[Pod]:
 
 
 def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
-    namespace, label, because = service.metadata.namespace, "No endpoints", "nothing responds, because"
+    """Return why a Service has no ready endpoint. Its pods are asked first. If it selects none, the workloads
+    that would create them are asked, and last the selector is suspected."""
+    namespace = service.metadata.namespace
     if not service.spec.selector:
         cause = "it has no selector, and no ready endpoint has been added"
-        return Verdict("idle", label, cause, "give it a selector or an EndpointSlice")
+        return Verdict("idle", _NO_ENDPOINTS, cause, "give it a selector or an EndpointSlice")
     if selected := _selected(service, snapshot):
         if trouble := trouble_of(selected, snapshot):
-            return trouble._replace(label=label, cause=f"{because} {trouble.cause}")
+            return trouble._replace(label=_NO_ENDPOINTS, cause=f"{_BECAUSE} {trouble.cause}")
         return Verdict(
             "busy", "Starting", "" if any(map(pods.is_ready, selected)) else "none of its pods is ready yet"
         )
     if not snapshot.sees(Query(Pod, namespace)):
-        return Verdict("warning", label, f"{because} it has no ready endpoint")
-    # Every service of a stack has a Service, also one that is stopped or is a job that has finished.
+        return Verdict("warning", _NO_ENDPOINTS, f"{_BECAUSE} it has no ready endpoint")
+    return (
+        _of_resting_service(service, snapshot)
+        or _of_workload_without_pods(service, snapshot)
+        or _of_unmatched_selector(service, snapshot)
+    )
+
+
+def _of_resting_service(service: Service, snapshot: Snapshot) -> Verdict | None:
+    """Return a verdict if the Service belongs to a stack's service that is stopped or is a Job. These have a
+    Service too, and it is normal that it has no endpoints."""
+    namespace = service.metadata.namespace
     members: list[Replicated | Job] = []
     if stack_labels.STACK_LABEL in service.spec.selector:
         members += (each for cls in REPLICATED for each in snapshot.find(cls, namespace))
@@ -123,8 +138,14 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
             if is_stopped(each):
                 return Verdict("idle", State.STOPPED, "the service behind it was stopped").through(each)
             if isinstance(each, Job):
-                return Verdict("idle", label, "the job behind it is not running").through(each)
-    # A Deployment's old ReplicaSets will never have pods again.
+                return Verdict("idle", _NO_ENDPOINTS, "the job behind it is not running").through(each)
+    return None
+
+
+def _of_workload_without_pods(service: Service, snapshot: Snapshot) -> Verdict | None:
+    """Return why the largest workload whose template the Service selects has no pods, if there is one."""
+    namespace = service.metadata.namespace
+    # A Deployment's ReplicaSets are left out, because its old ones will never have pods again.
     owners = [
         each
         for cls in REPLICATED
@@ -136,25 +157,31 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
         title = f"the {type(workload).__name__} “{workload.metadata.name}”"
         if not isinstance(workload, DaemonSet) and not workload.spec.replicas:
             step = f"run {command('scale --replicas=1', workload)}"
-            return Verdict("idle", label, f"{title} is scaled to zero", step).through(workload)
+            return Verdict("idle", _NO_ENDPOINTS, f"{title} is scaled to zero", step).through(workload)
         verdict = of_workload(workload, snapshot)
         if not verdict.is_unwell and any(map(is_deleted, pods_of(workload, snapshot))):
             return Verdict("busy", "Starting", "its pods are being replaced").through(workload)
-        cause = f"{because} {title} has no pods"
+        cause = f"{_BECAUSE} {title} has no pods"
         if verdict.is_unwell:
             cause += f": {verdict.cause}"
-        return verdict.through(workload, level="warning", label=label, cause=cause)
+        return verdict.through(workload, level="warning", label=_NO_ENDPOINTS, cause=cause)
+    return None
+
+
+def _of_unmatched_selector(service: Service, snapshot: Snapshot) -> Verdict:
+    """Return the warning that no pod has the labels which the Service selects."""
+    namespace = service.metadata.namespace
     labels = [f"{key}={value}" for key, value in sorted(service.spec.selector.items())]
     noun = "labels" if len(labels) > 1 else "label"
-    cause = f"{because} no pod has the {noun} {', '.join(labels)}"
+    cause = f"{_BECAUSE} no pod has the {noun} {', '.join(labels)}"
     hint = no_match_hint(service, list(filter(pods.is_active, snapshot.find(Pod, namespace))))
     step = f"start pods with matching labels, or fix the selector: {command('edit', service)}"
-    return Verdict("warning", label, cause, step, (hint,))
+    return Verdict("warning", _NO_ENDPOINTS, cause, step, (hint,))
 
 
 def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snapshot: Snapshot) -> Verdict:
-    """Judge a Service by the network policies of its pods. A port that no client may reach is a fault. Only
-    the user knows whether the right clients may."""
+    """Judge a Service by the network policies of its pods. Only a port that no client may reach is reported.
+    Whether the right clients may reach it is for the user to say, so the policies are given as evidence."""
     policies = [
         (Selector.from_label_selector(each.spec.pod_selector), each)
         for each in snapshot.find(NetworkPolicy, service.metadata.namespace)
@@ -163,28 +190,31 @@ def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snaps
     selected = _selected(service, snapshot) if policies else ()
     selecting: dict[str, NetworkPolicy] = {}
     closed = [] if stack_labels.has_all_ports(service) else ports
+    # One pod is checked for each set of labels. A port stays in `closed` if it is closed on all of them.
     for pod in {tuple(sorted(pod.metadata.labels.items())): pod for pod in selected}.values():
         own = [each for selector, each in policies if selector.matches(pod.metadata.labels)]
         if not own or pod.spec.host_network:
             return _READY
         selecting |= {each.metadata.name: each for each in own}
-        allowed = [rule.ports for each in own for rule in each.spec.ingress]
-        closed = [
-            port
-            for port in closed
-            if all(ports and not any(_opens(each, port, pod) for each in ports) for ports in allowed)
-        ]
+        rules = [rule for each in own for rule in each.spec.ingress]
+        closed = [port for port in closed if not any(_rule_opens(rule.ports, port, pod) for rule in rules)]
     evidence = tuple(
         f"the NetworkPolicy “{name}” allows {_clients(each)}" for name, each in selecting.items()
     )
     if not (selecting and closed):
         return _READY._replace(evidence=evidence)
-    first, port = next(iter(selecting.values())), f"port {closed[0].port}/{closed[0].protocol or 'TCP'}"
+    first = next(iter(selecting.values()))
+    port = f"port {closed[0].port}/{closed[0].protocol or 'TCP'}"
     cause = (
         f"the NetworkPolicy “{first.metadata.name}” selects its pods, and no rule allows traffic to {port}"
     )
     step = f"add an ingress rule for {port}: {command('edit', first)}"
     return Verdict("warning", "Blocked", cause, step, evidence).through(first)
+
+
+def _rule_opens(allowed: Sequence[NetworkPolicyPort], port: EndpointSlicePort, pod: Pod) -> bool:
+    """Return whether a rule with these ports opens the pod's port. A rule without ports opens all."""
+    return not allowed or any(_opens(each, port, pod) for each in allowed)
 
 
 def _opens(allowed: NetworkPolicyPort, port: EndpointSlicePort, pod: Pod) -> bool:
@@ -206,15 +236,18 @@ def _peer_text(peer: NetworkPolicyPeer) -> str:
     return text
 
 
+def _port_text(port: NetworkPolicyPort) -> str:
+    """Format a port of a rule, as in `80/TCP`, `8000-8080/TCP` or `any/UDP`."""
+    first = port.port.string_value or port.port.int_value or "any"
+    last = f"-{port.end_port}" if port.end_port else ""
+    return f"{first}{last}/{port.protocol or 'TCP'}"
+
+
 def _clients(policy: NetworkPolicy) -> str:
     found = []
     for rule in policy.spec.ingress:
         peers = [_peer_text(peer) for peer in getattr(rule, "from")]
-        ports = [
-            f"{each.port.string_value or each.port.int_value or 'any'}"
-            f"{-each.end_port or ''}/{each.protocol or 'TCP'}"
-            for each in rule.ports
-        ]
+        ports = [_port_text(each) for each in rule.ports]
         found.append(f"{listed(peers) or 'everybody'} to {listed(ports) or 'all ports'}")
     return "; ".join(found) or "nobody"
 
@@ -228,22 +261,22 @@ def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
         return problem
     if not snapshot.sees(Query(Service, namespace)):
         return problem or Verdict("idle", "Unknown", "you are not allowed to see its Services")
-    found = [_of_backend(ingress, each, snapshot) for each in backends_of(ingress)]
+    verdicts = [_of_backend(ingress, each, snapshot) for each in backends_of(ingress)]
     if problem:
-        found.insert(0 if problem.is_unwell else len(found), problem)
+        verdicts.insert(0 if problem.is_unwell else len(verdicts), problem)
     for name in filter(None, (each.secret_name for each in spec.tls)):
         named = str(FieldRequirement("metadata.name", True, name))
         if secret := snapshot.get(Secret, namespace, name, fields=named):
             expiry = of_secret(secret, snapshot)
             if expiry.is_unwell:
-                found.append(expiry.through(secret))
+                verdicts.append(expiry.through(secret))
         elif snapshot.sees(Query(Secret, namespace, named)):
             step = (
                 "run `howbectl create secret tls`; if ACME should issue the certificate, fix the problem "
                 "shown in the events"
             )
-            found.append(Verdict("warning", "No certificate", f"the Secret “{name}” does not exist", step))
-    return worst([each for each in found if each.level != "ok"] or found or [_READY])
+            verdicts.append(Verdict("warning", "No certificate", f"the Secret “{name}” does not exist", step))
+    return worst([each for each in verdicts if each.level != "ok"] or verdicts or [_READY])
 
 
 def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -> Verdict:

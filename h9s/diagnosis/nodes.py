@@ -1,4 +1,4 @@
-"""Nodes."""
+"""Judges nodes."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from h9s.programs.hangs.standstill import Trouble
 from h9s.syntax.durations import human_duration
 
 _DOCTOR = "run `h9s doctor` on {}"
-#: By the type and status of a ready node's condition: the label, the cause unless the message is, and the
-#: next step if one is known.
+#: The faults of a ready node, by the type and status of its condition. Each has a label, a cause and a next
+#: step. An empty cause stands for the condition's message, and an empty step means that none is known.
 FAULTS = {
     (components.RUNTIME_READY, "False"): (
         "No Docker",
@@ -42,7 +42,7 @@ FAULTS = {
     (components.SERVICE_PROXY_READY, "False"): ("Proxy fails", "", ""),
     (components.INGRESS_CONTROLLER_READY, "False"): ("Ingress fails", "", ""),
 }
-#: With those that may be another machine's fault, or pass by themselves.
+#: `FAULTS`, and the conditions that may be another machine's fault or pass by themselves.
 _PROBLEMS = FAULTS | {
     (components.SERVICE_PROXY_READY, "Unknown"): (
         "No proxy",
@@ -51,7 +51,7 @@ _PROBLEMS = FAULTS | {
     ),
     (POD_NETWORK_READY, "False"): ("Pods cut off", "", ""),
 }
-#: By the reason of the condition Ready.
+#: The cause for a node that is not ready, by the reason of its condition Ready. {} stands for the duration.
 _SILENCES = {
     components.NODE_SILENT: "no heartbeat from its howbelet for {}",
     components.HOWBELET_UNRESPONSIVE: (
@@ -67,7 +67,8 @@ def of_node(node: Node, snapshot: Snapshot) -> Verdict:
     verdict = _of_conditions(node, snapshot)
     if not (volumes := of_waiting_volumes(node, snapshot)):
         return verdict
-    cause, step = f"{verdict.cause}; {volumes.cause}", f"{verdict.next_step}; {volumes.next_step}"
+    cause = f"{verdict.cause}; {volumes.cause}"
+    step = f"{verdict.next_step}; {volumes.next_step}"
     return verdict._replace(level="error", cause=cause, next_step=step)
 
 
@@ -76,15 +77,15 @@ def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
     doctor = _DOCTOR.format(name)
     if not ready:
         return Verdict("busy", "Joining", "it has not reported its status yet", f"wait, or {doctor}")
-    said = (_fact(name, ready),)
+    evidence = (_fact(name, ready),)
     if ready.status != "True" and (planned := planned_absence(name, snapshot)):
-        return planned._replace(evidence=said)
+        return planned._replace(evidence=evidence)
     if ready.reason == components.NODE_SHUTDOWN:
-        return Verdict("warning", "Shut down", "its machine is shut down", f"start {name} again", said)
+        return Verdict("warning", "Shut down", "its machine is shut down", f"start {name} again", evidence)
     hung = of_hung_processes(node)
     if hung is not None and ready.status == "Unknown":
         step = doctor if hung.is_final else hung.next_step
-        return Verdict("error", "Not ready", f"{_silence(ready, snapshot)}; {hung.cause}", step, said)
+        return Verdict("error", "Not ready", f"{_silence(ready, snapshot)}; {hung.cause}", step, evidence)
     if ready.status != "True":
         step = f"start the machine or fix its network, then {doctor}" if ready.status == "Unknown" else doctor
         if ready.reason == components.HOWBELET_UNRESPONSIVE:
@@ -94,13 +95,13 @@ def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
                 f"start h9s on {name}; its pods keep running, and by default they are replaced after 5 "
                 "minutes"
             )
-        return Verdict("error", "Not ready", _silence(ready, snapshot), step, said)
+        return Verdict("error", "Not ready", _silence(ready, snapshot), step, evidence)
     if ready.reason == components.HOWBELET_RESTARTING and hung is None:
-        return Verdict("warning", "Howbelet down", ready.message, f"wait, or {doctor}", said)
+        return Verdict("warning", "Howbelet down", ready.message, f"wait, or {doctor}", evidence)
     if too_old := of_version(node):
         return too_old
-    if found := bad_conditions(node):
-        return of_condition(name, found[0])._replace(evidence=tuple(_fact(name, each) for each in found))
+    if bad := bad_conditions(node):
+        return of_condition(name, bad[0])._replace(evidence=tuple(_fact(name, each) for each in bad))
     if node.spec.unschedulable:
         return Verdict("idle", "Cordoned", "it does not accept new pods", f"run `howbectl uncordon {name}`")
     return Verdict("ok", "Ready")
@@ -118,7 +119,8 @@ def of_version(node: Node) -> Verdict | None:
 def of_hung_processes(node: Node) -> Verdict | None:
     """Return the verdict on the processes that hang on a node, or that just did. It is None if there are
     none, or if the machine is gone and its last report is out of date."""
-    hung, ready = condition(node, components.PROCESS_HUNG, "True"), condition(node, components.READY)
+    hung = condition(node, components.PROCESS_HUNG, "True")
+    ready = condition(node, components.READY)
     if hung is None or ready is None or ready.reason in (components.NODE_SILENT, components.NODE_SHUTDOWN):
         return None
     return of_condition(node.metadata.name, hung)
@@ -151,7 +153,8 @@ def _is_bad(found: Condition) -> bool:
     """Judge a condition by its name, so that new conditions and those of other programs need no rule."""
     if not found.type.endswith("Ready"):
         return found.status == "True"
-    # Where the apiservers judge, Unknown means silence; where the node does, that it has not tried yet.
+    # Unknown is bad only for the conditions that the apiservers watch, where it means silence. For the
+    # others it means that the node has not tried yet.
     return found.status == "False" or (found.status != "True" and found.type in components.LIVENESS)
 
 

@@ -1,4 +1,4 @@
-"""Pods without a node."""
+"""Judges pods that have no node yet."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import State, Verdict, command, condition, listed
 from h9s.diagnosis.volumes import claim_in_the_way
 
-#: A scheduler or a controller answers much sooner.
+#: How long a new object may wait for a scheduler or a controller without a warning. They act much sooner.
 PATIENCE_SECONDS = 60
 _OWN_SCHEDULER = ("", "default-scheduler")
 _CHECK_SCHEDULER = "check that a scheduler is running: `howbectl cluster status`"
@@ -53,7 +53,8 @@ def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
         return _unschedulable(second, second.cause)
     if claim := claim_in_the_way(pod, snapshot) or _missing_claim(pod, snapshot):
         return _unschedulable(claim, claim.cause)
-    # Replicas share the trial.
+    # Trying a pod is expensive, so pods that ask for the same share one result. `key` has what they must have
+    # in common.
     owner, spec = controller_of(pod), pod.spec
     group = owner.uid if owner else (pod.metadata.namespace, *sorted(pod.metadata.labels.items()))
     sizes = (spec.resources, *(each.resources for each in (*spec.init_containers, *spec.containers)))
@@ -71,7 +72,8 @@ def _unschedulable(verdict: Verdict, detail: str) -> Verdict:
 
 
 def _untried(pod: Pod, snapshot: Snapshot) -> Verdict:
-    # Nothing tells when a pod's gates were removed.
+    # A pod with this condition has had scheduling gates. Nothing records when they were removed, so its age
+    # does not show how long it has waited.
     if condition(pod, "PodScheduled", "False") or snapshot.is_recent(
         pod.metadata.creation_timestamp, PATIENCE_SECONDS
     ):

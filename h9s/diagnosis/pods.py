@@ -1,4 +1,4 @@
-"""A pod with its containers and probes, and a group of pods."""
+"""Judges a pod with its containers and probes, and a group of pods."""
 
 from __future__ import annotations
 
@@ -33,9 +33,10 @@ from h9s.diagnosis.verdict import (
 from h9s.diagnosis.volumes import claim_in_the_way, last_resort
 from h9s.presentation.columns.events import event_time
 
-_RUNNING, _COMPLETED = Verdict("ok", State.RUNNING), Verdict("idle", State.COMPLETED)
+_RUNNING = Verdict("ok", State.RUNNING)
+_COMPLETED = Verdict("idle", State.COMPLETED)
 _PULL_REASONS = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
-#: Of containers that wait although nothing is wrong.
+#: The reasons with which containers wait although nothing is wrong.
 _STARTING_REASONS = ("", "ContainerCreating", "PodInitializing")
 _EXIT_HINTS = {
     126: " (its command cannot be run)",
@@ -43,15 +44,17 @@ _EXIT_HINTS = {
     137: " (it was killed)",
 }
 #: A container that keeps crashing is ready in between. It counts as healthy once it has run twice as long as
-#: the last time, within these limits in seconds.
-_LEAST_STABLE, _MOST_STABLE = 60, 600
+#: the last time, but for at least this many seconds.
+_LEAST_STABLE = 60
+#: A container that has run for this many seconds counts as healthy in any case.
+_MOST_STABLE = 600
 #: How long a probe may fail at least while its container starts, and a node may take to report a pod.
 _START_SECONDS = 15
 #: How long a pod that is to keep running may take to start: a Deployment's default deadline.
 _LONGEST_START = 600
 #: How long a node may take to get a pod's volumes and images, and to start a container.
 _CREATING_SECONDS = 120
-#: What one pod does, and what several do.
+#: For each state, the verb phrase for one pod and that for several.
 _VERBS: dict[State | None, tuple[str, str]] = {
     **dict.fromkeys((State.CRASHING, State.OUT_OF_MEMORY), ("crashes", "crash")),
     State.RESTARTING: ("keeps restarting", "keep restarting"),
@@ -99,7 +102,8 @@ def trouble_of(group: Sequence[Pod], snapshot: Snapshot) -> Verdict | None:
         return None
     numbers = Counter(verdict.label for _, verdict in unwell)
     pod, worst = min(unwell, key=lambda each: (LEVELS.index(each[1].level), -numbers[each[1].label]))
-    number, whole = numbers.pop(worst.label), count(len(group), "pod")
+    number = numbers.pop(worst.label)
+    whole = count(len(group), "pod")
     subject = f"{number:,} of {whole}"
     if number == len(group):
         subject = {1: "its pod", 2: "both pods"}.get(number, f"all {whole}")
@@ -150,6 +154,8 @@ def _why_it_waits(pod: Pod, container: _Container, reason: str, snapshot: Snapsh
 
 
 def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
+    """Return the verdict on a pod, without evidence. Its phase comes first, then its node, then its
+    containers."""
     status = pod.status
     if status.reason == pods.NODE_LOST and (is_deleted(pod) or not pods.is_terminal(pod)):
         return _stranded(pod, snapshot)
@@ -169,8 +175,13 @@ def _judge(pod: Pod, snapshot: Snapshot) -> Verdict:
         )
     if pods.is_on_lost_node(pod):
         return _node_lost(pod, snapshot, f"the node {pod.spec.node_name} is not ready")
+    return _of_placed(pod, ready.reason if ready else "", snapshot)
+
+
+def _of_placed(pod: Pod, ready_reason: str, snapshot: Snapshot) -> Verdict:
+    """Judge a pod that should be running on its node. `ready_reason` is that of its condition Ready."""
     containers = list(_containers(pod))
-    reasons = [ready.reason if ready else "", *(each.status.state.waiting.reason for each in containers)]
+    reasons = [ready_reason, *(each.status.state.waiting.reason for each in containers)]
     if components.RUNTIME_UNAVAILABLE in reasons:
         cause = f"it has failed, and the container runtime of the node {pod.spec.node_name} does not answer"
         return _node_lost(pod, snapshot, cause)._replace(label="Cannot start")
@@ -206,7 +217,8 @@ def _containers(pod: Pod) -> Iterator[_Container]:
 def _node_lost(pod: Pod, snapshot: Snapshot, cause: str) -> Verdict:
     name = pod.spec.node_name
     if (node := snapshot.get(Node, "", name)) and (verdict := of_node(node, snapshot)).is_unwell:
-        # Its cause counts the seconds, which would make each of its pods change as often.
+        # The node's own cause is not used. It counts the seconds, so the verdicts on all its pods would
+        # change as often.
         return Verdict("error", State.NODE_LOST, cause, verdict.next_step, verdict.evidence).through(node)
     return Verdict("error", State.NODE_LOST, cause, f"ask an administrator to bring {name} back")
 
@@ -258,10 +270,12 @@ def _failed(pod: Pod, snapshot: Snapshot) -> Verdict:
 def _ending(
     pod: Pod, container: _Container, end: ContainerStateTerminated, snapshot: Snapshot, *, is_past: bool
 ) -> Verdict:
+    """Return the verdict on a container whose run has ended with `end`. `is_past` words it in the past
+    tense."""
     status = container.status
     log = Log(pod.metadata.name, status.name, status.state.HasField("running"))
     label = State.CRASHING
-    # A container that waits may run again by the time that the user reads this.
+    # A waiting container may run again by the time that the user reads this, so ask for the previous log.
     option = " --previous" if status.restart_count and not status.state.HasField("terminated") else ""
     read_log = f"read its log: {command(f'logs -c {status.name}{option}', pod)}"
     step = read_log
@@ -289,6 +303,8 @@ def _ending(
 
 
 def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | None:
+    """Return what keeps a container from running, or None if it runs, has finished or is starting
+    normally."""
     state, waiting = container.status.state, container.status.state.waiting
     may_end = (
         container.is_init
@@ -304,11 +320,8 @@ def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | 
     if state.HasField("terminated") and may_restart and _was_interrupted(pod, container.status, snapshot):
         return None
     # Between a container's end and its back-off, the status shows only the end.
-    if (
-        waiting.reason == "CrashLoopBackOff"
-        or state.terminated.exit_code
-        or (state.HasField("terminated") and not may_end)
-    ):
+    has_ended_badly = state.terminated.exit_code or (state.HasField("terminated") and not may_end)
+    if has_ended_badly or waiting.reason == "CrashLoopBackOff":
         return _crash(pod, container, snapshot)
     if not waiting.message and waiting.reason in _STARTING_REASONS:
         return None
@@ -328,9 +341,8 @@ def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | 
 
 
 def _keeps_restarting(status: ContainerStatus, snapshot: Snapshot) -> bool:
-    if status.restart_count <= 1 or not (
-        status.state.HasField("running") and status.last_state.HasField("terminated")
-    ):
+    runs_again = status.state.HasField("running") and status.last_state.HasField("terminated")
+    if status.restart_count <= 1 or not runs_again:
         return False
     last = status.last_state.terminated
     last_run = last.finished_at.seconds - last.started_at.seconds
@@ -361,17 +373,18 @@ def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
     if not (has_checks or stack_labels.health_check(pod, spec.name)):
         return verdict
     for event in snapshot.events(pod, "reason=Killing"):
-        stop, is_last_run = Details.of_event(event), event_time(event).seconds >= end.started_at.seconds
+        stop = Details.of_event(event)
+        is_last_run = event_time(event).seconds >= end.started_at.seconds
         if is_last_run and stop.container == spec.name and (check := CHECK_NAMES.get(stop.check)):
-            met = _met(pod, container, stop.check, snapshot)
-            cause = f"{container} is restarted because its {check} fails{met}"
+            failure = _last_failure_text(pod, container, stop.check, snapshot)
+            cause = f"{container} is restarted because its {check} fails{failure}"
             return verdict._replace(
                 cause=cause, next_step=_mend_check(pod, container, check), suggests_log=True
             )
     return verdict
 
 
-def _met(pod: Pod, container: _Container, check: str, snapshot: Snapshot) -> str:
+def _last_failure_text(pod: Pod, container: _Container, check: str, snapshot: Snapshot) -> str:
     """Return the last failure of a container's check, in parentheses."""
     said = last_failure(snapshot.warnings(pod), container.status.name, check)
     return f" ({one_line(said)})" if said else ""
@@ -383,6 +396,7 @@ def _mend_check(pod: Pod, container: _Container, check: str) -> str:
 
 
 def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict:
+    """Return why a pod is not ready although none of its containers has failed."""
     if (ready := condition(pod, "Ready")) and ready.reason == "ReadinessGatesNotReady":
         step = "look at the controller that sets this condition"
         return _unless_overdue(Verdict("busy", "Starting", ready.message, step), pod, snapshot)
@@ -401,22 +415,8 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
             step = f"see what it does: {command(f'logs -c {spec.name}', pod)}"
             waiting = Verdict("busy", "Initializing", f"{each} has to finish first", step, suggests_log=True)
             return _unless_overdue(waiting, pod, snapshot)
-        probe, has_probe = spec.readiness_probe, spec.HasField("readiness_probe")
-        check = Check.READINESS if has_probe else Check.HEALTH
-        tries = (probe.period_seconds or 10) * (probe.failure_threshold or 3)
-        is_early = (spec.HasField("startup_probe") and not status.started) or snapshot.is_recent(
-            status.state.running.started_at, probe.initial_delay_seconds + max(tries, _START_SECONDS)
-        )
-        # A readiness probe first runs after the startup probe has succeeded, and no status says when that
-        # was. So only a recorded failure, or a very long time, shows that it fails.
-        is_due = has_probe and not (
-            spec.HasField("startup_probe")
-            and snapshot.is_recent(status.state.running.started_at, _LONGEST_START)
-        )
-        if not is_early and ((met := _met(pod, each, check, snapshot)) or is_due):
-            name = CHECK_NAMES[check]
-            cause = f"the {name} of {each} fails{met}"
-            return Verdict("warning", State.NOT_READY, cause, _mend_check(pod, each, name), suggests_log=True)
+        if failing := _failing_check(pod, each, snapshot):
+            return failing
     if stalled := _stalled(pod, containers, snapshot):
         return stalled
     cause = pod.status.message or next((each.message for each in _warnings(pod, snapshot)), "")
@@ -426,6 +426,30 @@ def _unready(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
     return Verdict("busy", "Starting", cause, step, suggests_log=True)
 
 
+def _failing_check(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | None:
+    """Return a warning if a running container is not ready, and its check has had time to succeed."""
+    spec, status, _ = container
+    probe, has_probe = spec.readiness_probe, spec.HasField("readiness_probe")
+    check = Check.READINESS if has_probe else Check.HEALTH
+    tries_seconds = (probe.period_seconds or 10) * (probe.failure_threshold or 3)
+    is_early = (spec.HasField("startup_probe") and not status.started) or snapshot.is_recent(
+        status.state.running.started_at, probe.initial_delay_seconds + max(tries_seconds, _START_SECONDS)
+    )
+    # A readiness probe first runs after the startup probe has succeeded, and no status says when that was. So
+    # only a recorded failure, or a very long time, shows that it fails.
+    is_due = has_probe and not (
+        spec.HasField("startup_probe") and snapshot.is_recent(status.state.running.started_at, _LONGEST_START)
+    )
+    if is_early:
+        return None
+    failure = _last_failure_text(pod, container, check, snapshot)
+    if not failure and not is_due:
+        return None
+    name = CHECK_NAMES[check]
+    cause = f"the {name} of {container} fails{failure}"
+    return Verdict("warning", State.NOT_READY, cause, _mend_check(pod, container, name), suggests_log=True)
+
+
 def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> Verdict | None:
     """Return a verdict if the pod's node has not started it for too long. A node that hangs, or that comes
     and goes, reports no failure, so only the time tells."""
@@ -433,9 +457,14 @@ def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
     is_starting = any(each.status.state.HasField("running") and not each.status.ready for each in containers)
     if is_starting or (states and not any(each.HasField("waiting") for each in states)):
         return None
-    steps = [pod.metadata.creation_timestamp, *(each.last_transition_time for each in pod.status.conditions)]
-    steps += (time for each in states for time in (each.running.started_at, each.terminated.finished_at))
-    if snapshot.is_before(max(each.seconds for each in steps) + _CREATING_SECONDS):
+    progress_times = [
+        pod.metadata.creation_timestamp,
+        *(each.last_transition_time for each in pod.status.conditions),
+    ]
+    progress_times += (
+        time for each in states for time in (each.running.started_at, each.terminated.finished_at)
+    )
+    if snapshot.is_before(max(each.seconds for each in progress_times) + _CREATING_SECONDS):
         return None
     if claim := claim_in_the_way(pod, snapshot):
         return claim._replace(label="Cannot start")
@@ -448,7 +477,8 @@ def _stalled(pod: Pod, containers: Sequence[_Container], snapshot: Snapshot) -> 
 def _unless_overdue(waiting: Verdict, pod: Pod, snapshot: Snapshot) -> Verdict:
     """Return the verdict `waiting`, as a warning if the wait has taken too long. Nothing else ends the wait
     for an init container or a readiness gate."""
-    ready, may_end = condition(pod, "Ready"), pod.spec.restart_policy in ("Never", "OnFailure")
+    ready = condition(pod, "Ready")
+    may_end = pod.spec.restart_policy in ("Never", "OnFailure")
     if may_end or not ready or snapshot.is_recent(ready.last_transition_time, _LONGEST_START):
         return waiting
     return waiting._replace(level="warning", label=State.NOT_READY)

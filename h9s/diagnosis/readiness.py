@@ -26,6 +26,8 @@ def no_match_hint(
         return f"matching pods exist in another namespace: {', '.join(other_namespaces)}"
     if not namespace_pods:
         return f"there are no pods in namespace {service.metadata.namespace}"
+    # Count the pods by how they differ from the selector: the wanted keys that do not match, with the pod's
+    # values.
     lacking: Counter[tuple[tuple[str, str], ...]] = Counter()
     for pod in namespace_pods:
         labels = pod.metadata.labels
@@ -138,7 +140,7 @@ def _gates(pod: core_pb2.Pod) -> Iterable[str]:
 
 
 def last_failure(events: Sequence[core_pb2.Event], container: str, check: str) -> str:
-    """Return what a container's check met when it last failed, or "". An event of 0.4.0 does not say
+    """Return the message of the last failure of a container's check, or "". An event of 0.4.0 does not say
     which check it is about, except in its message, which is then returned whole."""
     for event in sorted(events, key=event_order, reverse=True):
         details = Details.of_event(event)

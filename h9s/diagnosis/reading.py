@@ -27,8 +27,10 @@ S = TypeVar("S")
 
 #: More lists of one kind than this are read as one.
 _FEW = 3
-#: How long the first server may take to answer, and the others after it.
-_ANSWER_SECONDS, _STRAGGLER_SECONDS = 5.0, 2.0
+#: How long the first server may take to answer.
+_ANSWER_SECONDS = 5.0
+#: How long the other servers may take after the first has answered.
+_STRAGGLER_SECONDS = 2.0
 
 
 async def _directly(work: Callable[[], T]) -> T:
@@ -36,8 +38,12 @@ async def _directly(work: Callable[[], T]) -> T:
 
 
 class Reader:
-    """One look at the cluster, now or at a `revision` whose time is `now`. `run` does the pure work, in a
-    thread for example. Methods raise what a list raises, unless it is one of `refusals`."""
+    """Judges the cluster at one time: now, or at a `revision` whose time is `now`.
+
+    A rule is run, the lists that it lacks are read, and it is run again, until it lacks none. `run` does the
+    pure work, in a thread for example. The methods raise the errors of lists, except those that go into
+    `refusals`.
+    """
 
     def __init__(
         self,
@@ -87,8 +93,8 @@ class Reader:
         return sorted(found, key=lambda each: (LEVELS.index(each[1].level), each[0].namespace))
 
     async def servers(self) -> list[tuple[Subject, Verdict]]:
-        """Return the verdict on each server; none in the past, of which they keep no record. This needs no
-        majority. Raises ForbiddenError."""
+        """Return the verdict on each server. The list is empty for a past revision, because servers keep no
+        history. This needs no majority. Raises ForbiddenError."""
         if self._revision:
             return []
         answers = await ask_replicas(
@@ -138,6 +144,8 @@ class Reader:
         return [answers[index] for index in range(len(subjects))]
 
     def _merged(self, queries: Iterable[Query]) -> list[Query]:
+        """Return the queries, with more than `_FEW` of one kind replaced by one wider query, unless that has
+        been refused."""
         groups: defaultdict[Query, list[Query]] = defaultdict(list)
         for each in queries:
             groups[Query(each.cls, "", each.fields)].append(each)
@@ -157,11 +165,11 @@ class Reader:
             listing = await self._client.list(
                 query.cls,
                 query.namespace,
-                # An object's selector may be longer than a list takes.
+                # A selector that is too long for a list is left out. The rules select again.
                 label_selector=query.labels if query.labels.count(",") < MAX_REQUIREMENTS else "",
                 field_selector=query.fields,
                 revision=self._revision,
-                # Their values matter only to a rule that selects them.
+                # Only a rule that selects Secrets or ConfigMaps by a field needs their data.
                 metadata_only=query.cls in (Secret, ConfigMap) and not query.fields,
             )
             objects = listing.items
@@ -170,6 +178,7 @@ class Reader:
         except (ForbiddenError, DamagedError) as error:
             self.refusals[query] = error
         except InvalidError as error:
+            # A kind that the apiserver does not know yet has no objects.
             if not is_too_new(kind_of(query.cls), error):
                 raise
         self._snapshot.lists[query] = query not in self.refusals

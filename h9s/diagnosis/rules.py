@@ -1,4 +1,4 @@
-"""The rule for each kind, and the objects that a look at everything judges."""
+"""Chooses the rule for each kind, and the objects that are judged when the user names none."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
 from h9s.diagnosis.syncs import of_sync, with_origin
 from h9s.diagnosis.verdict import STATELESS, Verdict, is_deleted, look_closer, quoted
 
-#: By the name of the class, which no custom kind has.
+#: The rules by the name of the object's Python class, so that a custom kind of the same name gets none.
 _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     **{cls.__name__: workloads.of_workload for cls in workloads.REPLICATED},
     "Job": workloads.of_job,
@@ -46,7 +46,7 @@ _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     "ResourceQuota": limits.of_quota,
 }
 WORKLOAD_KINDS = (*(cls.__name__ for cls in workloads.REPLICATED), "CronJob", "Job", "Pod")
-#: Claims speak for their volumes, and targets for their backups.
+#: The kinds that are judged when nothing is named. Claims cover their volumes, and targets their backups.
 _SURVEYED = (
     *("Node", "Namespace", "BackupTarget", "Sync", *WORKLOAD_KINDS, "Service", "Ingress", "Secret"),
     *("PersistentVolumeClaim", "HorizontalPodAutoscaler", "PodDisruptionBudget", "ResourceQuota"),
@@ -83,6 +83,7 @@ def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> 
         for kind in map(find_kind, kinds)
         if kind.namespaced or not namespace
     ]
+    # The result is not needed. This call has all the lists read together, instead of one after the other.
     snapshot.sees(*queries)
     return [obj for each in queries for obj in snapshot.find(each.cls, namespace, fields=each.fields)]
 
@@ -105,10 +106,12 @@ def surveyed(namespace: str, snapshot: Snapshot) -> list[ApiObject]:
 
 def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     kind = type(obj).__name__
-    verdict = (of_deleted if is_deleted(obj) else _RULES.get(kind, _by_conditions))(obj, snapshot)
+    rule = of_deleted if is_deleted(obj) else _RULES.get(kind, _by_conditions)
+    verdict = rule(obj, snapshot)
     if verdict.level == "ok":
         verdict = folder_problem(obj, snapshot) or partial_push(obj) or verdict
-    # Only events tell of a port that a machine keeps or of a failed order, but not whether that is over.
+    # Only events report a port that a machine keeps for itself, or a failed order of a certificate. They do
+    # not say whether that is over, so they are only evidence.
     if kind in ("Service", "Ingress"):
         verdict = verdict._replace(evidence=verdict.evidence + quoted(snapshot.warnings(obj)))
     if isinstance(obj, workloads.Replicated | Job) and not is_deleted(obj):
@@ -118,11 +121,9 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
         verdict = with_full_claims(verdict, pods, snapshot)
         if verdict.level == "ok":
             verdict = workloads.rolled_back(obj) or verdict
-    return (
-        verdict._replace(next_step=look_closer(obj))
-        if verdict.is_unwell and not verdict.next_step
-        else verdict
-    )
+    if verdict.is_unwell and not verdict.next_step:
+        return verdict._replace(next_step=look_closer(obj))
+    return verdict
 
 
 def _by_conditions(obj: ApiObject, _: Snapshot) -> Verdict:
@@ -130,14 +131,16 @@ def _by_conditions(obj: ApiObject, _: Snapshot) -> Verdict:
     status."""
     if isinstance(obj, CustomObject):
         status = content_of(obj).get("status")
-        found = status.get("conditions") if isinstance(status, dict) else None
+        conditions = status.get("conditions") if isinstance(status, dict) else None
     else:
         own = getattr(getattr(obj, "status", None), "conditions", ())
-        found = [{key: getattr(each, key) for key in ("type", "status", "reason", "message")} for each in own]
-    if not isinstance(found, list):
+        conditions = [
+            {key: getattr(each, key) for key in ("type", "status", "reason", "message")} for each in own
+        ]
+    if not isinstance(conditions, list):
         return STATELESS
     for name in ("Ready", "Available", "Established"):
-        for each in found:
+        for each in conditions:
             if not isinstance(each, dict) or each.get("type") != name:
                 continue
             cause = next(

@@ -1,7 +1,7 @@
 """What each node lacks for a pending pod, and the smallest change that would place it.
 
-A change is made to a copy of the pod, which the scheduler then tries. A toleration stands in for mending a
-node's state.
+A change is made to a copy of the pod, which the scheduler then tries. If the change is the repair of a node,
+such as an uncordon, the copy gets a toleration instead.
 """
 
 from __future__ import annotations
@@ -65,7 +65,8 @@ def plain_summary(refusal: Unschedulable) -> str:
     )
     clauses = []
     for (name, subject), number in sorted(numbers.items(), key=lambda each: (each[1], each[0])):
-        nodes, (one, many, rest) = count(number, "node"), _PLAIN.get(name, ("fails", "fail", name))
+        nodes = count(number, "node")
+        one, many, rest = _PLAIN.get(name, ("fails", "fail", name))
         if number == len(refusal.rejections):
             nodes = {1: "the only node", 2: "both nodes"}.get(number, f"all {nodes}")
         clauses.append(" ".join(filter(None, (nodes, one if number == 1 else many, rest, subject))))
@@ -100,23 +101,24 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
         return "add a node: `h9s join-command` prints the command"
     owner = controller_of(pod)
     # No change moves a pod away from its data, or a DaemonSet's pod to another node.
-    fixed = {"pod", "volumes", "nodeAffinity" if owner and owner.kind == "DaemonSet" else ""}
+    unchangeable_filters = {"pod", "volumes", "nodeAffinity" if owner and owner.kind == "DaemonSet" else ""}
     ranked = sorted(refusal.rejections, key=lambda each: sum(map(_cost, _distinct(each.reasons))))
     closest: dict[tuple[str, ...], NodeRejection] = {}
     for each in ranked:
-        if fixed.isdisjoint(reason.filter for reason in each.reasons):
+        if unchangeable_filters.isdisjoint(reason.filter for reason in each.reasons):
             closest.setdefault(tuple(reason.summary for reason in each.reasons), each)
     tried = (_change_for(each, pod, state) for each in list(closest.values())[:_CANDIDATES])
     obstacle = refusal.cause or f"on {ranked[0].node}, {'; '.join(failed_constraints(ranked[0]))}"
     change = next(filter(None, tried), f"fix this first: {obstacle}")
-    full = [each.node for each in ranked if all(reason.shortage for reason in each.reasons)]
-    remark = _why_no_preemption(pod, full, state) if full else ""
+    full_nodes = [each.node for each in ranked if all(reason.shortage for reason in each.reasons)]
+    remark = _why_no_preemption(pod, full_nodes, state) if full_nodes else ""
     return f"{change} ({remark})" if remark else change
 
 
 def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> str:
     """Return the step that lets a Deployment's rollout go on if only its own old pods are in the way, or else
-    "". `members` are its pods, of which as many serve as it wants. This changes nothing."""
+    "". `members` are its pods, and the caller has checked that the desired number of them is ready. `state`
+    is left as it was."""
     active = list(filter(pods.is_active, members))
     waiting = next((pod for pod in active if not pod.spec.node_name), None)
     if waiting is None or state is None:
@@ -171,7 +173,9 @@ def _change_for(rejection: NodeRejection, pod: Pod, state: SchedulingState) -> s
     """Return the changes that would let the pod fit on the rejected node, or "" if the scheduler would still
     refuse. One change can bring up another constraint."""
     is_writer = writers.is_sole_writer(pod)
-    pod, (node, reasons), changes = copy.deepcopy(pod), rejection, list[str]()
+    pod = copy.deepcopy(pod)
+    node, reasons = rejection
+    changes: list[str] = []
     while True:
         mends = [_mend(pod, each, is_writer=is_writer) for each in _distinct(reasons)]
         new = [each for each in mends if each not in changes]
@@ -183,7 +187,7 @@ def _change_for(rejection: NodeRejection, pod: Pod, state: SchedulingState) -> s
             node = result
             break
         reasons = next(each.reasons for each in result.rejections if each.node == node)
-        # No change of the pod can stand in for a free place.
+        # Only the node's limit of pods is left, and no change of the pod can simulate a free place.
         if all(each.shortage and each.shortage.resource == "pods" for each in reasons):
             break
     return f"{', and '.join(changes).replace(_NODE, node)}; then it fits on {node}"
@@ -242,7 +246,8 @@ def _relax(pod: Pod, name: str) -> str:
 
 def _lower_request(pod: Pod, shortage: Shortage) -> str:
     name, requested, free, allocatable = shortage
-    missing, left = _amount(name, requested - free, math.ceil), _amount(name, max(free, 0), math.floor)
+    missing = _amount(name, requested - free, math.ceil)
+    left = _amount(name, max(free, 0), math.floor)
     if name == "pods":
         return f"move {missing} of its pods off {_NODE}"
     containers = (*pod.spec.init_containers, *pod.spec.containers)

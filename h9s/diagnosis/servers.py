@@ -12,9 +12,10 @@ from h9s.diagnosis.verdict import Subject, Verdict
 SERVER = "Server"
 #: The rules need the servers' activity of this many seconds.
 RECENT_SECONDS = 120
-#: A server stalls if its pauses of at least the first length add up to the second, in seconds. Any machine
-#: has a short pause now and then, but these come close to an election timeout.
-_PAUSE_SECONDS, _STALL_SECONDS = 0.5, 2.0
+#: Shorter pauses are ignored, because any machine has them. Longer ones come close to an election timeout.
+_PAUSE_SECONDS = 0.5
+#: A server is reported as stalling if its pauses add up to this.
+_STALL_SECONDS = 2.0
 #: A lack of CPU makes many short pauses, but not one of this length.
 _HANG_SECONDS = 15.0
 LOST_FOR_GOOD = "if a majority of the servers is permanently lost, see docs/operating/recovery.md"
@@ -37,22 +38,23 @@ def of_servers(
     by_name = {each.replica_id: each for each in answers}
     silent = {each.id for each in newest.replicas if each.id not in by_name and not _takes_part(each, newest)}
     voters = {each.id for each in newest.replicas if each.voter}
-    found = {}
+    verdicts = {}
     for member in sorted(newest.replicas, key=lambda each: each.id):
         name = member.id
         if name in silent:
             hangs = is_connected(member.api_address)
-            found[name] = _of_silent(name, hangs=hangs, left=len(voters - silent), voters=len(voters))
+            verdicts[name] = _of_silent(name, hangs=hangs, left=len(voters - silent), voters=len(voters))
         else:
-            found[name] = _of_answer(by_name[name]) if name in by_name else _READY
-    return {Subject(SERVER, "", name): verdict for name, verdict in found.items()}
+            verdicts[name] = _of_answer(by_name[name]) if name in by_name else _READY
+    return {Subject(SERVER, "", name): verdict for name, verdict in verdicts.items()}
 
 
 def _of_answer(answer: ClusterStatusResponse) -> Verdict:
     """Return the verdict on a server that answers."""
     name, usage = answer.replica_id, answer.usage
     if usage.disk_is_short:
-        free, reserve = usage.disk_free_bytes >> 20, usage.disk_reserve_bytes >> 20
+        free = usage.disk_free_bytes >> 20
+        reserve = usage.disk_reserve_bytes >> 20
         cause = f"its disk is nearly full: {free:,} MiB are free, and it keeps {reserve:,} MiB in reserve"
         if answer.role == "leader":
             cause += ". It is the leader, so the cluster rejects all writes that add data"
@@ -77,6 +79,7 @@ def _takes_part(member: Replica, witness: ClusterStatusResponse) -> bool:
 
 
 def _of_silent(name: str, *, hangs: bool, left: int, voters: int) -> Verdict:
+    """Return the verdict on a server that does not answer. `left` is the number of voters that still work."""
     if hangs:
         label, cause = (
             "Process hangs",

@@ -1,8 +1,12 @@
 """The objects that one user sees at one time, as the rules read them.
 
 A snapshot need not be complete: a rule that asks for a list which was never read raises `UnreadError`, and
-runs again when the list is there. The snapshot also notes what each verdict has read. So it can follow a
-cluster, and a change costs only the verdicts that depend on it.
+runs again when the list is there.
+
+The snapshot also caches verdicts, and notes the terms that each has read. A term is anything that a verdict
+can depend on: an object, an entry of the index, a deadline, the clock, the scheduler, or another verdict. The
+verdicts that have read a term are its readers. So a snapshot can follow a cluster, and a change invalidates
+only the verdicts that depend on it.
 """
 
 from __future__ import annotations
@@ -27,12 +31,13 @@ if TYPE_CHECKING:
 
 #: An object's class, namespace and name.
 Identity: TypeAlias = tuple[type[Any], str, str]
+#: The terms for the time, for the scheduler's state, and, paired with a node's name, for whether it is down.
 _CLOCK, _SCHEDULER, _DOWN = "clock", "scheduler", "down"
 
 
 class Query(NamedTuple):
-    """A list of objects to read. The selectors only spare reading: the snapshot may have more, so rules
-    select again."""
+    """A list of objects to read. The selectors only reduce what is read. The snapshot may have more objects,
+    so rules select again."""
 
     cls: type[Any]
     namespace: str = ""
@@ -62,14 +67,18 @@ class Snapshot:
         #: The lists that were asked for: True if their objects are here, False if they are forbidden.
         self.lists: dict[Query, bool] = {}
         self.objects: dict[Identity, Any] = {}
-        #: The objects whose verdict may have changed, the latest last. Whoever judges them takes them out.
+        #: The objects whose verdict may have changed, the latest last. The caller removes those it has
+        #: judged.
         self.outdated: dict[Any, None] = {}
         self.asks_scheduler = asks_scheduler
         self._now = now
+        #: The objects under each of their `_terms`.
         self._index: defaultdict[Hashable, dict[Identity, Any]] = defaultdict(dict)
         #: The classes and namespaces that are indexed by label, which few rules need.
         self._labelled: set[tuple[type[Any], str]] = set()
+        #: The cached verdicts, each with the terms that it has read.
         self._verdicts: dict[Hashable, tuple[Verdict, tuple[Hashable, ...]]] = {}
+        #: For each term, the keys of the verdicts that have read it.
         self._readers: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
         self._deadlines: set[float] = set()
         #: What the running rule has read, and what it was refused.
@@ -115,17 +124,19 @@ class Snapshot:
 
     def _note_readiness(self, node: Node, *, deleted: bool) -> None:
         name, ready = node.metadata.name, condition(node, "Ready")
-        if (not deleted and ready is not None and ready.status != "True") == (name in self._down):
+        is_down = not deleted and ready is not None and ready.status != "True"
+        if is_down == (name in self._down):
             return
         self._down ^= {name}
         self._outdate((_DOWN, name))
-        # The verdicts on pods that run calmly are not remembered, so they are nobody's readers.
+        # The verdicts on healthy pods are not cached, so they are not among the readers of that term.
         for identity, pod in self._index.get((Pod, "", ()), {}).items():
             if pod.spec.node_name == name:
                 self._outdate(identity)
 
     def advance(self, now: float) -> None:
-        """Set the time. Pending pods depend on every pod and node, so only this has them tried again."""
+        """Set the time. Pending pods depend on every pod and node, so they are tried again only here, and not
+        after each change."""
         self._now = now
         if self._may_place_otherwise:
             self._may_place_otherwise = False
@@ -140,6 +151,8 @@ class Snapshot:
         self._outdate(_SCHEDULER)
 
     def _outdate(self, key: Hashable) -> None:
+        """Drop the cached verdict with this key, and all verdicts that have read it, directly or through
+        others."""
         for term in self._verdicts.pop(key, (None, ()))[1]:
             self._readers[term].discard(key)
             if not self._readers[term]:
@@ -157,7 +170,9 @@ class Snapshot:
         changed."""
         if key not in self._verdicts:
             outer = self._read, self._unseen
-            read, unseen = self._read, self._unseen = set[Hashable](), set[str]()
+            # The rule may run inside another one, so it collects what it reads in sets of its own.
+            read = self._read = set[Hashable]()
+            unseen = self._unseen = set[str]()
             try:
                 verdict = rule()
             finally:
@@ -175,8 +190,8 @@ class Snapshot:
         return verdict
 
     def sees(self, *queries: Query) -> bool:
-        """Return whether the user may read all these lists. Raises UnreadError, as do all that return
-        objects."""
+        """Return whether the user may read all these lists. A forbidden one is named in the verdict's
+        `unseen`. Raises UnreadError, as do all methods that return objects."""
         if self.may_read(*queries):
             return True
         for each in (each for each in queries if not self._covers(each)):
@@ -186,22 +201,23 @@ class Snapshot:
         return False
 
     def may_read(self, *queries: Query) -> bool:
-        """Do what `sees` does, for lists that a verdict need not name if it has to do without them."""
+        """Do what `sees` does, but without naming a forbidden list in the verdict."""
         missing = [each for each in queries if not self._covers(each)]
         if unread := [each for each in missing if self._is_unread(each)]:
             raise UnreadError(*unread)
         return not missing
 
     def is_down(self, node: str) -> bool:
-        """Return whether the user sees that this node is not ready. Its pods' statuses may not show it: the
-        node cannot write them, and the controller marks only pods that get traffic, and none if all are
-        lost."""
+        """Return whether the user sees that this node is not ready. The statuses of its pods may not show
+        that: the node cannot write them, and the controller marks only pods that get traffic, and no pod at
+        all if every node is lost."""
         if _NODES not in self.lists:
             raise UnreadError(_NODES)
         self._read.add((_DOWN, node))
         return node in self._down
 
     def _covers(self, query: Query) -> bool:
+        """Return whether this list, or a wider one that includes it, has been read."""
         cls, namespace, fields, _ = query
         wider: Any = ((cls, where, which, "") for where in ("", namespace) for which in ("", fields))
         return any(map(self.lists.get, wider)) or self.lists.get(query, False)
@@ -280,8 +296,8 @@ class Snapshot:
         return is_before
 
     def scheduler(self) -> SchedulingState | None:
-        """Return the scheduler's state, or None unless the user sees all that the scheduler does. A part
-        would give wrong numbers."""
+        """Return the scheduler's state, or None unless the user sees all objects that the scheduler does.
+        With only some of them, the numbers would be wrong."""
         self._read.add(_SCHEDULER)
         if not (self.asks_scheduler and self.sees(Query(Node), Query(Pod))):
             return None
@@ -324,6 +340,8 @@ def _as_placed(obj: ApiObject) -> ApiObject:
 
 
 def _terms(obj: ApiObject, namespace: str, *, by_label: bool) -> set[Hashable]:
+    """Return the index entries of an object. Each is (class, namespace, `by`), as `Snapshot.find` looks them
+    up."""
     cls = type(obj)
     terms: set[Hashable] = {(cls, "", ()), (cls, namespace, ())}
     for owner in obj.metadata.owner_references[:]:

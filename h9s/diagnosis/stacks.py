@@ -59,22 +59,24 @@ def of_service(workload: Workload, snapshot: Snapshot) -> Verdict:
 
 
 def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:
-    found, states, workloads = [], [], []
+    verdicts, states, workloads = [], [], []
     for obj in listed_objects(stack.namespace, snapshot, _KINDS):
         if obj.metadata.labels.get(STACK_LABEL) != stack.name:
             continue
-        verdict, title = diagnose(obj, snapshot), f"{type(obj).__name__} {obj.metadata.name}"
+        verdict = diagnose(obj, snapshot)
+        title = f"{type(obj).__name__} {obj.metadata.name}"
         if isinstance(obj, Workload):
-            title, origin = f"service {_service_of(obj)}", origin_of(obj)
+            title = f"service {_service_of(obj)}"
+            origin = origin_of(obj)
             state = f"{title}: {replicas_of(obj, snapshot)}, {verdict.label}"
             states.append(f"{state}, {origin}" if origin else state)
             verdict = of_service(obj, snapshot)
             workloads.append(obj)
-        found.append(verdict.through(obj, cause=f"{title}: {verdict.cause or verdict.label.lower()}"))
-    if not found:
+        verdicts.append(verdict.through(obj, cause=f"{title}: {verdict.cause or verdict.label.lower()}"))
+    if not verdicts:
         return Verdict("idle", State.UNKNOWN, "you see none of its objects")
-    # What others depend on is the cause.
-    first = worst([Verdict("ok", "Up"), *sorted(found, key=lambda each: each.is_dependent)])
+    # A service that only waits for another one comes last, because that other one is the cause.
+    first = worst([Verdict("ok", "Up"), *sorted(verdicts, key=lambda each: each.is_dependent)])
     if first.level == "ok":
         first = _at_rest(stack, workloads, snapshot) or first
     return first._replace(evidence=(*states, *first.evidence))
@@ -173,7 +175,9 @@ def _outcome(workload: Workload, snapshot: Snapshot) -> tuple[bool, str]:
     stale = stale_ready_count(own, snapshot)
     if isinstance(workload, Job):
         failed = conditions.get(workload.status.conditions, "Failed")
-        failure = failed.message or failed.reason if failed is not None and failed.status == "True" else ""
+        failure = ""
+        if failed is not None and failed.status == "True":
+            failure = failed.message or failed.reason
         # A one-off may be a server, which never completes.
         runs = mode_of(workload) == "one-off" and not failure and sum(map(pods.is_ready, own)) > stale
         return runs or conditions.is_true(workload.status.conditions, "Complete"), failure
@@ -193,9 +197,9 @@ def _is_on_all_ready_nodes(workload: Workload, own: Sequence[Pod]) -> bool:
         or workload.metadata.generation > workload.status.observed_generation
     ):
         return False
-    status, lost = workload.status, [pod for pod in own if pods.is_on_lost_node(pod)]
+    status = workload.status
+    lost = [pod for pod in own if pods.is_on_lost_node(pod)]
     outdated = sum(pod.metadata.HasField("deletion_timestamp") for pod in lost)
     wanted = status.desired_number_scheduled
-    return status.updated_number_scheduled >= wanted - outdated and status.number_available >= wanted - len(
-        lost
-    )
+    are_updated = status.updated_number_scheduled >= wanted - outdated
+    return are_updated and status.number_available >= wanted - len(lost)

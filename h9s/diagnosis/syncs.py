@@ -10,11 +10,11 @@ from h9s.diagnosis.verdict import Verdict, worst
 
 
 def problems_of(sync: Sync) -> dict[str, Verdict]:
-    """Return what needs somebody's attention, by topics that are reported apart."""
+    """Return the problems that need somebody's attention, by topic. Each topic is reported separately."""
     status, name = sync.status, sync.metadata.name
-    found: dict[str, Verdict] = {}
+    problems: dict[str, Verdict] = {}
     if sync.spec.paused or sync.spec.plan_only:
-        return found
+        return problems
     if sync.spec.awaits_volumes:
         step = (
             f"wait for the restore, or run `howbectl sync resume {name}` to continue without the missing "
@@ -29,10 +29,10 @@ def problems_of(sync: Sync) -> dict[str, Verdict]:
         step = (
             f"fix that in the repository or with `howbectl sync set {name}`; what was deployed keeps running"
         )
-        found["repository"] = Verdict("error", "Failed", status.error, step)
+        problems["repository"] = Verdict("error", "Failed", status.error, step)
     for folder in (each for each in status.folders if each.state == syncs.FAILED):
         cause = f"commit {syncs.short(folder.commit)} is not deployed from {folder.path}: {folder.message}"
-        found[f"folders/{folder.path}"] = Verdict(
+        problems[f"folders/{folder.path}"] = Verdict(
             "error",
             "Failed",
             cause,
@@ -43,17 +43,17 @@ def problems_of(sync: Sync) -> dict[str, Verdict]:
             f"check what would be deleted with `howbectl sync ls {name}`, then run `howbectl sync now {name} "
             "--confirm-prune`"
         )
-        found["pruning"] = Verdict(
+        problems["pruning"] = Verdict(
             "warning", "Pruning stopped", f"nothing is pruned, because {status.pruning_stopped}", step
         )
     for server, programs in sorted(status.missing_programs.items()):
-        found[f"servers/{server}"] = Verdict(
+        problems[f"servers/{server}"] = Verdict(
             "warning",
             "Programs missing",
             f"server {server} needs {programs}",
             "install what is missing, because any server may have to run a sync",
         )
-    return found
+    return problems
 
 
 def of_sync(sync: Sync, _snapshot: Snapshot | None = None) -> Verdict:

@@ -1,4 +1,5 @@
-"""The one type of finding of `why`, `doctor`, `plan`, notifications and the web page, and shared wording."""
+"""The class `Verdict`, which `why`, `doctor`, `plan`, notifications and the web page all use for their
+findings, and helpers for wording them."""
 
 from __future__ import annotations
 
@@ -15,7 +16,7 @@ from h9s.api.kinds import ApiObject, kind_of
 Level = Literal["error", "warning", "busy", "ok", "idle"]
 #: The worst first.
 LEVELS: tuple[Level, ...] = ("error", "warning", "busy", "ok", "idle")
-#: In characters. A status or an event can have a message of any length.
+#: Longer texts are cut to this many characters. A status or an event can have a message of any length.
 LONGEST_TEXT = 1000
 _LISTED_NODES = 10
 
@@ -129,7 +130,8 @@ class Verdict(NamedTuple):
         return self.level == "busy" and self.state not in _AT_WORK
 
     def through(self, obj: ApiObject, **changes: Any) -> Verdict:
-        """Return the verdict on `obj`, as that of something which depends on it."""
+        """Return this verdict on `obj` as the verdict on something that depends on `obj`. That adds `obj` to
+        the chain. `changes` replace fields."""
         return self._replace(chain=(subject_of(obj), *self.chain), detail=None, **changes)
 
     def abridged(self) -> Verdict:
@@ -156,7 +158,7 @@ class Verdict(NamedTuple):
         return {key: value for key, value in fields.items() if value}
 
 
-#: Of an object that has no state, such as a ConfigMap.
+#: The verdict on an object that has no state, such as a ConfigMap.
 STATELESS = Verdict("ok", "")
 
 
@@ -223,7 +225,10 @@ def sentence(clause: str) -> str:
 
 def count(number: int, one: str, many: str = "") -> str:
     """Return a number with its noun, such as `1 pod` or `1,200 pods`."""
-    return f"{number:,} {one if number == 1 else many or f'{one}s'}"
+    if number == 1:
+        return f"{number:,} {one}"
+    plural = many or f"{one}s"
+    return f"{number:,} {plural}"
 
 
 def listed(words: Sequence[str], limit: int = 3) -> str:
@@ -231,8 +236,11 @@ def listed(words: Sequence[str], limit: int = 3) -> str:
     shown = [*words[:limit], f"{len(words) - limit} more"] if len(words) > limit else words
     if not shown:
         return ""
-    others, last = ", ".join(shown[:-1]), shown[-1]
-    return f"{others} and {last}" if others and last else others or last
+    others = ", ".join(shown[:-1])
+    last = shown[-1]
+    if others and last:
+        return f"{others} and {last}"
+    return others or last
 
 
 def quoted(events: Sequence[Event], limit: int = 3) -> tuple[str, ...]:

@@ -22,10 +22,12 @@ from h9s.diagnosis.verdict import Level, Verdict, condition, count, is_deleted, 
 from h9s.presentation.volume_copies import claim_of
 from h9s.syntax.quantity import byte_count
 
+#: How long a new claim may be pending without a warning.
 _BINDING_SECONDS = 30
-#: Even a volume that waits in vain for its second copy is made sooner.
+#: How long the creation of a replicated volume may take without a warning. Even one that waits in vain for
+#: its second copy is created sooner.
 _CREATING_SECONDS = 60
-#: Of all these kinds. Other phases are on the way to one of these.
+#: The level of each phase of the kinds in this module. Any other phase is a passing one, and counts as busy.
 _PHASES: dict[str, Level] = {
     **dict.fromkeys(("Bound", "Ready", "Complete", "Succeeded", "Replicated"), "ok"),
     **dict.fromkeys(("Available", "Planned"), "idle"),
@@ -63,32 +65,39 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
         return with_fullness(verdict, claim, snapshot)
     if claim.status.phase == "Bound":
         return Verdict("ok", "Bound")
+    return _of_pending_claim(claim, snapshot)
+
+
+def _of_pending_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
+    """Return why a claim has no volume, from its class and its latest event."""
     events = snapshot.events(claim, "involvedObject.kind=PersistentVolumeClaim")
-    said = events[0].message if events else ""
+    message = events[0].message if events else ""
     evidence = quoted(events, limit=1)
-    name = storage.class_of(claim)
-    found = snapshot.get(StorageClass, "", name) if name else None
-    is_told = bool(events) and Details.of_event(events[0]).fault == Fault.NOT_FOUND
+    class_name = storage.class_of(claim)
+    storage_class = snapshot.get(StorageClass, "", class_name) if class_name else None
+    is_reported_missing = bool(events) and Details.of_event(events[0]).fault == Fault.NOT_FOUND
     step = "create the claim with a class from `howbectl get storageclasses`, or add a volume that matches it"
-    if name and not found and (is_told or snapshot.sees(Query(StorageClass))):
-        return Verdict("error", "Pending", f"the StorageClass “{name}” does not exist", step, evidence)
-    if (
-        events[0].reason == "WaitForFirstConsumer"
-        if events
-        else found and storage.waits_for_first_consumer(found)
-    ):
+    is_class_unseen = class_name and not storage_class
+    if is_class_unseen and (is_reported_missing or snapshot.sees(Query(StorageClass))):
+        return Verdict("error", "Pending", f"the StorageClass “{class_name}” does not exist", step, evidence)
+    if events:
+        waits_for_pod = events[0].reason == "WaitForFirstConsumer"
+    else:
+        waits_for_pod = storage_class is not None and storage.waits_for_first_consumer(storage_class)
+    if waits_for_pod:
         return Verdict("idle", "Waiting", "it gets its volume when a pod that uses it is scheduled")
     if events and events[0].type == "Warning":
         if (details := Details.of_event(events[0])).fault == Fault.QUOTA_EXCEEDED:
-            said, step = messages.refusal(said, details, claim)
-        return Verdict("error", "Pending", said, step, evidence)
+            message, step = messages.refusal(message, details, claim)
+        return Verdict("error", "Pending", message, step, evidence)
     if snapshot.is_recent(claim.metadata.creation_timestamp, _BINDING_SECONDS):
-        return Verdict("busy", "Pending", said)
-    return Verdict("warning", "Pending", said or "it has no volume yet", step, evidence)
+        return Verdict("busy", "Pending", message)
+    return Verdict("warning", "Pending", message or "it has no volume yet", step, evidence)
 
 
 def _requests_more(claim: PersistentVolumeClaim) -> bool:
-    size, wanted = claim.status.capacity.get("storage"), claim.spec.resources.requests.get("storage")
+    size = claim.status.capacity.get("storage")
+    wanted = claim.spec.resources.requests.get("storage")
     return bool(size and wanted and byte_count(wanted) > byte_count(size))
 
 
@@ -111,7 +120,7 @@ def volumes_on_its_node(pod: Pod, snapshot: Snapshot) -> dict[str, PersistentVol
     # This is imported here, because most commands end sooner without it.
     from h9s.placement.volume_matching import is_only_on
 
-    found = {}
+    volumes = {}
     for name in filter(None, (each.persistent_volume_claim.claim_name for each in pod.spec.volumes)):
         claim = snapshot.get(PersistentVolumeClaim, pod.metadata.namespace, name)
         if claim is None:
@@ -120,8 +129,8 @@ def volumes_on_its_node(pod: Pod, snapshot: Snapshot) -> dict[str, PersistentVol
         if volume is None or replication.is_replicated(volume):
             continue
         if is_only_on(volume, pod.spec.node_name, snapshot.find(Node)):
-            found[name] = volume
-    return found
+            volumes[name] = volume
+    return volumes
 
 
 def last_resort(pod: Pod, snapshot: Snapshot) -> str:

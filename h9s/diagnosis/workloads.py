@@ -144,7 +144,7 @@ def _as_warning(
     trouble: Verdict, workload: Replicated, active: Sequence[Pod], counts: Counts, snapshot: Snapshot
 ) -> Verdict:
     """Return the trouble of a workload that still has ready pods. It may be a rollout that is stuck."""
-    # Going back mends neither the old version nor a node.
+    # A rollback cannot help if there are no old pods, or if the trouble is a lost node.
     if not counts.old or trouble.state is State.NODE_LOST:
         return trouble._replace(level="warning")
     is_stuck = trouble.state is State.BLOCKED or trouble_of(
@@ -206,6 +206,7 @@ def _counts_with_pods(workload: Replicated, own: Sequence[Pod]) -> Counts:
 
 
 def _waits_for_old_pods(workload: Replicated) -> bool:
+    """Return whether the workload replaces a pod only after that has ended."""
     if isinstance(workload, Deployment):
         return workload.spec.strategy.type == "Recreate"
     return isinstance(workload, StatefulSet | DaemonSet)
@@ -235,6 +236,8 @@ def _with_wait_of_recreate(
 
 
 def _updated_pods(workload: Replicated, active: Sequence[Pod], snapshot: Snapshot) -> Sequence[Pod]:
+    """Return the pods of the current template. For kinds other than Deployment, these are taken to be the
+    newest ones, as many as the status counts as updated."""
     if not isinstance(workload, Deployment):
         return active[: counts_of(workload).updated]
     # This is imported here, because most commands end sooner without it.
@@ -369,7 +372,8 @@ def _is_held(workload: Replicated, counts: Counts) -> bool:
 
 
 def _refused(owner: ApiObject, made: Sequence[ApiObject], what: str, snapshot: Snapshot) -> Verdict | None:
-    """Return why a controller cannot create what it owns, unless it has `made` one since."""
+    """Return why the owner's controller cannot create `what`, if it was refused. An event about a refusal is
+    ignored if one of the objects in `made` was created after it."""
     if isinstance(owner, Replicated) and (failure := condition(owner, "ReplicaFailure", "True")):
         sources = (each for each in _creators(owner, snapshot) if condition(each, "ReplicaFailure", "True"))
         message, details = failure.message, snapshot.details(next(sources, owner), "FailedCreate")
@@ -418,7 +422,8 @@ def of_job(job: Job, snapshot: Snapshot) -> Verdict:
     if job.spec.suspend:
         return Verdict("idle", State.SUSPENDED, "it starts no pods until it is resumed", _resume(job))
     active = list(filter(pods.is_active, own))
-    if trouble := trouble_of(active, snapshot) if active else _refused(job, own, "its pods", snapshot):
+    trouble = trouble_of(active, snapshot) if active else _refused(job, own, "its pods", snapshot)
+    if trouble:
         return trouble
     if failed:
         cause = f"{count(failed, 'attempt has', 'attempts have')} failed"
@@ -440,12 +445,17 @@ def _with_last_failure(verdict: Verdict, own: Sequence[Pod], snapshot: Snapshot)
 
 
 def telling_jobs(cron_job: CronJob, snapshot: Snapshot) -> list[Job]:
-    """Return the last Job that has ended, and those that run."""
-    ended, running = list[Job](), list[Job]()
+    """Return the Jobs that show how a CronJob is doing: the last one that has ended, and those that run."""
+    ended = list[Job]()
+    running = list[Job]()
     for job in snapshot.owned(Job, cron_job):
         has_ended = condition(job, "Complete", "True") or condition(job, "Failed", "True")
-        (ended if has_ended else running).append(job)
-    # The Job that succeeded afterwards may not be kept.
+        if has_ended:
+            ended.append(job)
+        else:
+            running.append(job)
+    # An ended Job is left out if there was a success after its creation, because a later Job that succeeded
+    # may have been deleted already.
     success = cron_job.status.last_successful_time.seconds
     if ended and ended[0].metadata.creation_timestamp.seconds >= success:
         return [ended[0], *running]

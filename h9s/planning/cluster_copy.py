@@ -59,9 +59,12 @@ Admit: TypeAlias = Callable[[Sequence[api_pb2.Operation], View, Timestamp], Iter
 
 #: What takes longer than this, in seconds, does not happen.
 HORIZON_SECONDS = 24 * 3600.0
-#: A workload that wants more pods than the first number gets no more than about the second.
-_MOST_PODS, _SAMPLE = 10_000, 100
-#: Their waits end in pods that start or stop. Those of the others are polls, or deadlines of rollouts.
+#: A workload that wants more pods than this is not simulated in full.
+_MOST_PODS = 10_000
+#: About how many pods such a workload gets.
+_SAMPLE = 100
+#: The controllers whose delays are simulated, because pods start or stop when they are over. The delays of
+#: the other controllers are polls, or deadlines of rollouts.
 _WAITING = (
     NodeLifecycleController,
     ReplicaSetController,
@@ -69,7 +72,8 @@ _WAITING = (
     StatefulSetController,
     DaemonSetController,
 )
-#: What the keys of those controllers name whose `event_object` does not tell.
+#: The kind of object that a controller's keys name, for the controllers whose `event_object` does not return
+#: it.
 _KEYED_BY: dict[type[Any], type[Any]] = {
     NodeLifecycleController: Node,
     ReplicatedVolumeController: ReplicatedVolume,
@@ -81,7 +85,8 @@ _KEYED_BY: dict[type[Any], type[Any]] = {
 
 
 class NoShortcutError(Exception):
-    """Pods would be preempted while some are `hidden`."""
+    """The shortcut cannot simulate this loss, for example because pods would be preempted while some are
+    `hidden`."""
 
 
 class _PodsByNode(Index[Pod, str]):
@@ -99,7 +104,8 @@ class _Clock:
 
     def __init__(self, now: float) -> None:
         self.now = now
-        #: How long the trials have taken. That brings no Job closer to its deadline.
+        #: The time that undone trials have taken. The wall clock leaves it out, so that trials bring no Job
+        #: closer to its deadline.
         self.undone = 0.0
 
     def monotonic(self) -> float:
@@ -158,7 +164,8 @@ class ClusterCopy:
         self._store([(each.key, each) for each in sorted(stored, key=_creation)])
         for cls in state.ALL_CLASSES:
             self._collections[cls].add_handler(self.scheduling.observe)
-        # It gets only the Secrets that are written from now on. The copy has nothing but the names of others.
+        # This informer gets only the Secrets that are written from now on. Of the others, the copy has only
+        # the names.
         secrets = self._collections[Secret] = Informer(self.cluster.client, Secret)
         secrets.synced.set()
         self._queues: dict[Controller[Any], dict[Hashable, None]] = {}
@@ -167,7 +174,7 @@ class ClusterCopy:
             for watch in controller.watches():
                 watch.collection.add_handler(partial(_enqueue, queue, watch))
             if isinstance(controller, GarbageCollector):
-                # Some owners are not in the copy.
+                # Some owners are not in the copy, and their dependents must not be collected for that.
                 queue.clear()
 
     @property
@@ -204,7 +211,9 @@ class ClusterCopy:
     @contextmanager
     def trial(self) -> Iterator[None]:
         """Undo all changes of the block. The copy must be at rest before it."""
-        view, refusals, pending = self.view, dict(self.refusals), self.pending.get(True)
+        view = self.view
+        refusals = dict(self.refusals)
+        pending = self.pending.get(True)
         began = self.clock.now
         self._changed.clear()
         try:
@@ -212,7 +221,7 @@ class ClusterCopy:
         finally:
             self._store([(key, view.get(key)) for key in reversed(self._changed)])
             for pod in sorted(pending, key=lambda each: _creation(view.get(_key(each)))):
-                # The scheduler knows of no pod that loses its node, and its queue has an order.
+                # Queue the pods again in their order. The scheduler does not expect a pod to lose its node.
                 self.scheduling.observe(pod, None)
                 self.scheduling.observe(None, pod)
             self.refusals = refusals
@@ -342,6 +351,7 @@ class ClusterCopy:
         if size > _MOST_PODS and len(self.cluster.dependents(uid)) >= _SAMPLE:
             return f"it requests {size:,} pods, and a plan simulates at most {_MOST_PODS:,} per workload"
         needed = max(len(self.cluster.nodes), size, min(getattr(spec, "completions", 0), _SAMPLE))
+        # Allow several attempts for each pod, with a margin for small workloads.
         if self._creations[uid] > 20 + 3 * needed:
             return "its pods are evicted as soon as they are created"
         return ""
@@ -349,17 +359,14 @@ class ClusterCopy:
     def _write(self, values: Iterable[tuple[str, bytes | None]]) -> None:
         revision = self._revision = self._revision + 1
         view = self.view
-        self._store(
-            [
-                (
-                    key,
-                    None
-                    if new is None
-                    else KeyValue(key, new, _creation(view.get(key)) or revision, revision),
-                )
-                for key, new in values
-            ]
-        )
+        changes: list[tuple[str, KeyValue | None]] = []
+        for key, value in values:
+            if value is None:
+                changes.append((key, None))
+            else:
+                create_revision = _creation(view.get(key)) or revision
+                changes.append((key, KeyValue(key, value, create_revision, revision)))
+        self._store(changes)
 
     def _store(self, changes: Sequence[tuple[str, KeyValue | None]]) -> None:
         editor = KeyspaceEditor(self._groups)
@@ -425,6 +432,8 @@ def _key(obj: ApiObject) -> str:
 
 
 def _result(deciding: Coroutine[Any, Any, Decision]) -> Decision:
+    """Run a controller's `decide` to its end without an event loop. Nothing that it awaits in a copy really
+    waits."""
     try:
         while True:
             deciding.send(None)

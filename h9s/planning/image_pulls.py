@@ -35,11 +35,12 @@ def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) ->
             report = _report(cluster, name, pin, entry)
             if report.state != image_pins.PRESENT and not _is_there(cluster, pod, container, entry):
                 missing[container.image] = report.message
-                # Without a registry, a node that was not asked is no better off than one that was.
+                # An image without a digest has no registry. If a standby node has failed to get it, this node
+                # would fail too.
                 asked = (_report(cluster, each, pin, entry).state for each in pin.spec.standby_nodes)
                 if entry is not None and not entry.digest and image_pins.FAILED in asked:
                     without_registry.append(container.image)
-        # Other pods take whichever image has that name on their node.
+        # Only a pod that keeps its version is stuck. Others take whichever image has that name on their node.
         is_stuck = bool(without_registry) and image_pins.keeps_version(pod)
         if is_stuck:
             message = f"does not start on {name}, which cannot get {listed(without_registry)}"

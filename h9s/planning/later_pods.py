@@ -27,7 +27,7 @@ class LaterPods:
     ) -> None:
         self._copy, self._nodes, self._workloads = cluster_copy, nodes, workloads
         self._namespaces = sorted(namespaces)
-        #: By a CronJob's uid and generation.
+        #: The pod of each CronJob after admission, by the CronJob's uid and generation.
         self._admitted: dict[tuple[str, int], Pod] = {}
         self._known = {key for key, _ in self._troubles()}
 
@@ -71,7 +71,7 @@ class LaterPods:
         if spec.scheduler_name not in SCHEDULER_NAMES:
             return None
         for volume in spec.volumes:
-            # Its claim is made with the pod.
+            # The claim of an ephemeral volume is created with the pod, so it is not missing.
             volume.ClearField("ephemeral")
         node = spec.node_name or self._copy.scheduling.try_pod(pod)
         if not isinstance(node, str):

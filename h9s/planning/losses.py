@@ -109,7 +109,7 @@ class Machines:
                 yield from self._folders(pod, paths)
 
     def _folders(self, pod: core_pb2.Pod, paths: list[str]) -> Iterator[PlanFinding]:
-        """Yield the findings about those host paths of a pod that no claim speaks for."""
+        """Yield the findings about those host paths of a pod that no claim of a host folder covers."""
         namespace, labels = pod.metadata.namespace, pod.metadata.labels
         for claim in filter(
             None, (self._cluster.claims.get(namespace, it) for it in host_folders.possible_claims(pod))
@@ -144,50 +144,55 @@ class Machines:
             yield finding(pod, Verdict("idle", ONLY_COPY, message, "Store data in a PersistentVolumeClaim."))
 
     def _addresses(self, lost: set[str]) -> Iterator[PlanFinding]:
+        """Yield an error for each Service or Ingress that loses all its addresses, and one notice with the
+        lost addresses that clients may be using."""
         cluster = self._cluster
         gone = [self._nodes[name] for name in sorted(lost & self._ready)]
         left = [self._nodes[name] for name in self._ready - lost]
         # A virtual address is the ExternalIP of every server that can take it.
-        missing = _addresses_of(gone, "InternalIP", "ExternalIP") - _addresses_of(
-            left, "InternalIP", "ExternalIP"
-        )
-        network, used = cluster.networks.get("", cluster_network.NAME), set()
+        addresses_of_gone = _addresses_of(gone, "InternalIP", "ExternalIP")
+        lost_addresses = addresses_of_gone - _addresses_of(left, "InternalIP", "ExternalIP")
+        network = cluster.networks.get("", cluster_network.NAME)
+        used_and_lost: set[str] = set()
         has_holder = _serve(
             SERVICE_PROXY_READY, (each for each in left if EXCLUDED_LABEL not in each.metadata.labels)
         )
         loses_ingress = _serve(INGRESS_CONTROLLER_READY, gone) and not _serve(INGRESS_CONTROLLER_READY, left)
         ingresses: list[Any] = cluster.cache.of(networking_pb2.Ingress).items()
-        moving = {each.shared.vip for each in self._servers if each.name in lost}
+        moving_addresses = {each.shared.vip for each in self._servers if each.name in lost}
         successors = [each for each in self._servers if each.name not in lost]
         for obj in (*cluster.services.items(), *ingresses):
             own = {each.ip for each in obj.status.load_balancer.ingress if each.ip}
             advice = "Give the servers a virtual address with `h9s server --vip`, and use that."
             if isinstance(obj, services_pb2.Service):
                 own.update(obj.spec.external_ips)
-                used |= missing if obj.spec.type == "NodePort" else set()
+                if obj.spec.type == "NodePort":
+                    used_and_lost |= lost_addresses
                 is_pooled = bool(own and network and load_balancer_address(obj, network))
                 is_lost = is_pooled and _serve(SERVICE_PROXY_READY, gone) and not has_holder
-            elif is_lost := loses_ingress and not own.isdisjoint(
-                _addresses_of(gone, "InternalIP", "ExternalIP")
-            ):
-                advice = "Run a second machine with --ingress."
-            if own and (is_lost or own <= missing):
+            else:
+                is_lost = loses_ingress and not own.isdisjoint(addresses_of_gone)
+                if is_lost:
+                    advice = "Run a second machine with --ingress."
+            if own and (is_lost or own <= lost_addresses):
                 yield finding(
                     obj, Verdict("error", "AddressLost", f"responds only at {', '.join(sorted(own))}", advice)
                 )
             elif isinstance(obj, networking_pb2.Ingress):
-                for risk in filter(None, (of_virtual_address(it, successors) for it in sorted(own & moving))):
+                for risk in filter(
+                    None, (of_virtual_address(it, successors) for it in sorted(own & moving_addresses))
+                ):
                     cause = f"may stop responding, because {risk.cause}"
                     yield finding(obj, Verdict("error", "AddressLost", cause, risk.next_step))
-            used |= own & missing
-        if used:
-            shared = sorted(_addresses_of(gone, "ExternalIP") - missing)
+            used_and_lost |= own & lost_addresses
+        if used_and_lost:
+            shared = sorted(_addresses_of(gone, "ExternalIP") - lost_addresses)
             advice = (
                 f"Point clients to {shared[0]}, which fails over to another machine."
                 if shared
                 else "Point clients to a virtual address."
             )
-            message = f"Services or Ingresses no longer respond at {', '.join(sorted(used))}"
+            message = f"Services or Ingresses no longer respond at {', '.join(sorted(used_and_lost))}"
             yield finding(None, Verdict("idle", "AddressLost", message, advice))
 
 
@@ -198,7 +203,10 @@ def is_local(replica: cluster_pb2.Replica) -> bool:
 
 def _written_host_paths(pod: core_pb2.Pod) -> list[str]:
     paths = {each.name: each.host_path.path for each in pod.spec.volumes if each.HasField("host_path")}
-    if not paths or not pods.is_active(pod) or ((owner := controller_of(pod)) and owner.kind == "DaemonSet"):
+    if not paths or not pods.is_active(pod):
+        return []
+    owner = controller_of(pod)
+    if owner and owner.kind == "DaemonSet":
         return []
     mounts = (each for container in pod.spec.containers for each in container.volume_mounts)
     return sorted(
@@ -207,6 +215,7 @@ def _written_host_paths(pod: core_pb2.Pod) -> list[str]:
 
 
 def _serve(condition: str, nodes: Iterable[core_pb2.Node]) -> bool:
+    """Return whether the condition is True on any of the nodes."""
     return any(conditions.is_true(node.status.conditions, condition) for node in nodes)
 
 

@@ -24,7 +24,8 @@ from h9s.clock import now_timestamp
 from h9s.controllers.stacks.depends_on import revision_of
 from h9s.planning.cluster_copy import HORIZON_SECONDS, ClusterCopy
 
-#: A pod of the real cluster that is not ready is expected to get ready if it is younger, and has not failed.
+#: A pod of the real cluster that is not ready is expected to get ready if it is younger than this and has not
+#: failed.
 _STARTING_SECONDS = 60
 _STARTING_REASONS = ("", "ContainerCreating", "PodInitializing")
 
@@ -45,6 +46,7 @@ class Nodes:
             if not pods.is_ready(pod) and pods.is_active(pod) and self._is_served(pod)
             if not self.obstacle(pod)[0] and not _is_starting(pod, cluster_copy.clock.now)
         ]
+        #: The uids of the pods that are not ready in the real cluster, for a cause that a plan cannot see.
         self._unwell = {pod.metadata.uid for pod in unwell}
         #: The revisions that have such a pod, and no ready one. Their new pods do no better.
         self._failing = set(map(revision_of, unwell))
@@ -154,6 +156,8 @@ class Nodes:
         return bool(changed)
 
     def _next_record(self, record: ReplicatedVolume) -> ReplicatedVolume | None:
+        """Return the record after its nodes have created the volume or changed its primary; None if they have
+        nothing to do."""
         status = record.status
         if status.primary in self.ready and not status.formatted and not status.restored:
             made = replication_records.with_link(record, replication.OPEN)
@@ -192,8 +196,8 @@ def _is_starting(pod: core_pb2.Pod, now: float) -> bool:
 
 
 def _required(pod: core_pb2.Pod) -> Iterator[tuple[type[Any], str]]:
-    """Yield the ConfigMaps and Secrets without which the pod does not start. Each namespace gets that of the
-    CA."""
+    """Yield the ConfigMaps and Secrets without which the pod does not start. The ConfigMap of the CA is left
+    out, because every namespace gets it."""
     found = pods.references_in(pods.all_containers(pod), _mounted(pod), optional=False)
     yield from ((config_pb2.ConfigMap, name) for name in sorted(found.config_maps - {ROOT_CA_CONFIG_MAP}))
     yield from ((config_pb2.Secret, name) for name in sorted(found.secrets))

@@ -28,7 +28,7 @@ from h9s.presentation.plans import PREEMPTED, SEVERITIES, STARTS, title
 from h9s.syntax.suggestions import suggestion
 
 _Op = api_pb2.Operation
-#: With more, the losses of all machines take the shortcut.
+#: In a cluster with more pods than this, a plan for the loss of each machine uses the `Shortcut`.
 FEW_PODS = 150
 CONTESTED = (
     "Several workloads compete for the remaining capacity. Which of their pods get it can depend on timing."
@@ -36,7 +36,7 @@ CONTESTED = (
 
 
 class Planner:
-    """For one request. What the cluster is doing anyway is finished first, and is no part of the plan."""
+    """Answers one request. What the cluster is doing anyway is finished first, and is no part of the plan."""
 
     def __init__(
         self, cluster_copy: ClusterCopy, replicas: Sequence[cluster_pb2.Replica], *, shows_nodes: bool
@@ -48,9 +48,10 @@ class Planner:
         self._is_contested = False
 
     def plan(self, request: PlanRequest, share: slice = slice(None)) -> PlanResponse:
-        """`share`: of the machines, for `any_node`. Raises H9sError if an operation is refused, or a machine
-        unknown."""
-        response, refused_before = PlanResponse(), set(self._copy.refusals)
+        """Return the plan for the request. With `any_node`, `share` selects the machines whose loss is tried.
+        Raises H9sError if an operation is refused, or a machine is unknown."""
+        response = PlanResponse()
+        refused_before = set(self._copy.refusals)
         if request.operations:
             response.change.CopyFrom(self._change(request.operations))
         if request.any_node or request.without_nodes:
@@ -73,11 +74,13 @@ class Planner:
                 response.notes.append(
                     "The servers share one computer, but this plan treats them as separate machines."
                 )
-        # What the change itself runs into is among its findings.
+        # Only earlier refusals are listed here. Those that the change causes are among its findings.
         stuck = {uid: each for uid, each in self._copy.refusals.items() if uid in refused_before}
         for obj, why in (stuck | self._copy.crashes).values():
             response.stuck.append(finding(obj, Verdict("idle", "Refused", f"stays as it is: {why.text}")))
-        response.notes.extend((*self._unasked(), *[CONTESTED] * self._is_contested))
+        response.notes.extend(self._unasked())
+        if self._is_contested:
+            response.notes.append(CONTESTED)
         for outcome in (response.change, *response.losses):
             if outcome.findings:
                 outcome.findings.sort(key=lambda each: SEVERITIES.index(each.severity))
@@ -85,7 +88,8 @@ class Planner:
 
     def _change(self, operations: Sequence[api_pb2.Operation]) -> PlanOutcome:
         self._workloads.begin()
-        cluster, writes = self._copy.cluster, [each for each in operations if each.verb != _Op.EVICT]
+        cluster = self._copy.cluster
+        writes = [each for each in operations if each.verb != _Op.EVICT]
         keys = (from_any(each.object).metadata if each.HasField("object") else each.key for each in writes)
         namespaces = {each.namespace for each in keys}
         later = LaterPods(self._copy, self._nodes, self._workloads, namespaces)
@@ -158,7 +162,7 @@ class Planner:
         return outcome
 
     def _note_contest(self, outcome: PlanOutcome) -> None:
-        """Whether some pods get room while those of another workload lack it."""
+        """Remember whether some pods get room while those of another workload lack it."""
         short = filter(self._lacks_room, self._copy.pending.get(True))
         losers = {title(self._workloads.of(pod).key()) for pod in short}
         losers |= {

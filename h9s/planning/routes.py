@@ -35,7 +35,8 @@ _WORKLOADS: tuple[type[Any], ...] = (
 
 
 class _Backing(NamedTuple):
-    """What a selector finds: a ready pod; and any pod, or a workload that would make one."""
+    """What a Service's selector finds. `serves` says that it matches a ready pod. `exists` says that it
+    matches any pod, or the template of a workload."""
 
     selector: _Labels
     serves: bool
@@ -58,7 +59,7 @@ class Routes:
             is_diverted = before.serves and not now.serves and before.selector != now.selector
             if is_diverted or (before.exists and not now.exists):
                 labels = ", ".join(map("=".join, sorted(now.selector)))
-                # The pods of a new one may come from an operator.
+                # It is no error if it did not serve before: an operator may create a new Service's pods.
                 level: Level = "error" if before.serves else "idle"
                 state = "stops responding" if before.serves else "does not respond"
                 cause = f"{state}: no ready pod has {labels}"
@@ -92,7 +93,8 @@ class Routes:
                 yield obj.metadata.namespace, frozenset(template.metadata.labels.items()), False
 
     def _ingress_problems(self) -> Iterator[tuple[Key, Verdict]]:
-        classes, nodes = self._copy.read(IngressClass), self._cluster.nodes.items()
+        classes = self._copy.read(IngressClass)
+        nodes = self._cluster.nodes.items()
         names = announced_classes(nodes)
         for ingress in self._cluster.cache.of(Ingress).items():
             key = key_of(ingress)

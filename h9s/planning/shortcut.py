@@ -1,7 +1,9 @@
 """Replaces the plain replicas of a lost node without their controllers, which take ten times as long.
 
-A ReplicaSet makes the same new pod whichever of its pods is lost. So that is made and admitted once, and for
-each loss only the scheduler is asked. The other pods of the node are left to the controllers.
+A plain replica is a pod of a fully available ReplicaSet that has no claims and is placed by the scheduler
+alone. A ReplicaSet creates the same new pod whichever of its pods is lost. So that pod is created and
+admitted once, and for each loss only the scheduler is asked. The other pods of the node are left to the
+controllers.
 """
 
 from __future__ import annotations
@@ -38,9 +40,11 @@ class Shortcut:
             nodes,
             workloads,
         )
-        #: By the uid of the ReplicaSet; None if its pods are not plain.
+        #: The new pod of each ReplicaSet, by its uid; None if its pods are not plain.
         self._successors: dict[str, Pod | None] = {}
-        self._lowest = min((pod.spec.priority for pod in self._cluster.pods.items()), default=0)
+        self._lowest_priority = min((pod.spec.priority for pod in self._cluster.pods.items()), default=0)
+        #: The changes (old, new) that the scheduler and the workloads were told of, so that they can be
+        #: undone.
         self._told: list[tuple[Pod | None, Pod]] = []
 
     @contextmanager
@@ -48,24 +52,28 @@ class Shortcut:
         """Settle the copy as `Nodes.settle` does, for the time of the block. The replicas are replaced only
         for the scheduler and the workloads, not in the store. Raises NoShortcutError if pods might be
         preempted, or would stay."""
-        there = sorted(
+        lost_pods = sorted(
             (pod for name in lost for pod in self._cluster.pods_by_node.get(name)), key=eviction_order
         )
         try:
             waiting = []
-            for pod in filter(pods.is_active, there):
-                successor, owner = self._successor(pod), controller_of(pod)
+            for pod in filter(pods.is_active, lost_pods):
+                successor = self._successor(pod)
+                owner = controller_of(pod)
                 if successor is not None or (owner is not None and owner.kind == "DaemonSet"):
                     self._copy.hidden.add(pod.metadata.uid)
                 if successor is not None:
-                    evicted, new = copy.deepcopy(pod), copy.deepcopy(successor)
+                    evicted = copy.deepcopy(pod)
+                    new = copy.deepcopy(successor)
                     evicted.metadata.deletion_timestamp.SetInParent()
                     self._tell(pod, evicted)
                     new.metadata.uid = new.metadata.name = f"{pod.metadata.uid}/next"
                     waiting.append(new)
             waiting = [pod for pod in waiting if not self._place(pod)]
             self._nodes.settle()
-            if any(pod.spec.priority > self._lowest or self._place(pod) for pod in waiting):
+            # A pod that is still waiting might preempt others, or fit by now. Only the full simulation can
+            # tell.
+            if any(pod.spec.priority > self._lowest_priority or self._place(pod) for pod in waiting):
                 raise NoShortcutError
             if not all(can_move(pod, (), self._cluster.nodes.items()) for pod in waiting):
                 raise NoShortcutError
@@ -95,6 +103,7 @@ class Shortcut:
         self._told.append((old, new))
 
     def _successor(self, pod: Pod) -> Pod | None:
+        """Return the pod that would replace this one, or None if this one is not a plain replica."""
         owner = controller_of(pod)
         if owner is None or taints.untolerated(pod.spec.tolerations, _UNREACHABLE) is None:
             return None
@@ -104,7 +113,7 @@ class Shortcut:
                 self._new_pod(found) if found and is_controlled_by(pod, found) else None
             )
         successor = self._successors[owner.uid]
-        # Otherwise a quota might admit one, but not several.
+        # With other resources than the lost pod's, a quota might admit one replacement, but not several.
         return successor if successor and _resources(successor) == _resources(pod) else None
 
     def _new_pod(self, replica_set: apps_pb2.ReplicaSet) -> Pod | None:
@@ -114,10 +123,10 @@ class Shortcut:
             if owner is None
             else self._cluster.deployments.get(replica_set.metadata.namespace, owner.name)
         )
-        if (
-            top is None
-            or not top.spec.replicas == top.status.replicas == replica_set.status.available_replicas
-        ):
+        if top is None:
+            return None
+        is_settled = top.spec.replicas == top.status.replicas == replica_set.status.available_replicas
+        if not is_settled:
             return None
         try:
             pod = self._copy.admitted(pod_for(replica_set, replica_set.spec.template))

@@ -41,9 +41,9 @@ _CLASSES: dict[str, type[Any]] = {
         batch_pb2.Job,
     )
 }
-#: A longer pause is named with its length.
+#: If a workload pauses for longer than this, the finding says for how long.
 _USUAL_PAUSE_SECONDS = 30
-#: With more, their reasons are counted.
+#: If more nodes than this refuse a pod, the finding has a summary instead of each node's reasons.
 _MOST_NODES = 4
 
 
@@ -75,9 +75,11 @@ class _Standing:
     #: Its pods that count now.
     members: Sequence[core_pb2.Pod]
     on_lost_nodes: Sequence[core_pb2.Pod]
-    #: How many of its pods served before, how many do now, and how many should.
+    #: How many of its pods served before. A pod serves if it is ready and not being deleted.
     had: int
+    #: How many of its pods serve now.
     has: int
+    #: How many of its pods should serve.
     wanted: int
 
     def verdict(self, hindrance: Verdict) -> Verdict:
@@ -103,18 +105,22 @@ class Workloads:
     def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes, *, shows_nodes: bool) -> None:
         self._shows_nodes = shows_nodes
         self._copy, self._cluster, self._nodes = cluster_copy, cluster_copy.cluster, nodes
-        #: The nodes that the plan loses or cordons. To use them is no advice.
+        #: The nodes that the plan loses or cordons. No advice suggests using them.
         self._given_up: set[str] = set()
         self._by_owner: dict[str, Workload] = {}
-        #: By uid.
+        #: The pods of each workload, by uid.
         self._pods: defaultdict[Workload, dict[str, core_pb2.Pod]] = defaultdict(dict)
         self._serving = Counter[Workload]()
-        #: Since `begin`: the pods that workloads had before their first change; since when, and for how long,
-        #: they had none that served; and the uids of preempted pods.
+        # `begin` clears the following fields.
+        #: The pods that each changed workload had before its first change.
         self._before: dict[Workload, dict[str, core_pb2.Pod]] = {}
+        #: How many of those pods served.
         self._serving_before: dict[Workload, int] = {}
+        #: Since when a workload has had no serving pod.
         self._down_since: dict[Workload, float] = {}
+        #: For how many seconds a workload that serves again had no serving pod.
         self._pauses: dict[Workload, float] = {}
+        #: The uids of preempted pods.
         self._preempted: set[str] = set()
         self._cluster.pods.add_handler(self.observe)
 
@@ -136,9 +142,9 @@ class Workloads:
             if type(each) in _CLASSES.values()
             and (isinstance(each, batch_pb2.Job) or not controller_of(each))
         }
-        hit = {self.of(pod) for name in lost for pod in self._cluster.pods_by_node.get(name)}
+        with_lost_pods = {self.of(pod) for name in lost for pod in self._cluster.pods_by_node.get(name)}
         outcome = PlanOutcome(nodes=lost)
-        for workload in sorted({*self._before, *asked, *hit}):
+        for workload in sorted({*self._before, *asked, *with_lost_pods}):
             after = self._pods[workload]
             before = self._before.get(workload, after)
             changes = sorted(
@@ -261,7 +267,8 @@ class Workloads:
         self, workload: Workload, before: dict[str, core_pb2.Pod], lost: Collection[str], *, is_asked: bool
     ) -> _Standing:
         """Count the workload's pods before and after the change."""
-        obj, members = self._object(workload), list(self._pods[workload].values())
+        obj = self._object(workload)
+        members = list(self._pods[workload].values())
         on_lost_nodes = [pod for pod in members if pod.spec.node_name in lost]
         had = self._serving_before.get(workload, self._serving[workload])
         has = self._serving[workload] - sum(map(_serves, on_lost_nodes))

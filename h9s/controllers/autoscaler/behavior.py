@@ -8,7 +8,11 @@ from typing import NamedTuple
 
 from h9s._pb import autoscaling_pb2
 
-_UP_WINDOW, _DOWN_WINDOW = 0, 300
+#: The default stabilization window for adding replicas, in seconds.
+_UP_WINDOW = 0
+#: The default stabilization window for removing replicas, in seconds.
+_DOWN_WINDOW = 300
+#: The period of the default scaling policies, in seconds.
 _PERIOD = 15
 #: The longest valid window and period, in seconds. Older history is dropped.
 LONGEST_SECONDS = 3600.0
@@ -39,8 +43,9 @@ class History:
     pending: tuple[Change, int] | None = None
 
     def continued(self, now: float, replicas: int) -> History:
-        """Return the history at the next look, with `replicas` at the moment. The pending change is kept if
-        it was made. The first recommendation is the current number."""
+        """Return the history for a new decision, at which the target has `replicas`. The pending change is
+        kept only if that number shows that it was made. An empty history begins with that number as its first
+        recommendation."""
         changes = self.changes
         if self.pending is not None and self.pending[1] == replicas:
             changes = (*(each for each in changes if each.at > now - LONGEST_SECONDS), self.pending[0])
@@ -59,8 +64,9 @@ class History:
 def stabilized(
     behavior: autoscaling_pb2.HorizontalPodAutoscalerBehavior, history: History, *, current: int, now: float
 ) -> int:
-    """Return the recommendation within the stabilization windows that changes the least. The last one in the
-    history is the current one."""
+    """Return the number of replicas after stabilization. It rises only to the lowest recommendation in the
+    window for scaling up, and falls only to the highest one in the window for scaling down. The last
+    recommendation in the history must be the one for `now`."""
     up = _window(behavior.scale_up, _UP_WINDOW)
     down = _window(behavior.scale_down, _DOWN_WINDOW)
     latest = history.recommendations[-1].replicas
@@ -89,10 +95,11 @@ def _bound(
     """Return how far the policies let the number of replicas go in one direction."""
     if rules.select_policy == "Disabled":
         return current
-    sign, bounds = 1 if up else -1, []
+    sign = 1 if up else -1
+    bounds = []
     for policy in _policies(rules, up=up):
         before = _before(changes, current, now - policy.period_seconds)
-        # A share of a pod counts as a whole one.
+        # A percentage is rounded up to whole pods.
         step = policy.value if policy.type == "Pods" else -(-before * policy.value // 100)
         bounds.append(before + sign * step)
     return (min if rules.select_policy == "Min" else max)(bounds, key=lambda bound: sign * bound)
@@ -106,6 +113,7 @@ def _before(changes: Iterable[Change], current: int, since: float) -> int:
 def _policies(
     rules: autoscaling_pb2.HPAScalingRules, *, up: bool
 ) -> Sequence[autoscaling_pb2.HPAScalingPolicy]:
+    """Return the policies of the rules, or Kubernetes' default policies if there are none."""
     if rules.policies:
         return rules.policies
     percent = autoscaling_pb2.HPAScalingPolicy(type="Percent", value=100, period_seconds=_PERIOD)

@@ -1,5 +1,5 @@
-"""The interval and the views of the autoscaler. Usage comes from the howbelets, a custom target from
-an apiserver, all else from the cache."""
+"""The watches and views of the autoscaler, which decides at a regular interval. The usage of pods comes from
+the howbelets, a custom target from an apiserver, and everything else from the cache."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class AutoscalerController(Controller[Key]):
     def __init__(self, cluster: Cluster, *, interval_seconds: float = DEFAULT_INTERVAL_SECONDS) -> None:
         super().__init__(cluster)
         self._interval_seconds = interval_seconds
-        #: By uid.
+        #: The history of each autoscaler, by its uid.
         self._histories: dict[str, History] = {}
 
     def watches(self) -> Sequence[Watch[Key]]:
@@ -44,6 +44,7 @@ class AutoscalerController(Controller[Key]):
         if autoscaler is None or autoscaler.metadata.HasField("deletion_timestamp"):
             return NOTHING_TO_DO
         usage = await self._client.usage(autoscaler.metadata.namespace)
+        # The cache may have changed during that call.
         autoscaler = self._cluster.autoscalers.get(*key)
         if autoscaler is None:
             return NOTHING_TO_DO

@@ -128,9 +128,9 @@ class _Round:
         called_for = max(least, min(most, called_for))
         observed, rules = self.observed, self.spec.behavior
         self.history = self.history.with_recommendation(observed.now, called_for)
-        calm = behavior.stabilized(rules, self.history, current=current, now=observed.now)
-        if calm != called_for:
-            is_higher = calm > called_for
+        stabilized = behavior.stabilized(rules, self.history, current=current, now=observed.now)
+        if stabilized != called_for:
+            is_higher = stabilized > called_for
             reason = "ScaleDownStabilized" if is_higher else "ScaleUpStabilized"
             relation, extreme = ("higher", "highest") if is_higher else ("lower", "lowest")
             message = (
@@ -141,10 +141,10 @@ class _Round:
         else:
             self._set(ABLE, "True", "ReadyForNewScale", "recommended size matches current size")
         allowed = behavior.limited(
-            rules, self.history.changes, current=current, desired=calm, now=observed.now
+            rules, self.history.changes, current=current, desired=stabilized, now=observed.now
         )
         allowed = max(least, min(most, allowed))
-        self._say_what_limits(calm, allowed, least, most)
+        self._say_what_limits(stabilized, allowed, least, most)
         return allowed
 
     def _say_what_limits(self, wanted: int, allowed: int, least: int, most: int) -> None:
@@ -167,8 +167,8 @@ class _Round:
             )
 
     def _called_for(self, current: int) -> int | None:
-        """Return the highest recommendation of all metrics. If a metric is unknown, no replicas are
-        removed."""
+        """Return the highest recommendation of all metrics. Return None if no metric is known, or if one is
+        unknown and the others would remove replicas."""
         observed = self.observed
         proposals: list[Proposal] = []
         failure: Details | None = None
@@ -189,8 +189,8 @@ class _Round:
                 continue
             proposals.append(proposal)
             self.status.current_metrics.append(_metric_status(metric.type, source, proposal))
-        most = max((proposal.replicas for proposal in proposals), default=None)
-        if most is None or (failure and most < current):
+        highest = max((proposal.replicas for proposal in proposals), default=None)
+        if highest is None or (failure and highest < current):
             message = failure.text if failure else "the HPA has no metrics"
             self._set(ACTIVE, "False", "FailedGetResourceMetric", message)
             self._note("Warning", "FailedGetResourceMetric", message, failure or NO_DETAILS)
@@ -198,7 +198,7 @@ class _Round:
         self._set(
             ACTIVE, "True", "ValidMetricFound", "the HPA was able to successfully calculate a replica count"
         )
-        return most
+        return highest
 
     def _set(self, kind: str, status: str, reason: str, message: str) -> None:
         condition = meta_pb2.Condition(type=kind, status=status, reason=reason, message=message)

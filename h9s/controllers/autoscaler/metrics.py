@@ -19,10 +19,12 @@ from h9s.api.workloads import pods
 from h9s.errors import InvalidError
 from h9s.syntax import quantity
 
+#: By default, nothing is scaled while the usage is within this fraction of its target.
 TOLERANCE = Fraction(1, 10)
-#: In seconds after a pod's start: how long its CPU usage counts only while it is ready, and how long its
-#: initial readiness may take.
+#: For this long after a pod's start, its CPU usage counts only if it was measured while the pod was ready.
 INITIALIZATION_SECONDS = 300.0
+#: An unready pod whose readiness last changed within this time of its start is taken to have never been
+#: ready.
 READINESS_DELAY_SECONDS = 30.0
 
 
@@ -94,62 +96,73 @@ def propose(
         raise InvalidError(
             f"did not receive {source.resource} metrics for targeted pods (pods might be unready)"
         )
+    # Both maps are keyed by the pod's uid. `target_usage` is what a pod should use. `assumed_usage` is what a
+    # pod without measurements is taken to use if replicas would be removed.
     if source.target.type == "Utilization":
         requests = {pod.metadata.uid: _request(source, pod) for pod in members if pods.is_active(pod)}
-        target = Fraction(source.target.average_utilization, 100)
-        share = max(target, Fraction(1))
-        worth = {uid: request * target for uid, request in requests.items()}
-        full = {uid: math.floor(request * share) for uid, request in requests.items()}
+        target_fraction = Fraction(source.target.average_utilization, 100)
+        # Assume the whole request, or the target if that is higher.
+        assumed_fraction = max(target_fraction, Fraction(1))
+        target_usage = {uid: request * target_fraction for uid, request in requests.items()}
+        assumed_usage = {uid: math.floor(request * assumed_fraction) for uid, request in requests.items()}
     else:
         requests = {}
         value = Fraction(_amount(source.resource, source.target.average_value))
-        worth = {pod.metadata.uid: value for pod in members}
-        full = {pod.metadata.uid: math.floor(value) for pod in members}
-    # Raises if the requests are 0, before the division below.
-    replicas = _replicas(groups, worth, full, current=current, tolerance=tolerance)
+        target_usage = {pod.metadata.uid: value for pod in members}
+        assumed_usage = {pod.metadata.uid: math.floor(value) for pod in members}
+
+    replicas = _replicas(groups, target_usage, assumed_usage, current=current, tolerance=tolerance)
     average = sum(groups.used.values()) // len(groups.used)
     utilization = None
     if requests:
+        # The divisor is not 0: requests of 0 give a target usage of 0, for which `_ratio` has raised already.
         utilization = int(100 * sum(groups.used.values()) / sum(requests[uid] for uid in groups.used))
     return Proposal(replicas, average, utilization)
 
 
 def _replicas(
     groups: _Groups,
-    worth: Mapping[str, Fraction],
-    full: Mapping[str, int],
+    target_usage: Mapping[str, Fraction],
+    assumed_usage: Mapping[str, int],
     *,
     current: int,
     tolerance: Tolerance,
 ) -> int:
     """Return the number of replicas that brings the usage to its target.
 
-    `worth` is the target usage of each pod. `full` is the usage that is assumed for pods without measurements
-    when replicas would be removed.
+    The ratio of usage to target is first computed from the measured pods. It is then computed again with
+    cautious assumptions for the other pods. If the two ratios disagree about the direction, nothing is
+    scaled. `propose` explains `target_usage` and `assumed_usage`.
     """
-    ratio = _ratio(groups.used, worth)
+    ratio = _ratio(groups.used, target_usage)
     counts_unready = bool(groups.unready) and ratio > 1
     if not counts_unready and not groups.missing:
         return current if tolerance.covers(ratio) else math.ceil(ratio * len(groups.used))
     used = dict(groups.used)
     for uid in groups.missing:
         if ratio < 1:
-            used[uid] = full[uid]
+            used[uid] = assumed_usage[uid]
         elif ratio > 1:
             used[uid] = 0
     if counts_unready:
         used.update(dict.fromkeys(groups.unready, 0))
-    cautious = _ratio(used, worth)
-    if tolerance.covers(cautious) or (ratio < 1 < cautious) or (cautious < 1 < ratio):
+    cautious_ratio = _ratio(used, target_usage)
+    ratios_disagree = (ratio < 1 < cautious_ratio) or (cautious_ratio < 1 < ratio)
+    if tolerance.covers(cautious_ratio) or ratios_disagree:
         return current
-    replicas = math.ceil(cautious * len(used))
-    if (cautious < 1 and replicas > current) or (cautious > 1 and replicas < current):
+    replicas = math.ceil(cautious_ratio * len(used))
+    # The number of pods can differ from `current`, so the result can point in the wrong direction.
+    adds_despite_low_usage = cautious_ratio < 1 and replicas > current
+    removes_despite_high_usage = cautious_ratio > 1 and replicas < current
+    if adds_despite_low_usage or removes_despite_high_usage:
         return current
     return replicas
 
 
-def _ratio(used: Mapping[str, int], worth: Mapping[str, Fraction]) -> Fraction:
-    wanted = sum(worth[uid] for uid in used)
+def _ratio(used: Mapping[str, int], target_usage: Mapping[str, Fraction]) -> Fraction:
+    """Return the total usage of the pods in `used`, divided by their total target. Raises InvalidError if
+    that target is 0."""
+    wanted = sum(target_usage[uid] for uid in used)
     if not wanted:
         raise InvalidError("the target value must not be 0")
     return Fraction(sum(used.values())) / wanted
@@ -167,14 +180,14 @@ def _grouped(
             groups.unready.add(uid)
             continue
         measured = usages[uid].containers if uid in usages else ()
-        found = [one for one in measured if source.container in ("", one.name)]
-        if not found:
+        containers = [one for one in measured if source.container in ("", one.name)]
+        if not containers:
             groups.missing.add(uid)
-        elif source.resource == "cpu" and not _is_believed(pod, found, now):
+        elif source.resource == "cpu" and not _is_believed(pod, containers, now):
             groups.unready.add(uid)
         else:
             groups.used[uid] = sum(
-                one.cpu_millis if source.resource == "cpu" else one.memory_bytes for one in found
+                one.cpu_millis if source.resource == "cpu" else one.memory_bytes for one in containers
             )
     return groups
 
@@ -187,20 +200,21 @@ def _is_believed(pod: core_pb2.Pod, measured: Sequence[api_pb2.ContainerUsage], 
     started = pod.status.start_time.seconds
     changed = ready.last_transition_time.seconds
     if started + INITIALIZATION_SECONDS > now:
-        began = min((one.measured_at_ms - one.window_ms) / 1000 for one in measured)
-        return ready.status == "True" and began >= changed
-    return not (ready.status != "True" and started + READINESS_DELAY_SECONDS > changed)
+        measured_from = min((one.measured_at_ms - one.window_ms) / 1000 for one in measured)
+        return ready.status == "True" and measured_from >= changed
+    was_never_ready = ready.status != "True" and started + READINESS_DELAY_SECONDS > changed
+    return not was_never_ready
 
 
 def _request(source: Source, pod: core_pb2.Pod) -> int:
     """Return the request of the pod or container. Raises InvalidError if it has none."""
-    if not source.container and (own := pod.spec.resources.requests.get(source.resource)):
-        return _amount(source.resource, own)
-    total, found = 0, False
+    if not source.container and (pod_request := pod.spec.resources.requests.get(source.resource)):
+        return _amount(source.resource, pod_request)
+    total, has_container = 0, False
     for container in pod.spec.containers:
         if source.container and container.name != source.container:
             continue
-        found = True
+        has_container = True
         text = container.resources.requests.get(source.resource)
         if not text:
             error = InvalidError(
@@ -209,7 +223,7 @@ def _request(source: Source, pod: core_pb2.Pod) -> int:
             )
             raise Details(Fault.REQUEST_MISSING).attach_to(error)
         total += _amount(source.resource, text)
-    if not found:
+    if not has_container:
         raise InvalidError(f"pod {pod.metadata.name} has no container {source.container}")
     return total
 

@@ -58,6 +58,7 @@ class DaemonSetController(WorkloadController):
 
 
 def _is_short(daemon_set: apps_pb2.DaemonSet) -> bool:
+    """Return whether the DaemonSet has fewer pods than it should."""
     status = daemon_set.status
     return status.current_number_scheduled < status.desired_number_scheduled
 

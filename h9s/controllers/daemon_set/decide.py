@@ -20,7 +20,7 @@ from h9s.api.workloads import pods
 from h9s.api.workloads.pod_templates import HASH_LABEL, REVISION_LABEL
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
-from h9s.controllers.controller_revisions import History, count_collision, history_of
+from h9s.controllers.controller_revisions import DEFAULT_HISTORY_LIMIT, History, count_collision, history_of
 from h9s.controllers.daemon_set.nodes import intended_node_of, new_pod, suitability
 from h9s.controllers.daemon_set.steps import DaemonSetState, NodePods, Steps, next_steps
 from h9s.controllers.decision import (
@@ -46,6 +46,7 @@ def observed_status(
     `deleting`. All counts are counts of nodes."""
     status = copy.deepcopy(view.daemon_set.status)
     wanted = [node for node in view.nodes if node.suitability.should_run]
+    # For each node that should run a pod: whether it gets a new one, and its pods that are not deleted.
     staying = [
         (
             node.name in creating,
@@ -162,6 +163,7 @@ def _commit(
     if creating and status == daemon_set.status:
         status, creating = observed_status(view), []
     changes = [*history.changes]
+    # The position of the first pod in the commit, which begins with an operation on the DaemonSet.
     first = 1 + len(changes)
     changes += (operations.create(new_pod(daemon_set, name, view.hash)) for name in creating)
     changes += (operations.delete_unchanged(pod) for pod in deleting)
@@ -191,9 +193,8 @@ def _expired(
     in_use = {
         each.metadata.name for each in history.revisions if each.metadata.labels.get(HASH_LABEL) in hashes
     }
-    return history.expired(
-        in_use, spec.revision_history_limit if spec.HasField("revision_history_limit") else 10
-    )
+    limit = spec.revision_history_limit if spec.HasField("revision_history_limit") else DEFAULT_HISTORY_LIMIT
+    return history.expired(in_use, limit)
 
 
 def _requeue_after(view: DaemonSetState, steps: Steps) -> float | None:

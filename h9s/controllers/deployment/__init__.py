@@ -1,1 +1,2 @@
-"""Deployments: ReplicaSets, one per template, and the way from one to the next."""
+"""The Deployment controller. It keeps one ReplicaSet for each template, and rolls out from one to the
+next."""

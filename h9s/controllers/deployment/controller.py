@@ -56,6 +56,8 @@ class DeploymentController(WorkloadController):
         return decision
 
     def _awaited_until(self, deployment: apps_pb2.Deployment, pod: core_pb2.Pod) -> float:
+        """Return until when the strategy Recreate waits for the pod, in seconds since 1970; infinity for as
+        long as the pod exists."""
         if is_ending(pod) and is_kept_apart(pod, deployment.spec.template.metadata.labels):
             return awaited_until(self._cluster, pod)
         return math.inf

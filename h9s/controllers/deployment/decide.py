@@ -35,7 +35,9 @@ class DesiredReplicaSets:
     new: apps_pb2.ReplicaSet | None = field(init=False)
     #: Oldest first.
     old: list[apps_pb2.ReplicaSet] = field(init=False)
+    #: The ReplicaSet that the commit creates, if any.
     created: apps_pb2.ReplicaSet | None = None
+    #: The new number of replicas of ReplicaSets, by uid. The others keep their size.
     sizes: dict[str, int] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -54,7 +56,7 @@ class DesiredReplicaSets:
 
     def roll(self) -> None:
         """Scale up the new ReplicaSet within maxSurge, and scale down the old ones within maxUnavailable."""
-        new = self._running()
+        new = self._current()
         self.sizes[new.metadata.uid] = rollout.size_of_new(self.limits, new, self.old)
         for rs, size in zip(self.old, rollout.sizes_of_old(self.limits, new, self.old), strict=True):
             self.sizes[rs.metadata.uid] = size
@@ -62,7 +64,7 @@ class DesiredReplicaSets:
     def recreate(self, running: Iterable[core_pb2.Pod]) -> None:
         """Scale the old ReplicaSets to 0. Scale up the new one when no old pod is left, not even
         terminating."""
-        new = self._running()
+        new = self._current()
         self.sizes = {rs.metadata.uid: 0 for rs in self.old}
         self.sizes[new.metadata.uid] = (
             new.spec.replicas if self.has_old_pods(running) else self.limits.desired
@@ -99,7 +101,9 @@ class DesiredReplicaSets:
         if all(change.verb == api_pb2.Operation.CHECK for change in changes):
             # Only the status changes: it needs no checks of the ReplicaSets.
             changes = []
-        own = self._own_changes(status) or ([operations.unchanged(deployment)] if changes else [])
+        own = self._own_changes(status)
+        if changes and not own:
+            own = [operations.unchanged(deployment)]
         requeue_after = seconds_until_deadline(deployment, status, now)
         return Decision((*own, *changes), tuple(event_notes), requeue_after)
 
@@ -130,11 +134,11 @@ class DesiredReplicaSets:
             revisions.annotate_size(changed, desired=self.limits.desired, maximum=self.limits.maximum)
         return changed
 
-    def _running(self) -> apps_pb2.ReplicaSet:
+    def _current(self) -> apps_pb2.ReplicaSet:
         """Return the ReplicaSet with the current template, existing or about to be created."""
-        running = self.new if self.new is not None else self.created
-        assert running is not None, "add comes first"
-        return running
+        current = self.new if self.new is not None else self.created
+        assert current is not None, "add comes first"
+        return current
 
     def _expired(self) -> list[apps_pb2.ReplicaSet]:
         """Return the old ReplicaSets without pods beyond the history limit, oldest revision first."""
@@ -145,6 +149,7 @@ class DesiredReplicaSets:
         return sorted(idle, key=revisions.revision_of)[: max(0, surplus)]
 
     def _scaled(self, before: apps_pb2.ReplicaSet, size: int) -> list[EventNote]:
+        """Return the event about the new size of a ReplicaSet, if that has changed."""
         was = before.spec.replicas
         if was == size:
             return []

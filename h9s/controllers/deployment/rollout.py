@@ -90,9 +90,10 @@ def sizes_of_old(
     """
     sizes = [rs.spec.replicas for rs in old]
     budget = available_of(new) + sum(sizes) - limits.min_available
-    for removable in (lambda index: sizes[index] - available_of(old[index]), sizes.__getitem__):
-        for index in range(len(old)):
-            surplus = min(budget, removable(index))
+    for only_unavailable in (True, False):
+        for index, replica_set in enumerate(old):
+            spared = available_of(replica_set) if only_unavailable else 0
+            surplus = min(budget, sizes[index] - spared)
             if surplus > 0:
                 sizes[index] -= surplus
                 budget -= surplus
@@ -141,15 +142,16 @@ def _in_proportion(limits: RolloutLimits, active: list[apps_pb2.ReplicaSet]) -> 
     allowed = limits.maximum if limits.desired else 0
     change = allowed - sum(rs.spec.replicas for rs in active)
     newer_first = list(reversed(active))
+    # Among ReplicaSets of one size, the newer one grows first, and the older one shrinks first.
     ordered = sorted(newer_first if change > 0 else active, key=lambda rs: -rs.spec.replicas)
     sizes: dict[str, int] = {}
-    spread = 0
+    distributed = 0
     for replica_set in ordered:
-        share = _share(replica_set, limits, change - spread)
+        share = _share(replica_set, limits, change - distributed)
         sizes[replica_set.metadata.uid] = replica_set.spec.replicas + share
-        spread += share
+        distributed += share
     largest = ordered[0].metadata.uid
-    sizes[largest] = max(0, sizes[largest] + change - spread)
+    sizes[largest] = max(0, sizes[largest] + change - distributed)
     return sizes
 
 
@@ -159,6 +161,9 @@ def _share(replica_set: apps_pb2.ReplicaSet, limits: RolloutLimits, left: int) -
     current = replica_set.spec.replicas
     if not limits.desired:
         return -current
-    before = revisions.maximum_annotated(replica_set) or limits.maximum
-    fraction = round(Fraction(current * limits.maximum, before)) - current
-    return min(max(fraction, 0), left) if left > 0 else max(min(fraction, 0), left)
+    maximum_before = revisions.maximum_annotated(replica_set) or limits.maximum
+    difference = round(Fraction(current * limits.maximum, maximum_before)) - current
+    # The share lies between 0 and `left`, which is negative when the Deployment shrinks.
+    if left > 0:
+        return min(max(difference, 0), left)
+    return max(min(difference, 0), left)

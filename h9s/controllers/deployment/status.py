@@ -194,7 +194,9 @@ def _put(status: apps_pb2.DeploymentStatus, condition: meta_pb2.Condition, now: 
             condition.last_transition_time.CopyFrom(current.last_transition_time)
         else:
             condition.last_transition_time.CopyFrom(now)
-        (status.conditions.add() if current is None else current).CopyFrom(condition)
+        if current is None:
+            current = status.conditions.add()
+        current.CopyFrom(condition)
 
 
 def _same(current: meta_pb2.Condition | None, condition: meta_pb2.Condition) -> bool:

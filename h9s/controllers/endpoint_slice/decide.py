@@ -28,9 +28,12 @@ from h9s.controllers.endpoint_slice.values import EndpointValue
 FROM_PODS = "endpointslice-controller.k8s.io"
 FROM_ENDPOINTS = "endpointslicemirroring-controller.k8s.io"
 
-#: How many slices one commit writes, and how many pods it may newly list as ready. The commit checks each
-#: of these pods. The total is well below the maximum number of operations in a commit.
+#: How many slices one commit writes.
 _SLICES_PER_COMMIT = 20
+#: How many slices one commit deletes when none of them is needed any more.
+_DELETIONS_PER_COMMIT = 100
+#: How many pods one commit may newly list as ready. The commit checks each of them, and has to stay well
+#: below the maximum number of operations.
 _READY_PER_COMMIT = 500
 #: Labels that are not copied from a Service or Endpoints to the slices.
 _OWN_LABELS = frozenset({MANAGED_BY_LABEL, HEADLESS_LABEL})
@@ -114,12 +117,12 @@ def _clear(
 ) -> Decision:
     """Delete the slices with this managed-by label. The commit fails if `cause`, the Service or Endpoints,
     has changed, or exists although it is None."""
-    kept = _slices_managed_by(observed, managed_by)[: _SLICES_PER_COMMIT * 5]
-    if not kept:
+    unwanted = _slices_managed_by(observed, managed_by)[:_DELETIONS_PER_COMMIT]
+    if not unwanted:
         return NOTHING_TO_DO
     revision = int(cause.metadata.resource_version) if cause is not None else 0
     guard = operations.check(cls, observed.name, observed.namespace, mod_revision=revision)
-    return Decision((guard, *(operations.delete(each) for each in kept)))
+    return Decision((guard, *(operations.delete(each) for each in unwanted)))
 
 
 def _commit(

@@ -29,12 +29,14 @@ MAX_MIRRORED = 1000
 def endpoints_of_pods(
     service: services_pb2.Service, selected: Iterable[core_pb2.Pod], zones: Mapping[str, str]
 ) -> Groups:
-    """Return the endpoints of the selected pods. A pod without a named port has only the other ports. `zones`
-    are keyed by node name."""
+    """Return the endpoints of the selected pods. If a pod lacks a port that the Service targets by name, its
+    endpoint has only the other ports. `zones` are keyed by node name."""
     groups: defaultdict[Group, dict[EndpointId, EndpointValue]] = defaultdict(dict)
     families = _families(service)
-    numbered = all(port.target_port.WhichOneof("value") == "int_value" for port in service.spec.ports)
-    common = _ports(service, None) if numbered else ()
+    are_ports_numbers = all(
+        port.target_port.WhichOneof("value") == "int_value" for port in service.spec.ports
+    )
+    common_ports = _ports(service, None) if are_ports_numbers else ()
     for pod in selected:
         if pods.is_terminal(pod):
             continue
@@ -42,7 +44,7 @@ def endpoints_of_pods(
             addresses = tuple(address for address in _addresses(pod) if _family(address) == family)
             if addresses:
                 endpoint = _endpoint(service, pod, addresses, zones)
-                ports = common if numbered else _ports(service, pod)
+                ports = common_ports if are_ports_numbers else _ports(service, pod)
                 groups[Group(family, ports)][endpoint.id] = endpoint
     return groups
 
@@ -70,9 +72,10 @@ def mirrored_endpoints(endpoints: services_pb2.Endpoints) -> Groups:
             endpoint = EndpointValue(
                 (address.ip,), ready, hostname=address.hostname, node_name=address.node_name, target=target
             )
-            found = groups[Group(_family(address.ip), ports)]
-            if endpoint.id not in found or ready:
-                found[endpoint.id] = endpoint
+            group = groups[Group(_family(address.ip), ports)]
+            # An address that is listed twice is ready if one of its entries is.
+            if endpoint.id not in group or ready:
+                group[endpoint.id] = endpoint
     return groups
 
 

@@ -75,22 +75,23 @@ def writes(
     emptied: list[SliceWrite] = []
     names = _names(owner, is_taken)
     for group, endpoints in wanted.items():
-        for page in _pages(by_group[group], endpoints, labels):
-            if not page.endpoints:
-                emptied.append(SliceWrite(page.slice, None))
-            elif page.is_changed:
-                name = next(names) if page.slice is None else ""
-                yield page.write(owner, group, labels, name)
+        for planned in _distribute(by_group[group], endpoints, labels):
+            if not planned.endpoints:
+                emptied.append(SliceWrite(planned.slice, None))
+            elif planned.is_changed:
+                name = next(names) if planned.slice is None else ""
+                yield planned.write(owner, group, labels, name)
     yield from emptied
     yield from (SliceWrite(each, None) for each in leftovers)
 
 
 @dataclass
 class _Slice:
-    """A slice (None: a new one), its stored endpoints `has` and its new `endpoints`."""
+    """A slice whose content is being planned. `slice` is None for a new one. `stored` are the endpoints that
+    it has now, and `endpoints` those that it will have."""
 
     slice: services_pb2.EndpointSlice | None
-    has: list[EndpointValue]
+    stored: list[EndpointValue]
     endpoints: list[EndpointValue]
     is_changed: bool
 
@@ -107,6 +108,7 @@ class _Slice:
             self.is_changed = True
 
     def write(self, owner: SliceOwner, group: Group, labels: Mapping[str, str], name: str) -> SliceWrite:
+        """Return the write that stores the planned endpoints. `name` is used only for a new slice."""
         if self.slice is None:
             after = services_pb2.EndpointSlice(address_type=group.address_type)
             after.metadata.namespace, after.metadata.name = owner.obj.metadata.namespace, name
@@ -119,38 +121,38 @@ class _Slice:
         after.metadata.labels.update(labels)
         for endpoint in self.endpoints:
             write_endpoint(after.endpoints.add(), endpoint)
-        were_ready = {endpoint.id for endpoint in self.has if endpoint.ready}
+        were_ready = {endpoint.id for endpoint in self.stored if endpoint.ready}
         newly_ready = [
             endpoint for endpoint in self.endpoints if endpoint.ready and endpoint.id not in were_ready
         ]
         return SliceWrite(self.slice, after, newly_ready)
 
 
-def _pages(
+def _distribute(
     slices: Sequence[services_pb2.EndpointSlice],
     wanted: Mapping[EndpointId, EndpointValue],
     labels: Mapping[str, str],
 ) -> list[_Slice]:
     """Distribute the endpoints of one group over slices."""
-    left = dict(wanted)
-    pages = []
+    unplaced = dict(wanted)
+    planned = []
     for each in slices:
-        has = [read_endpoint(endpoint) for endpoint in each.endpoints]
-        kept = [left.pop(endpoint.id) for endpoint in has if endpoint.id in left]
-        pages.append(_Slice(each, has, kept, kept != has or each.metadata.labels != labels))
-    new = sorted(left.values(), key=lambda endpoint: (endpoint.target.name, endpoint.id))
-    for page in pages:
-        if page.is_changed:
-            page.take(new)
+        stored = [read_endpoint(endpoint) for endpoint in each.endpoints]
+        kept = [unplaced.pop(endpoint.id) for endpoint in stored if endpoint.id in unplaced]
+        planned.append(_Slice(each, stored, kept, kept != stored or each.metadata.labels != labels))
+    new = sorted(unplaced.values(), key=lambda endpoint: (endpoint.target.name, endpoint.id))
+    for candidate in planned:
+        if candidate.is_changed:
+            candidate.take(new)
     while new:
-        large_enough = [page for page in pages if page.free >= len(new)]
+        large_enough = [candidate for candidate in planned if candidate.free >= len(new)]
         if large_enough:
-            page = min(large_enough, key=lambda page: page.free)
+            candidate = min(large_enough, key=lambda candidate: candidate.free)
         else:
-            page = _Slice(None, [], [], is_changed=True)
-            pages.append(page)
-        page.take(new)
-    return pages
+            candidate = _Slice(None, [], [], is_changed=True)
+            planned.append(candidate)
+        candidate.take(new)
+    return planned
 
 
 def _labels(owner: SliceOwner) -> dict[str, str]:

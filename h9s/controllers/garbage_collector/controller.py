@@ -1,8 +1,8 @@
 """The watches and the views of the garbage collector.
 
-Secrets are not in the shared cache, so a view may have them from another revision. That deletes nothing
-wrongly: commits check that an owner is gone, and a finalizer is removed only when both sources have reached
-its owner's deletion.
+There are two sources of objects: the shared cache, and an informer for Secrets. So a view may have Secrets
+from another revision. That deletes nothing wrongly: commits check that an owner is gone, and an owner's
+finalizer is removed only when both sources have reached the revision of its deletion.
 """
 
 from __future__ import annotations
@@ -28,8 +28,10 @@ from h9s.controllers.garbage_collector.decide import (
 )
 
 _SECRET = kind_of(config_pb2.Secret)
-#: When to look again if a source is behind, in seconds.
-_CACHE_SECONDS, _SECRETS_SECONDS = 0.25, 5.0
+#: When to decide again if the shared cache is behind.
+_CACHE_SECONDS = 0.25
+#: When to decide again if the informer of Secrets is behind.
+_SECRETS_SECONDS = 5.0
 
 
 class GarbageCollector(Controller[OwnerKey]):
@@ -60,7 +62,7 @@ class GarbageCollector(Controller[OwnerKey]):
             and owner.metadata.uid == key.uid
             and not owner.metadata.HasField("deletion_timestamp")
         ):
-            # Each new dependent leads here, and must not cost a look at all the others.
+            # The owner is alive. Each new dependent enqueues it, so return before all dependents are read.
             return NOTHING_TO_DO
         observed = self._observe(key)
         decision = decide(observed)
@@ -147,5 +149,7 @@ def _same_owners(old: ApiObject, new: ApiObject) -> bool:
 
 
 def _is_unseen_by_cache(operation: api_pb2.Operation) -> bool:
+    """Return whether the operation causes no change in the shared cache: it concerns a Secret, or is only a
+    check."""
     is_secret = operation.key.kind == _SECRET.kind or operation.object.type_url == _SECRET.type_url
     return is_secret or operation.verb == api_pb2.Operation.CHECK

@@ -62,7 +62,8 @@ def owner_key(
     kinds = kinds_named(reference.kind) if custom is None else (custom,)
     for kind in kinds:
         is_served = version == kind.api_version or (version, kind.kind, kind.api_version) in CONVERTED
-        if (is_served or kind is custom) and (namespace or not kind.namespaced):
+        is_in_scope = namespace or not kind.namespaced
+        if is_in_scope and (is_served or kind is custom):
             return OwnerKey(kind, namespace if kind.namespaced else "", reference.name, reference.uid)
     return None
 
@@ -146,20 +147,16 @@ def _orphan(observed: ObservedOwner, owner: ApiObject) -> Decision:
 def _delete_first(observed: ObservedOwner, owner: ApiObject) -> Decision:
     """Delete the dependents without other owners, also in the foreground; then remove the owner's
     finalizer."""
-    # In a cycle of owners, each would wait for the next one forever.
+    # Dependents that themselves wait for this owner do not hold it up. They form a cycle of owners, in which
+    # each would wait for the next one forever.
     if all(dependent.metadata.uid in observed.waiting for dependent in observed.dependents):
         return _remove_finalizer(owner, FOREGROUND_FINALIZER)
     guard = operations.check(owner, uid=owner.metadata.uid)
-    changes = [
-        change
-        for dependent in observed.dependents
-        if (
-            change := _release_or_delete(
-                dependent, _leaving_with(observed, dependent), observed, "Foreground"
-            )
-        )
-        is not None
-    ]
+    changes = []
+    for dependent in observed.dependents:
+        change = _release_or_delete(dependent, _leaving_with(observed, dependent), observed, "Foreground")
+        if change is not None:
+            changes.append(change)
     return Decision((guard, *changes[:BATCH_SIZE])) if changes else NOTHING_TO_DO
 
 
@@ -182,8 +179,8 @@ def _release_or_delete(
         return operations.update_owners(without_owners(dependent, {key.uid for key in leaving}))
     if dependent.metadata.HasField("deletion_timestamp"):
         return None
-    has_own = dependent.metadata.uid in observed.have_dependents
-    return operations.delete_unchanged(dependent, propagation_policy=policy if has_own else "")
+    has_dependents = dependent.metadata.uid in observed.have_dependents
+    return operations.delete_unchanged(dependent, propagation_policy=policy if has_dependents else "")
 
 
 def _remove_finalizer(owner: ApiObject, finalizer: str) -> Decision:

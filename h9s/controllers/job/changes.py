@@ -68,6 +68,7 @@ class JobChanges:
         all of them."""
         batch = first_batch(running[: max(self.capacity, 0)])
         self._bytes += sum(pod.ByteSize() for pod in batch)
+        # The commit begins with an operation on the Job.
         first = len(self._changes) + 1
         for pod in batch:
             # Fails if the pod has changed: it may just have succeeded.

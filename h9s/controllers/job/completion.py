@@ -57,6 +57,8 @@ def _failure(job_pods: JobPods, now: float) -> meta_pb2.Condition | None:
 
 
 def _exceeds_backoff_limit(job_pods: JobPods) -> bool:
+    """Return whether too many pods have failed. With the restart policy OnFailure, restarts of containers are
+    compared with the limit too."""
     job, limit = job_pods.job, backoff_limit(job_pods.job)
     if limit is None:
         return False

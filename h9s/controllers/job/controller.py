@@ -69,9 +69,12 @@ def _key_if_tracked(pod: core_pb2.Pod) -> Iterable[Key]:
 
 
 def _controller_uid(pod: core_pb2.Pod) -> str:
+    """Return the uid of the pod's controller. Without one, return "none", which equals neither a uid nor the
+    "" that stands for a missing Job."""
     controller = controller_of(pod)
     return controller.uid if controller is not None else "none"
 
 
 def _is_short(job: batch_pb2.Job) -> bool:
+    """Return whether an unfinished Job has fewer active pods than its parallelism allows."""
     return not is_finished(job) and job.status.active < parallelism(job)

@@ -58,8 +58,9 @@ class ObservedJob:
 def decide(observed: ObservedJob) -> Decision:
     """Return the next commit for a Job.
 
-    A Job that has ended lets its pods go, and may then expire. Any other first settles which pods are its
-    own, in separate commits, so that it never counts or replaces a pod that is somebody else's.
+    A Job that has ended removes the tracking finalizer from its pods, and may then expire. Any other Job
+    first adopts and releases pods, in separate commits, so that it never counts or replaces a pod of another
+    owner.
     """
     job = observed.job
     if is_managed_elsewhere(job):
@@ -128,8 +129,8 @@ def _or_fewer(decision: Decision, observed: ObservedJob, count: int) -> Decision
 
 def release_pods(members: Iterable[core_pb2.Pod]) -> Decision:
     """Remove the tracking finalizer from pods that no Job will count."""
-    kept = [pod for pod in members if is_tracked(pod)]
-    return Decision(tuple(operations.update(without_tracking_finalizer(pod)) for pod in first_batch(kept)))
+    tracked = [pod for pod in members if is_tracked(pod)]
+    return Decision(tuple(operations.update(without_tracking_finalizer(pod)) for pod in first_batch(tracked)))
 
 
 def _is_stray(selector: Selector, pod: core_pb2.Pod) -> bool:
@@ -208,6 +209,8 @@ def _ended(job_pods: JobPods) -> list[core_pb2.Pod]:
 
 
 def _countable(job_pods: JobPods) -> list[core_pb2.Pod]:
+    """Return the terminated pods that can be counted now: all but those that are counted when they are
+    replaced."""
     waiting = {pod.metadata.uid for pod in job_pods.awaiting_replacement.values()}
     return [pod for pod in _ended(job_pods) if pod.metadata.uid not in waiting]
 

@@ -109,6 +109,8 @@ class JobPods:
         """Return whether the pod has failed, or is being deleted before it has succeeded."""
         if pods.is_terminal(pod) or not pod.metadata.HasField("deletion_timestamp"):
             return pod.status.phase == pods.FAILED
+        # The pod is being deleted. If it is replaced only after it has terminated, it has not failed before
+        # then.
         return not (replaces_only_failed(self.job) and is_terminating(pod))
 
     @cached_property
@@ -157,16 +159,16 @@ class JobPods:
         if not has_limit_per_index(self.job):
             return {}
         settled = self.completed_indexes | self.failed_indexes
-        found: dict[int, core_pb2.Pod] = {}
+        by_index: dict[int, core_pb2.Pod] = {}
         for pod in self.failed:
             index = completion_index(pod)
             if index is None or index in settled or index >= completions(self.job):
                 continue
-            if index not in found or self.failures_with(pod) > self.failures_with(found[index]):
-                found[index] = pod
+            if index not in by_index or self.failures_with(pod) > self.failures_with(by_index[index]):
+                by_index[index] = pod
         for index in self._valid_indexes(self.active):
-            found.pop(index, None)
-        return found
+            by_index.pop(index, None)
+        return by_index
 
     def _valid_indexes(self, members: Iterable[core_pb2.Pod]) -> Iterable[int]:
         limit = completions(self.job)

@@ -50,10 +50,10 @@ def backoff_after(failures: int, initial_seconds: float) -> float:
 def backoff_until(ended: Iterable[tuple[core_pb2.Pod, bool]], initial_seconds: float) -> float:
     """Return the end of the backoff, in seconds since 1970. `ended` are the terminated pods, each with
     whether it succeeded. A success resets the backoff."""
-    row, last = 0, 0.0
+    failures_in_a_row, last_failure = 0, 0.0
     for at, succeeded in sorted((ended_at(pod), succeeded) for pod, succeeded in ended):
-        row, last = (0, 0.0) if succeeded else (row + 1, at)
-    return last + backoff_after(row, initial_seconds)
+        failures_in_a_row, last_failure = (0, 0.0) if succeeded else (failures_in_a_row + 1, at)
+    return last_failure + backoff_after(failures_in_a_row, initial_seconds)
 
 
 def ended_at(pod: core_pb2.Pod) -> float:
@@ -86,7 +86,7 @@ def new_pod(
     pod.metadata.labels.update(pod_labels(job))
     pod.metadata.finalizers.append(TRACKING_FINALIZER)
     if index is not None:
-        _number(pod, index, names.joined(name, str(index)))
+        _set_index(pod, index, names.joined(name, str(index)))
         if has_limit_per_index(job):
             pod.metadata.annotations[FAILURE_COUNT_ANNOTATION] = str(failures)
             if ignored:
@@ -94,7 +94,7 @@ def new_pod(
     return pod
 
 
-def _number(pod: core_pb2.Pod, index: int, hostname: str) -> None:
+def _set_index(pod: core_pb2.Pod, index: int, hostname: str) -> None:
     pod.metadata.annotations[INDEX_KEY] = str(index)
     pod.metadata.labels[INDEX_KEY] = str(index)
     if not pod.spec.hostname:
@@ -116,12 +116,15 @@ def scale(changes: JobChanges, backoff_seconds: float, *, now: float, most: int 
     wanted = _desired_count(job_pods) - len(job_pods.active)
     if replaces_only_failed(job_pods.job):
         wanted -= len(job_pods.terminating)
-    wanted = min(wanted, changes.capacity, changes.capacity if most is None else most)
+    wanted = min(wanted, changes.capacity)
+    if most is not None:
+        wanted = min(wanted, most)
     if wanted <= 0:
         return None
     if has_limit_per_index(job_pods.job):
         return _create_indexes(changes, wanted, backoff_seconds, now)
     wait = backoff_until(_ended(job_pods), backoff_seconds) - now
+    # A wait beyond the longest backoff means that a clock was ahead, and is ignored.
     if 0 < wait <= MAX_BACKOFF_SECONDS:
         return wait
     if is_indexed(job_pods.job):
@@ -140,14 +143,14 @@ def _create_indexes(changes: JobChanges, wanted: int, backoff_seconds: float, no
     for index in _open_indexes(job_pods):
         if len(new) >= wanted or changes.capacity <= 2 * len(new):
             break
-        before = job_pods.awaiting_replacement.get(index)
-        failures, ignored = job_pods.failures_with(before) if before is not None else (0, 0)
-        if before is not None:
-            due = ended_at(before) + backoff_after(failures + ignored, backoff_seconds)
+        failed_pod = job_pods.awaiting_replacement.get(index)
+        failures, ignored = job_pods.failures_with(failed_pod) if failed_pod is not None else (0, 0)
+        if failed_pod is not None:
+            due = ended_at(failed_pod) + backoff_after(failures + ignored, backoff_seconds)
             if 0 < due - now <= MAX_BACKOFF_SECONDS:
                 wait = earliest(wait, due - now)
                 continue
-            changes.count([before])
+            changes.count([failed_pod])
         new.append(new_pod(job_pods.job, index, failures=failures, ignored=ignored))
     changes.create(new)
     return wait

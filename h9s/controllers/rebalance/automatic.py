@@ -1,7 +1,8 @@
 """Rebalances once whenever a node has been ready and not cordoned for as long as the setting says.
 
-The setting's ConfigMap records which return is dealt with, and its number of moves. Each order writes that
-too, so two controllers never order two moves at once.
+The moment from which a node is ready and not cordoned is called its return. The setting's ConfigMap records
+which return is being dealt with, and its number of moves. The commit that requests a move also updates that
+record, so two controllers never request two moves at once.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from h9s.settings.table import Rebalancing
 _KEY = (NAMESPACE, NAME)
 #: `PROGRESS` says when the last node became ready, then a space and the number of moves since, or `_DONE`.
 _DONE = "done"
+#: How often to check whether the current move has ended.
 _MOVE_SECONDS = 2.0
 #: How many objects are read before other controllers can run.
 _SLICE = 200
@@ -61,20 +63,26 @@ class RebalanceController(Controller[Key]):
             max(_usable_since(node), self._uncordoned.get(node.metadata.name, 0))
             for node in cluster.nodes.items()
         } - {math.inf}
-        later = earliest(*(each + setting.after - now for each in returns if each + setting.after > now))
-        last = int(max((each for each in returns if each + setting.after <= now), default=-1))
-        known, moves = _progress(stored, now)
-        if last > known:
-            known, moves = last, 0
+        until_next_return_is_due = earliest(
+            *(each + setting.after - now for each in returns if each + setting.after > now)
+        )
+        latest_due_return = int(max((each for each in returns if each + setting.after <= now), default=-1))
+        recorded_return, moves = _progress(stored, now)
+        if latest_due_return > recorded_return:
+            recorded_return, moves = latest_due_return, 0
         if moves is None:
-            return Decision(requeue_after=later)
+            return Decision(requeue_after=until_next_return_is_due)
         if any(map(is_moving, cluster.pods.items())):
             return Decision(requeue_after=_MOVE_SECONDS)
-        move = None if 0 < setting.max_moves <= moves else await self._next_move(setting, now)
+        # A `max_moves` of 0 means no limit.
+        is_at_limit = 0 < setting.max_moves <= moves
+        move = None if is_at_limit else await self._next_move(setting, now)
         if move is None:
-            return Decision((_record(stored, f"{known} {_DONE}"),), requeue_after=later)
+            return Decision(
+                (_record(stored, f"{recorded_return} {_DONE}"),), requeue_after=until_next_return_is_due
+            )
         return Decision(
-            (_record(stored, f"{known} {moves + 1}"), operations.update(marked_to_move(move.pod))),
+            (_record(stored, f"{recorded_return} {moves + 1}"), operations.update(marked_to_move(move.pod))),
             (EventNote(move.pod, "Normal", "Rebalancing", f"it moves to {move.node}: {move.why}"),),
         )
 
@@ -100,10 +108,13 @@ class RebalanceController(Controller[Key]):
 
 def _progress(stored: config_pb2.ConfigMap, now: float) -> tuple[int, int | None]:
     """Return the time of the last return of a node that was dealt with, and the number of its moves so far.
-    That number is None if the return is done with."""
+    That number is None if the return needs no more moves. A record that is missing, unreadable or from the
+    future gives (-1, None)."""
     known, _, moves = stored.metadata.annotations.get(PROGRESS, "").partition(" ")
     try:
-        return (int(known), None if moves == _DONE else int(moves)) if int(known) <= now else (-1, None)
+        if int(known) > now:
+            return -1, None
+        return int(known), (None if moves == _DONE else int(moves))
     except ValueError:
         return -1, None
 

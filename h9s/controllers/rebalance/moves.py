@@ -1,8 +1,12 @@
-"""Carries out the move of a pod: starts its replacement first, and evicts it when that one is available.
+"""Carries out the move of a pod: starts its replacement first, and evicts the old pod when the new one is
+available.
 
-Until then the old pod controls the new one. One commit evicts the old pod and hands the new one to the
-ReplicaSet, which so never has a pod too many or too few. It owns the new pod from the start, so that this is
-placed like its other pods. It also gets it if the old pod ends early: a budget may have counted on it.
+Until then the old pod is the controller of the new one. One commit evicts the old pod and hands the new one
+to the ReplicaSet, so the ReplicaSet never has a pod too many or too few.
+
+The ReplicaSet is a second owner of the new pod from the start, so that the scheduler places that pod like the
+ReplicaSet's others. It also gets the new pod if the old one ends early, because a disruption budget may have
+counted on the new pod.
 """
 
 from __future__ import annotations
@@ -23,8 +27,9 @@ from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 from h9s.errors import H9sError
 
-#: How long a new pod may take to be ready, and to get a node.
+#: How long a new pod may take to be available, beyond its workload's `minReadySeconds`.
 READY_SECONDS = 600
+#: How long a new pod may be unschedulable.
 _SCHEDULING_SECONDS = 10
 _POLL_SECONDS = 1.0
 
@@ -44,7 +49,7 @@ def decide(observed: ObservedMove) -> Decision:
     """Return the next step of the move. A move that is given up leaves the old pod as it is."""
     pod, workload = observed.pod, observed.workload
     if not pods.is_active(pod):
-        # The ReplicaSet adopts them.
+        # The old pod has ended early. Release its replacements, so that the ReplicaSet adopts them.
         freed = (without_owners(each, {pod.metadata.uid}) for each in observed.replacements)
         return Decision(tuple(map(operations.update, freed)))
     if not is_marked_to_move(pod):
@@ -101,7 +106,7 @@ def _start(
         return _give_up(observed, "its replacement was deleted")
     new = pod_for(workload, workload.spec.template)
     new.metadata.annotations[MOVED_FROM] = pod.spec.node_name
-    # The template may ask for more than the old pod did, and a move is never worth a victim.
+    # The template may ask for more than the old pod did, and a move must never preempt another pod.
     new.spec.preemption_policy = NEVER
     del new.metadata.owner_references[:]
     new.metadata.owner_references.extend((new_controller_ref(pod), new_owner_ref(workload)))

@@ -19,12 +19,13 @@ from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
 from h9s.controllers.replica_set.decide import FAILURE, ObservedReplicaSet, R, decide
 from h9s.controllers.workloads import WorkloadController
 
-#: How long to wait between two updates of a ReplicaSet's status: seconds per pod, and the maximum. A decision
-#: takes time for each pod, so with thousands of pods it must not follow the change of every one. Pods are
-#: created and deleted without this wait.
+#: How long to wait between two updates of a ReplicaSet's status, in seconds per pod. A decision takes time
+#: for each pod, so with thousands of pods it must not follow the change of every one. Pods are created and
+#: deleted without this wait.
 _STATUS_INTERVAL_PER_POD = 0.001
+#: The longest such wait with up to `_MANY_PODS` pods, in seconds.
 _MAX_STATUS_INTERVAL = 0.5
-#: The maximum grows with each so many pods, or the decisions would take all the time there is.
+#: Beyond this number of pods the longest wait grows in proportion, or decisions would take all the time.
 _MANY_PODS = 1000
 
 
@@ -34,7 +35,7 @@ class PodReplicasController(WorkloadController, Generic[R]):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        #: When the status of each was last written.
+        #: When the status of each object was last written, in monotonic seconds.
         self._written: dict[Key, float] = {}
 
     def watches(self) -> Sequence[Watch[Key]]:
@@ -115,6 +116,7 @@ class ReplicationControllerController(PodReplicasController[apps_pb2.Replication
 
 
 def _is_short(replica_set: apps_pb2.ReplicaSet | apps_pb2.ReplicationController) -> bool:
+    """Return whether the ReplicaSet has fewer pods than it should."""
     return replica_set.status.replicas < replica_set.spec.replicas
 
 

@@ -52,8 +52,8 @@ def with_observed_status(
     """
     template_labels = dict(replica_set.spec.template.metadata.labels)
     min_ready_seconds = replica_set.spec.min_ready_seconds
-    seen = copy.deepcopy(replica_set)
-    status = seen.status
+    updated = copy.deepcopy(replica_set)
+    status = updated.status
     status.replicas = len(active) + creating + len(ended)
     status.fully_labeled_replicas = (
         creating
@@ -79,7 +79,7 @@ def with_observed_status(
         conditions.set_condition(status.conditions, condition, Timestamp(seconds=int(now)))
     else:
         conditions.remove(status.conditions, FAILURE)
-    return seen
+    return updated
 
 
 def seconds_until_next_available(
@@ -134,13 +134,16 @@ def decide(observed: ObservedReplicaSet[R]) -> Decision:
         if observed.namespace_active and (missing := missing - observed.ending) > 0:
             # After a refusal try only one pod: the next ones would probably be refused too.
             most = 1 if conditions.is_true(replica_set.status.conditions, FAILURE) else BATCH_SIZE
-            further = min(missing - most, len(held) // 2) // BATCH_SIZE if most > 1 else 0
-            return _followed(_create(observed, held, min(missing, most)), further)
+            # Further whole batches follow without a new decision. They add at most half as many pods as
+            # exist.
+            further_batches = min(missing - most, len(held) // 2) // BATCH_SIZE if most > 1 else 0
+            return _followed(_create(observed, held, min(missing, most)), further_batches)
     surplus = first_batch([pod for pod in _completed(observed) if pod.metadata.name not in ended])
     return _commit(observed, held, held, tuple(map(operations.delete, surplus)))
 
 
 def _completed(observed: ObservedReplicaSet[R]) -> list[core_pb2.Pod]:
+    """Return the ReplicaSet's pods that have succeeded and whose containers are all allowed to end."""
     return [
         pod
         for pod in observed.pods
@@ -152,9 +155,9 @@ def _completed(observed: ObservedReplicaSet[R]) -> list[core_pb2.Pod]:
 
 
 def _ended(observed: ObservedReplicaSet[R], active: Sequence[core_pb2.Pod]) -> list[str]:
-    """Return the pods that are not replaced since they have done their work. The status remembers them, so
-    that a drain or the removal of their node does not run them again. They go first when there are too
-    many."""
+    """Return the names of the pods that are not replaced because they have done their work. The status
+    remembers them, so that a drain or the removal of their node does not run them again. If there are too
+    many replicas, these names are dropped before an active pod is deleted."""
     known = stack_labels.ended_pods(observed.replica_set.status.conditions)
     found = sorted({*known, *(pod.metadata.name for pod in _completed(observed))})
     return found[: max(observed.replica_set.spec.replicas - len(active), 0)]
@@ -174,8 +177,8 @@ def _create(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], count: in
 
 
 def _followed(creation: Decision, batches: int) -> Decision:
-    """Return the creation of a batch of pods, and of so many more. Each needs the revision that the last
-    wrote."""
+    """Return the decision `creation`, which creates one batch of pods, followed by `batches` more such
+    commits. Each commit is based on the revision of the ReplicaSet that the previous one wrote."""
 
     def then(written: Sequence[api_pb2.Object]) -> Decision:
         replica_set = from_object(written[0])
@@ -226,10 +229,12 @@ def _commit(
     replica_set, now = observed.replica_set, observed.now
     requeue_after = seconds_until_next_available(before, replica_set.spec.min_ready_seconds, now)
     ended = _ended(observed, before)
-    seen = with_observed_status(replica_set, after, creating=creating, failing=failing, ended=ended, now=now)
-    if changes and seen == replica_set:
-        seen = with_observed_status(replica_set, before, ended=ended, now=now)
-        if seen != replica_set:
+    updated = with_observed_status(
+        replica_set, after, creating=creating, failing=failing, ended=ended, now=now
+    )
+    if changes and updated == replica_set:
+        updated = with_observed_status(replica_set, before, ended=ended, now=now)
+        if updated != replica_set:
             changes, event_notes = (), ()
-    commit = guarded(replica_set, seen.status, changes)
+    commit = guarded(replica_set, updated.status, changes)
     return Decision(commit, event_notes if commit else (), requeue_after)

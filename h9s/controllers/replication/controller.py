@@ -21,7 +21,8 @@ from h9s.controllers.replication.observed import Member, ObservedVolume
 from h9s.controllers.replication.sizes import next_size
 from h9s.controllers.volumes.changes import operations_to, without_finalizer
 
-#: How often a volume that a LimitRange holds back looks again. The cache does not have that kind.
+#: How often to decide again while a LimitRange may keep a volume from growing. The cache does not have
+#: LimitRanges, so their changes enqueue nothing.
 _LIMITS_SECONDS = 10.0
 
 
@@ -30,13 +31,13 @@ class ReplicatedVolumeController(Controller[str]):
     volumes."""
 
     name: ClassVar[str] = "replicatedvolume"
-    #: The volumes of a lost machine get their successors in one log entry, not four after four.
+    #: Many, so that the volumes of a lost machine get their new primaries together, in one log entry.
     workers: ClassVar[int] = 32
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._records = cluster.replicated_volumes
-        self._users = Index(cluster.pods, _claims_in_use)
+        self._pods_by_claim = Index(cluster.pods, _claims_in_use)
         self._groups = Index(self._records, lambda record: filter(None, [record.spec.group]))
         #: By volume: the id of its absent copy, and since when by this process's clock. After an outage of
         #: the whole cluster, each machine gets its full time.
@@ -62,15 +63,21 @@ class ReplicatedVolumeController(Controller[str]):
         return self._claim_of(key)
 
     async def decide(self, key: str) -> Decision:
-        record, known = self._records.get("", key), self._absent.pop(key, None)
+        record = self._records.get("", key)
+        earlier_absence = self._absent.pop(key, None)
         if record is None:
             volume = self._cluster.volumes.get("", key)
             if volume is None or not awaits_release(volume):
                 return NOTHING_TO_DO
             return Decision(operations_to(volume, without_finalizer(volume, replication.PROVISIONER)))
-        observed, now = self._observe(record), self._clock.monotonic()
+        observed = self._observe(record)
+        now = self._clock.monotonic()
         if (absent := observed.absent_copy) is not None:
-            self._absent[key] = known if known is not None and known[0] == absent.id else (absent.id, now)
+            self._absent[key] = (
+                earlier_absence
+                if earlier_absence is not None and earlier_absence[0] == absent.id
+                else (absent.id, now)
+            )
             observed = replace(observed, absent_seconds=now - self._absent[key][1])
         if record.spec.auto_grow and next_size(observed).size_bytes > record.spec.size_bytes:
             limits = await self._limits(record.spec.claim_namespace)
@@ -80,6 +87,7 @@ class ReplicatedVolumeController(Controller[str]):
         return replace(decision, requeue_after=_LIMITS_SECONDS) if observed.limits else decision
 
     async def _limits(self, namespace: str) -> tuple[str, ...]:
+        """Return the maximum sizes that the namespace's LimitRanges set for claims."""
         ranges = (await self._client.list(config_pb2.LimitRange, namespace)).items
         items = (item for each in ranges for item in each.spec.limits if item.type == "PersistentVolumeClaim")
         return tuple(item.max["storage"] for item in items if "storage" in item.max)
@@ -90,13 +98,11 @@ class ReplicatedVolumeController(Controller[str]):
         network = cluster.networks.get("", cluster_network.NAME)
         others = () if record.status.copies else self._records.items()
         storage_class = cluster.storage_classes.get("", record.spec.storage_class_name)
-        volume, claim_key = (
-            cluster.volumes.get("", name),
-            (record.spec.claim_namespace, record.spec.claim_name),
-        )
+        volume = cluster.volumes.get("", name)
+        claim_key = (record.spec.claim_namespace, record.spec.claim_name)
         quotas = (each for each in cluster.resource_quotas.items() if each.metadata.namespace == claim_key[0])
-        future_pods = tuple(self._users.get(claim_key)) if volume is None else ()
-        beside = (each for pod in future_pods for each in cluster.records_of(pod))
+        future_pods = tuple(self._pods_by_claim.get(claim_key)) if volume is None else ()
+        future_records = (each for pod in future_pods for each in cluster.records_of(pod))
         return ObservedVolume(
             record=record,
             nodes={node.metadata.name: node for node in cluster.nodes.items()},
@@ -107,7 +113,7 @@ class ReplicatedVolumeController(Controller[str]):
             storage_class=storage_class or volumes_pb2.StorageClass(),
             taken_ports={each.spec.port for each in others if each is not record},
             future_pods=future_pods,
-            future_nodes=tuple(name for each in beside for name in replication.current_nodes(each)),
+            future_nodes=tuple(name for each in future_records for name in replication.current_nodes(each)),
             local_nodes=frozenset(self._local_nodes(own.pods)),
             has_quota=any(key.endswith("requests.storage") for each in quotas for key in each.spec.hard),
             is_wireguard=network is not None and network.spec.transport == cluster_network.WIREGUARD,
@@ -116,6 +122,7 @@ class ReplicatedVolumeController(Controller[str]):
         )
 
     def _local_nodes(self, users: Iterable[core_pb2.Pod]) -> Iterable[str]:
+        """Yield the nodes of the local volumes and host folders that these pods use."""
         claims = (self._cluster.claims.get(*key) for pod in users for key in _claims_in_use(pod))
         for claim in filter(None, claims):
             volume = self._cluster.volumes.get("", claim.spec.volume_name)
@@ -131,16 +138,19 @@ class ReplicatedVolumeController(Controller[str]):
         return claim if is_bound else None
 
     def _group_of(self, record: ReplicatedVolume) -> list[Member]:
-        """Return the volume first, then all that pods connect it with."""
-        found: dict[str, Member] = {}
+        """Return the volume's group: the volume first, then all volumes that share a pod with it, directly or
+        through further volumes."""
+        members: dict[str, Member] = {}
         waiting = [record]
         while waiting:
             each = waiting.pop()
-            if (name := each.metadata.name) not in found:
+            if (name := each.metadata.name) not in members:
                 claim = self._claim_of(name)
-                found[name] = Member(each, () if claim is None else tuple(self._users.get(key_of(claim))))
-                waiting += (other for pod in found[name].pods for other in self._cluster.records_of(pod))
-        return list(found.values())
+                members[name] = Member(
+                    each, () if claim is None else tuple(self._pods_by_claim.get(key_of(claim)))
+                )
+                waiting += (other for pod in members[name].pods for other in self._cluster.records_of(pod))
+        return list(members.values())
 
     def _with_group(self, record: ReplicatedVolume) -> list[str]:
         return _names([record, *self._groups.get(record.spec.group)])

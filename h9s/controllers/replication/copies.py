@@ -1,6 +1,6 @@
 """Decides which nodes have a volume's copies, and which is to be the primary. Pure.
 
-The invariant: no confirmed write depends on these decisions. A successor is only a wish, which the nodes
+The invariant: no confirmed write depends on these decisions. The successor is only a request, which nodes
 carry out when it is safe. A retired copy is kept until two others are current, a new copy needs its place,
 or the volume is released.
 
@@ -20,7 +20,8 @@ from h9s.api.volumes.replication import CLOSED, CLOSING, CURRENT, OPEN, copy_on,
 from h9s.controllers.replication import placement
 from h9s.controllers.replication.observed import Member, ObservedVolume, is_broken
 
-#: A broken copy is replaced after so long. Without a pause, a bad disk would be filled again and again.
+#: How long to wait before a broken copy is replaced. Without a pause, a bad disk would be filled again and
+#: again.
 _BROKEN_SECONDS = 20.0
 
 
@@ -54,7 +55,8 @@ def _next_with_primary(
     if not status.formatted and _is_first_copy_lost(observed, primary) and placement.best_node(observed):
         return _without_copies(observed)
 
-    # A primary that was attached anew before it had closed the link needs its old peer to prove itself.
+    # A primary that was attached anew before it had closed the link cannot tell whether it is current until
+    # it has connected to its old peer. So that retired copy is recalled.
     if records.may_need_retired(record) and not _is_in_proven_attachment(primary):
         return records.recalled(record)
 
@@ -109,7 +111,8 @@ def _after_restore(observed: ObservedVolume) -> ReplicatedVolume:
     unheard = set(records.awaited_nodes(record)).difference(record.status.remembered)
     if not record.spec.released or unheard.intersection(observed.nodes):
         return record
-    # Its claim is deleted, and its data is not where it was. What other nodes may have stays, as unknown.
+    # The volume is released, and each awaited node has reported or has left the cluster. Clearing the status
+    # lets the record go. A copy that a node may still have is left there.
     changed = copy.deepcopy(record)
     changed.ClearField("status")
     return changed
@@ -181,7 +184,7 @@ def _with_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy |
 def _is_peer_needed(record: ReplicatedVolume, primary: VolumeCopy, peer: VolumeCopy) -> bool:
     """Return whether the volume cannot do without this peer now, wherever it is."""
     if not primary.report.mounted or not _is_in_proven_attachment(primary):
-        # A primary that has rebooted may need even a stale peer to prove itself.
+        # A primary that has rebooted may need even a stale peer to prove that it is current.
         return True
     if record.status.successor:
         return True

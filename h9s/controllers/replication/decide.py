@@ -101,7 +101,8 @@ def awaits_release(volume: volumes_pb2.PersistentVolume) -> bool:
 def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
     """Return the record with the spec that its claim, its class and its group ask for."""
     record = copy.deepcopy(observed.record)
-    spec, group = record.spec, [each.record for each in observed.group]
+    spec = record.spec
+    group = [each.record for each in observed.group]
     spec.group = min(each.metadata.name for each in group) if observed.siblings else ""
     spec.resync_bytes_per_second = replication.resync_rate(observed.storage_class)
     spec.size_bytes = sizes.next_size(observed).size_bytes
@@ -110,7 +111,7 @@ def _with_spec(observed: ObservedVolume) -> ReplicatedVolume:
         spec.auto_grow = replication.grows_by_itself(claim)
     if observed.volume is not None:
         spec.mount_options[:] = observed.volume.spec.mount_options
-    # A move that is left open would stop the pods at some later day.
+    # End a move that is done or impossible. Left open, it could evict the pods unexpectedly much later.
     if spec.node_name and record.status.copies and _is_move_over(observed):
         spec.node_name = ""
     return record
@@ -142,8 +143,11 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
     """Yield the writes that repeat the record's nodes and size in the volume, and its phase in the claim."""
     status = observed.record.status
     if observed.volume is not None and status.primary:
-        volume, destination = copy.deepcopy(observed.volume), _reachable_destination(observed)
-        nodes = [destination] if destination else current_nodes(observed.record) or [status.primary]
+        volume = copy.deepcopy(observed.volume)
+        destination = _reachable_destination(observed)
+        nodes = current_nodes(observed.record) or [status.primary]
+        if destination:
+            nodes = [destination]
         new_replicated_volumes.place(volume, status.primary, nodes)
         if status.size_bytes > capacity(volume):
             volume.spec.capacity["storage"] = format_bytes(status.size_bytes)
@@ -173,11 +177,13 @@ def is_left_behind(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
     if pod.status.phase == "Running":
         return True
     # A pod that has not started can wait for a handover to a current copy on its node.
-    there = next((each for each in (*status.copies, *status.retired) if each.node_name == name), None)
-    if there is not None and there.state == CURRENT:
+    copy_on_node = next((each for each in (*status.copies, *status.retired) if each.node_name == name), None)
+    if copy_on_node is not None and copy_on_node.state == CURRENT:
         return False
     # Otherwise it is replaced, unless its replacement would come to the same node.
-    lost_at = observed.record.metadata.creation_timestamp if there is None else there.stale_since
+    lost_at = (
+        observed.record.metadata.creation_timestamp if copy_on_node is None else copy_on_node.stale_since
+    )
     return pod.metadata.creation_timestamp.seconds <= lost_at.seconds + _LATEST_SECONDS
 
 

@@ -1,4 +1,5 @@
-"""A replicated volume and all that its controller decides by, at one revision of the store."""
+"""A replicated volume and everything that its controller bases a decision on, at one revision of the
+store."""
 
 from __future__ import annotations
 
@@ -30,15 +31,15 @@ class Member(NamedTuple):
 
 @dataclass(frozen=True)
 class ObservedVolume:
-    """A replicated volume with all that its controller decides by. `pods` are those with its claim that have
-    not ended."""
+    """A replicated volume and everything that a decision about it depends on. `pods` are the pods that use
+    its claim and have not ended."""
 
     record: ReplicatedVolume
     nodes: Mapping[str, core_pb2.Node]
     pods: tuple[core_pb2.Pod, ...] = ()
     #: The other volumes that pods use together with it, directly or through further pods.
     siblings: tuple[Member, ...] = ()
-    #: Both are missing while a restore fills the volume.
+    #: The PersistentVolume and the claim are None while a restore fills the volume.
     volume: volumes_pb2.PersistentVolume | None = None
     claim: volumes_pb2.PersistentVolumeClaim | None = None
     storage_class: volumes_pb2.StorageClass = field(default_factory=volumes_pb2.StorageClass)
@@ -46,7 +47,7 @@ class ObservedVolume:
     taken_ports: Collection[int] = ()
     #: While a restore or move fills it: the pods of the claim that is to get it.
     future_pods: tuple[core_pb2.Pod, ...] = ()
-    #: Then also: the nodes that have copies of those pods' volumes.
+    #: The nodes that have current copies of the volumes of `future_pods`.
     future_nodes: tuple[str, ...] = ()
     #: The nodes of the local volumes that its pods use too.
     local_nodes: frozenset[str] = frozenset()
@@ -54,7 +55,7 @@ class ObservedVolume:
     has_quota: bool = False
     #: While it wants to grow by itself: the largest requests that the LimitRanges there allow a claim.
     limits: tuple[str, ...] = ()
-    #: Then also: the records of all other volumes.
+    #: While it wants to grow by itself: the records of all other volumes.
     others: tuple[ReplicatedVolume, ...] = ()
     is_wireguard: bool = False
     #: For how long this controller has seen its `absent_copy`.
@@ -65,7 +66,8 @@ class ObservedVolume:
 
     @property
     def group(self) -> tuple[Member, ...]:
-        """The volume and its siblings. The others follow the first to its machines."""
+        """The volume and its siblings. The first one leads: the copies of the others are placed on its
+        nodes."""
         return tuple(sorted((Member(self.record, self.pods), *self.siblings), key=_seniority))
 
     @property
@@ -90,7 +92,8 @@ class ObservedVolume:
     def absent_copy(self) -> VolumeCopy | None:
         """The second copy, if it is neither current nor catching up."""
         primary = self.record.status.primary
-        own, peer = replication.copy_on(self.record, primary), replication.peer_of(self.record, primary)
+        own = replication.copy_on(self.record, primary)
+        peer = replication.peer_of(self.record, primary)
         if own is None or peer is None or peer.state == CURRENT:
             return None
         return peer if peer.failure or own.report.connection not in CONNECTED else None
@@ -104,5 +107,5 @@ def is_broken(copy: VolumeCopy) -> bool:
 def _seniority(member: Member) -> tuple[int, int, str]:
     """Return the key that sorts the volumes of a group, the one with the most bound pods first. So a volume
     that was in use stays first when a pod that shares it is bound, halfway through the move."""
-    metadata, users = member.record.metadata, sum(bool(pod.spec.node_name) for pod in member.pods)
-    return -users, metadata.creation_timestamp.seconds, metadata.name
+    metadata, bound_pods = member.record.metadata, sum(bool(pod.spec.node_name) for pod in member.pods)
+    return -bound_pods, metadata.creation_timestamp.seconds, metadata.name

@@ -22,7 +22,7 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
     if node is None:
         return "there is no such node"
     offer = replication.offer_of(node)
-    # An old copy there makes room.
+    # The new copy replaces an old one on that node, so the old one's space counts as free.
     old = (each for each in (*record.status.copies, *record.status.retired) if each.node_name == name)
     if why := offer.obstacle(record.spec.size_bytes - sum(each.report.size_bytes for each in old)):
         return why
@@ -40,13 +40,15 @@ def wanted_nodes(observed: ObservedVolume) -> list[str]:
     suits them if none of its own does, or where the first volume of its group has them."""
     if observed.destination:
         return [observed.destination]
-    busy = {name for each in observed.group for name in each.pod_nodes}
-    if not busy and not any(suits_pods(observed, each.node_name) for each in observed.record.status.copies):
+    pod_nodes = {name for each in observed.group for name in each.pod_nodes}
+    if not pod_nodes and not any(
+        suits_pods(observed, each.node_name) for each in observed.record.status.copies
+    ):
         suiting = (name for name in sorted(observed.nodes) if suits_pods(observed, name))
         able = [name for name in suiting if not obstacle(observed, name)]
         return [able[0]] if able else []
     # While the volumes are in use on different nodes, no pod can have them together anyway.
-    return _nodes_of_group(observed) if len(busy) <= 1 else []
+    return _nodes_of_group(observed) if len(pod_nodes) <= 1 else []
 
 
 def suits_pods(observed: ObservedVolume, name: str) -> bool:
@@ -66,6 +68,8 @@ def suits_pods(observed: ObservedVolume, name: str) -> bool:
 
 
 def _nodes_of_group(observed: ObservedVolume) -> list[str]:
+    """Return the nodes on which the group's first volume has a copy that is not broken, its primary first.
+    The list is empty for the first volume itself."""
     first = observed.group[0].record
     if first is observed.record:
         return []
@@ -76,7 +80,8 @@ def _nodes_of_group(observed: ObservedVolume) -> list[str]:
 def best_node(observed: ObservedVolume) -> str:
     """Return the node for the first copy, or for one beside the primary's; "" if none can take it."""
     status = observed.record.status
-    # Anywhere else, it or its siblings would have to be copied again as soon as a pod uses them together.
+    # Prefer these nodes. On any other, this volume or its siblings would have to be copied again as soon as a
+    # pod uses them together.
     wanted = [observed.destination, *_nodes_of_group(observed), *observed.future_nodes]
     primary = observed.nodes.get(status.primary, core_pb2.Node())
     pods = (
@@ -86,6 +91,9 @@ def best_node(observed: ObservedVolume) -> str:
     suspects = {each.node_name for each in (*status.copies, *status.retired) if each.state != CURRENT}
 
     def cost(name: str) -> tuple[object, ...]:
+        """Return the key that sorts the best node first. In this order, it prefers wanted nodes, nodes that
+        suit the pods, nodes without a copy that is not current, another zone than the primary's, and more
+        free space."""
         node = observed.nodes[name]
         return (
             wanted.index(name) if name in wanted else len(wanted),
@@ -101,16 +109,17 @@ def best_node(observed: ObservedVolume) -> str:
 
 
 def address_of(observed: ObservedVolume, node: core_pb2.Node) -> str:
-    """Return where other copies reach the node: with WireGuard at its pods' gateway, to which only the tunnel
-    leads."""
+    """Return the address at which other copies reach the node. With WireGuard that is the gateway address of
+    its pod network, which can be reached only through the tunnel."""
     if observed.is_wireguard:
         return str(IPv4Network(node.spec.pod_cidr).network_address + 1) if node.spec.pod_cidr else ""
     return next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
 
 
 def free_port(observed: ObservedVolume) -> int:
-    """Return the volume's port if nothing else has it, or else another; 0 if all are taken. Two records may
-    choose the same at once, so a port is used only after it was read back."""
+    """Return the volume's port if nothing else has it, or else a free one; 0 if all are taken. Two records
+    may choose the same port at once, so a port is used only after a later decision has found it stored and
+    unique."""
     offers = map(replication.offer_of, observed.nodes.values())
     taken = {0, *observed.taken_ports, *(port for offer in offers for port in offer.foreign_ports)}
     if observed.record.spec.port not in taken:

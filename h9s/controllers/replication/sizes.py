@@ -12,11 +12,13 @@ from h9s.syntax.quantity import byte_count, format_bytes
 
 #: A volume that fills up doubles, but grows by no more than this at a time.
 _LARGEST_STEP = 20 << 30
+#: It grows by at least this much.
 _SMALLEST_STEP = 32 << 20
-#: A new volume that grows by itself begins with the first of these sizes after which its nodes still have so
-#: much room. A program may ask for a gigabyte or two at once, but twenty further volumes must fit.
+#: Pairs of an initial size and the room that must be left on the nodes afterwards. A new volume that grows by
+#: itself gets the first size that leaves this room. A large initial size helps a program that allocates a
+#: gigabyte or two at once, but further volumes must still fit.
 _FIRST_SIZES = ((4 << 30, 200 << 30), (2 << 30, 20 << 30))
-#: A claim that asks for less than a stack's default means it.
+#: The default size of a stack's volume. A smaller request is deliberate, and gets no larger initial size.
 _USUAL_BYTES = 1 << 30
 
 
@@ -64,6 +66,7 @@ def next_size(observed: ObservedVolume) -> Size:
 
 
 def _is_full(record: ReplicatedVolume) -> bool:
+    """Return whether a volume that grows by itself was reported full at its current size."""
     size = record.spec.size_bytes
     return record.spec.auto_grow and any(each.report.full_at_bytes == size for each in record.status.copies)
 
@@ -73,14 +76,18 @@ def _may_expand(observed: ObservedVolume) -> bool:
 
 
 def _limit(observed: ObservedVolume) -> int:
+    """Return the size up to which the volume may grow by itself."""
     own = observed.claim.spec.resources.limits.get("storage") if observed.claim is not None else ""
     return min(map(byte_count, (own or str(replication.LARGEST_BYTES), *observed.limits)))
 
 
 def _share(observed: ObservedVolume, node: str, offer: replication.Offer) -> int:
-    """Return what the volume may take of the node's room. An offer does not yet show what others are about to
-    take, and a size cannot be taken back. Shares of 1/2, 1/6, 1/12 and so on never add up to more than
-    all."""
+    """Return how much of the node's free space the volume may take.
+
+    A node's offer does not yet show what other growing volumes are about to take, and a volume cannot shrink
+    again. So the first growing volume gets 1/2, the second 1/6, the third 1/12 and so on, which never add up
+    to more than the whole.
+    """
     growing = 1 + sum(
         _is_full(each) or each.spec.size_bytes > each.status.size_bytes
         for each in observed.others
@@ -97,9 +104,11 @@ def _first_size(observed: ObservedVolume) -> int:
     if not spec.auto_grow or observed.has_quota or not _may_expand(observed):
         return 0
     rooms = {name: replication.offer_of(node).free_bytes for name, node in observed.nodes.items()}
-    own = rooms.pop(spec.node_name, 0)
-    room = min(own, max(rooms.values(), default=0) or own)
-    new = 1 + sum(not each.status.formatted for each in observed.others)
-    return next(
-        (size for size, rest in _FIRST_SIZES if room - new * size >= rest and size <= _limit(observed)), 0
-    )
+    primary_room = rooms.pop(spec.node_name, 0)
+    # The second copy needs room too, unless no other node offers any.
+    room = min(primary_room, max(rooms.values(), default=0) or primary_room)
+    new_volumes = 1 + sum(not each.status.formatted for each in observed.others)
+    for size, rest in _FIRST_SIZES:
+        if room - new_volumes * size >= rest and size <= _limit(observed):
+            return size
+    return 0

@@ -1,4 +1,4 @@
-"""Says how a replicated volume is, and what a person can do about it. Pure."""
+"""Describes the state of a replicated volume, and what a person can do about it. Pure."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def _phase_in_use(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCop
     status, name = observed.record.status, primary.node_name
     if peer is not None and _is_replicating(observed, peer):
         cannot_mount = primary.report.problem and not primary.report.mounted
-        return UNAVAILABLE if cannot_mount else REPLICATED, _hindrance_of_pods(observed)
+        return (UNAVAILABLE if cannot_mount else REPLICATED), _hindrance_of_pods(observed)
     if peer is not None and status.successor and replication.is_proven(peer):
         return UNAVAILABLE, f"{peer.node_name} is about to take over from {name}"
     if observed.is_silent(name) or is_broken(primary):
@@ -163,12 +163,12 @@ def _about_peer(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy 
 def _without_node(observed: ObservedVolume, text: str) -> str:
     """Return the text followed by what keeps each node from taking a copy, or "" if some node could take
     one."""
-    nodes = defaultdict(list)
+    nodes_by_obstacle = defaultdict(list)
     for name in sorted(observed.nodes.keys() - {observed.record.status.primary}):
-        nodes[placement.obstacle(observed, name)].append(name)
-    if "" in nodes:
+        nodes_by_obstacle[placement.obstacle(observed, name)].append(name)
+    if "" in nodes_by_obstacle:
         return ""
-    reasons = "; ".join(f"{format_names(names)}: {why}" for why, names in list(nodes.items())[:5])
+    reasons = "; ".join(f"{format_names(names)}: {why}" for why, names in list(nodes_by_obstacle.items())[:5])
     return f"{text} ({reasons or 'there is none'})"
 
 

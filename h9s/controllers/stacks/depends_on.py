@@ -45,21 +45,22 @@ class ObservedStack:
 
 def decide(observed: ObservedStack) -> Decision:
     """Remove the gate of pods that need not wait; tell the others what they wait for, once."""
-    begun = {revision_of(pod) for pod in observed.pods if not stack_labels.dependencies(pod)}
+    # The revisions of which a pod was let through already.
+    started_revisions = {revision_of(pod) for pod in observed.pods if not stack_labels.dependencies(pod)}
     reasons: dict[tuple[str, str], str] = {}
-    free, notes = [], []
+    released, notes = [], []
     for pod in observed.pods:
         wanted = stack_labels.dependencies(pod).items()
         if not wanted or not pods.is_active(pod):
             continue
         reasons |= {each: _unmet(observed, *each) for each in wanted if each not in reasons}
         reason = next(filter(None, (reasons[each] for each in wanted)), "")
-        if not reason or revision_of(pod) in begun:
-            free.append(pod)
+        if not reason or revision_of(pod) in started_revisions:
+            released.append(pod)
         elif observed.reported.get(pod.metadata.uid) != reason:
             notes.append(EventNote(pod, "Normal", "WaitingForDependency", reason))
-    if free:
-        return Decision(tuple(operations.update(_without_gate(pod)) for pod in first_batch(free)))
+    if released:
+        return Decision(tuple(operations.update(_without_gate(pod)) for pod in first_batch(released)))
     return Decision(event_notes=tuple(notes))
 
 
@@ -81,7 +82,7 @@ def _unmet(observed: ObservedStack, service: str, condition: str) -> str:
             return "" if condition == stack_labels.STARTED else failed
     for deployment in observed.deployments:
         is_current = deployment.status.observed_generation >= deployment.metadata.generation
-        # Its old pods may be about to go.
+        # Until the Deployment has a pod of its current template, its old pods may be about to go.
         if _is_of(deployment, service) and not (is_current and deployment.status.updated_replicas):
             return waiting
         if _is_of(deployment, service) and stack_labels.ended_pods(deployment.status.conditions):

@@ -28,7 +28,8 @@ _STUCK = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateCo
 def decide(
     deployment: apps_pb2.Deployment, replica_sets: Sequence[apps_pb2.ReplicaSet], own: Iterable[core_pb2.Pod]
 ) -> Decision:
-    """Restore the template of the revision before. The annotation changes too, so this happens once."""
+    """If the update has failed, restore the template of the previous revision. The same commit changes the
+    annotation that asks for rollbacks, so this happens once. `own` are the pods of the ReplicaSets."""
     new = revisions.find_new(deployment, replica_sets)
     old = [each for each in replica_sets if each is not new]
     progress = conditions.get(deployment.status.conditions, status.PROGRESSING)
@@ -40,7 +41,7 @@ def decide(
     if progress.reason == status.NEW_REPLICA_SET_AVAILABLE:
         return NOTHING_TO_DO
     problems = (problem for pod in own if is_controlled_by(pod, new) for problem in _problems(pod))
-    cause, crashed = next(problems, ("", ""))
+    cause, crashed_container = next(problems, ("", ""))
     if not cause and progress.reason != status.PROGRESS_DEADLINE_EXCEEDED:
         return NOTHING_TO_DO
     cause = cause or "its pods did not become ready in time"
@@ -49,8 +50,8 @@ def decide(
     changed.spec.template.metadata.labels.pop(TEMPLATE_HASH_LABEL, None)
     changed.metadata.annotations[stack_labels.ROLLBACK] = stack_labels.ROLLED_BACK + cause
     changed.metadata.annotations.pop(stack_labels.ROLLBACK_LOG, None)
-    if crashed:
-        changed.metadata.annotations[stack_labels.ROLLBACK_LOG] = crashed
+    if crashed_container:
+        changed.metadata.annotations[stack_labels.ROLLBACK_LOG] = crashed_container
     return Decision((operations.update(changed),), (EventNote(deployment, "Warning", "RolledBack", cause),))
 
 

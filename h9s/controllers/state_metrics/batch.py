@@ -85,7 +85,8 @@ def add_cron_job(out: Exposition, cron_job: batch_pb2.CronJob) -> None:
         "The number of the CronJob's Jobs that have not finished.",
         len(status.active),
     )
-    last, success = moment(status, "last_schedule_time"), moment(status, "last_successful_time")
+    last = moment(status, "last_schedule_time")
+    success = moment(status, "last_successful_time")
     samples.add(f"{prefix}_status_last_schedule_time", "When the CronJob last scheduled a Job.", last)
     samples.add(f"{prefix}_status_last_successful_time", "When a Job of the CronJob last succeeded.", success)
     if not spec.suspend:

@@ -15,10 +15,10 @@ STATUSES = ("true", "false", "unknown")
 
 
 def begin(out: Exposition, kind: str, metadata: meta_pb2.ObjectMeta, *, label: str = "") -> Samples:
-    """Add the metrics that each object has, and return what takes its others.
+    """Add the metrics that every object has, and return the `Samples` to which its other metrics are added.
 
-    `kind` is spelled as in the names of the metrics. `label` is the label with the object's name; by default
-    it is called as the kind.
+    `kind` is spelled as in the names of the metrics. `label` is the name of the label with the object's name,
+    and defaults to `kind`.
     """
     namespace = {"namespace": metadata.namespace} if metadata.namespace else {}
     samples = out.of(**namespace, **{label or kind: metadata.name})

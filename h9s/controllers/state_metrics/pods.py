@@ -60,7 +60,7 @@ def add_pod(out: Exposition, pod: core_pb2.Pod) -> None:
 
 
 def _add_reasons(samples: Samples, pod: core_pb2.Pod) -> None:
-    # The usual query for pods that are stuck in their deletion needs this 0.
+    # The usual query for pods that are stuck in their deletion needs a sample for NodeLost, even if it is 0.
     reasons = {"NodeLost": 0} if pod.metadata.HasField("deletion_timestamp") else {}
     if pod.status.reason:
         reasons[pod.status.reason] = 1
@@ -157,11 +157,9 @@ def _add_containers(
 
 def _add_container_status(samples: Samples, prefix: str, status: core_pb2.ContainerStatus) -> None:
     state = status.state
-    waits, runs, has_ended = (
-        state.HasField("waiting"),
-        state.HasField("running"),
-        state.HasField("terminated"),
-    )
+    waits = state.HasField("waiting")
+    runs = state.HasField("running")
+    has_ended = state.HasField("terminated")
     samples.add(f"{prefix}_status_ready", "Whether it is ready.", status.ready)
     samples.add(
         f"{prefix}_status_restarts_total",

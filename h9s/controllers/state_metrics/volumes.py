@@ -91,7 +91,8 @@ def add_replicated_volume(out: Exposition, record: ReplicatedVolume) -> None:
         "The number of the volume's copies that are recorded as up to date.",
         current,
     )
-    resync, last = resync_of(record) or CopyReport(), status.comparison
+    resync = resync_of(record) or CopyReport()
+    last = status.comparison
     samples.add(
         f"{prefix}_resync_done_ratio",
         "The progress of the volume's resync, or 0 if none is running.",
@@ -128,7 +129,7 @@ def add_backup_target(out: Exposition, target: BackupTarget) -> None:
             f"When the next {what} backup becomes overdue. Absent if it never does.",
             moment(status, f"{what}_due_time"),
         )
-    # At time 0 nothing is overdue.
+    # Passing 0 as the time leaves out overdue backups, which have the metrics above.
     others = len(backups.problems(target, 0))
     samples.add(
         f"{prefix}_problems", "The number of problems with the target, not counting overdue backups.", others

@@ -76,9 +76,11 @@ class StatefulSetController(WorkloadController):
 
 
 def _stem(claim: volumes_pb2.PersistentVolumeClaim) -> Iterable[tuple[str, str]]:
+    """Return the claim's namespace and its name without the ordinal, if the name ends with one."""
     found = identity.numbered(claim.metadata.name)
     return ((claim.metadata.namespace, found[0]),) if found is not None else ()
 
 
 def _is_short(stateful_set: apps_pb2.StatefulSet) -> bool:
+    """Return whether the StatefulSet has fewer pods than it should."""
     return stateful_set.status.replicas < stateful_set.spec.replicas

@@ -19,7 +19,13 @@ from h9s.api.workloads import pods
 from h9s.api.workloads.pod_templates import template_of_revision
 from h9s.client import operations
 from h9s.controllers.adoption import adopt_and_release, claim_objects
-from h9s.controllers.controller_revisions import History, count_collision, history_of, is_valid_label
+from h9s.controllers.controller_revisions import (
+    DEFAULT_HISTORY_LIMIT,
+    History,
+    count_collision,
+    history_of,
+    is_valid_label,
+)
 from h9s.controllers.decision import BATCH_SIZE, MAX_CHECKS, NOTHING_TO_DO, Decision, EventNote, first_batch
 from h9s.controllers.refusals import failed_create
 from h9s.controllers.replica_set.decide import seconds_until_next_available
@@ -52,9 +58,9 @@ def observed_status(
     status.available_replicas = sum(pods.is_available(pod, spec.min_ready_seconds, now) for pod in active)
     status.updated_replicas = made_from.count(update)
     wanted = len(ordinals(stateful_set))
-    arrived = status.updated_replicas == status.ready_replicas == status.replicas == wanted
+    is_rolled_out = status.updated_replicas == status.ready_replicas == status.replicas == wanted
     status.update_revision = update
-    status.current_revision = update if arrived and spec.update_strategy.type != "OnDelete" else current
+    status.current_revision = update if is_rolled_out and spec.update_strategy.type != "OnDelete" else current
     status.current_replicas = made_from.count(status.current_revision)
     return status
 
@@ -141,7 +147,8 @@ def _commit(
     *,
     claims_too: bool = True,
 ) -> Decision:
-    """Return one commit with the changes and the new status."""
+    """Return one commit with the changes and the new status. Without `claims_too`, as after a refusal, it
+    leaves the claims alone."""
     stateful_set, now = observed.stateful_set, observed.now
     created = [_new_pod(view, history, ordinal) for ordinal in steps.create]
     deleted = {pod.metadata.name for pod in steps.delete}
@@ -158,8 +165,9 @@ def _commit(
         now=now,
     )
     in_use = {status.current_revision, *map(identity.revision_of, view.pods.values())}
-    limit = stateful_set.spec.revision_history_limit
-    changes += history.expired(in_use, limit if stateful_set.spec.HasField("revision_history_limit") else 10)
+    spec = stateful_set.spec
+    limit = spec.revision_history_limit if spec.HasField("revision_history_limit") else DEFAULT_HISTORY_LIMIT
+    changes += history.expired(in_use, limit)
     requeue_after = seconds_until_next_available(kept, stateful_set.spec.min_ready_seconds, now)
     relied_on = bool(steps.depends_on_others and (created or deleted))
     changes += islice(_guards(view, deleted, relied_on=relied_on), MAX_CHECKS)

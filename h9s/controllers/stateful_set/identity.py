@@ -23,7 +23,10 @@ def ordinals(stateful_set: apps_pb2.StatefulSet) -> range:
 def numbered(name: str) -> tuple[str, int] | None:
     """Return the name without its ordinal, and the ordinal; None if the name does not end with an ordinal."""
     stem, dash, number = name.rpartition("-")
-    if not dash or not (number.isascii() and number.isdecimal()) or number != str(int(number)):
+    if not (dash and number.isascii() and number.isdecimal()):
+        return None
+    if number != str(int(number)):
+        # An ordinal has no leading zeros.
         return None
     return stem, int(number)
 

@@ -7,7 +7,7 @@ at once. With both, an update replaces pods from the last to the first, at most 
 Unlike in Kubernetes, a broken pod does not block a later rollout. It is replaced when the update reaches
 it, or at once if its revision is neither the current nor the new one, even while other pods wait for it.
 
-The time that this takes grows with the number of existing pods, not with that of desired pods.
+The time to compute the steps grows with the number of existing pods, not with that of desired pods.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class StatefulSetState:
         """Return the revision for a new pod with this ordinal."""
         return self.current if ordinal < self.partition else self.update
 
-    def present(self, wanted: range) -> list[tuple[int, core_pb2.Pod]]:
+    def existing_pods(self, wanted: range) -> list[tuple[int, core_pb2.Pod]]:
         """Return the existing pods among the wanted ordinals, in order."""
         return sorted(
             ((ordinal, pod) for ordinal, pod in self.pods.items() if ordinal in wanted), key=itemgetter(0)
@@ -105,7 +105,7 @@ def _fill(view: StatefulSetState, wanted: range, steps: Steps) -> bool:
         return _fill_first(view, wanted, steps)
     missing = (ordinal for ordinal in wanted if ordinal not in view.pods and ordinal not in view.waiting)
     steps.create.extend(islice(missing, BATCH_SIZE))
-    steps.delete.extend(pod for _, pod in view.present(wanted) if _has_ended(pod))
+    steps.delete.extend(pod for _, pod in view.existing_pods(wanted) if _has_ended(pod))
     return True
 
 
@@ -144,10 +144,10 @@ def _update(view: StatefulSetState, wanted: range, steps: Steps) -> None:
     if not view.is_rolling:
         return
     replaced = _replace_broken(view, wanted, steps)
-    present = view.present(wanted)
-    unavailable = len(wanted) - sum(view.is_available(pod) for _, pod in present)
+    existing = view.existing_pods(wanted)
+    unavailable = len(wanted) - sum(view.is_available(pod) for _, pod in existing)
     budget = _max_unavailable(view, len(wanted)) - unavailable
-    for ordinal, pod in reversed(present):
+    for ordinal, pod in reversed(existing):
         if budget <= 0 or ordinal < view.partition:
             break
         if revision_of(pod) == view.update or ordinal in replaced:
@@ -163,7 +163,7 @@ def _replace_broken(view: StatefulSetState, wanted: range, steps: Steps) -> set[
     abandoned rollout, and those after which all pods are updated and available. Returns their ordinals."""
     replaced: set[int] = set()
     all_after_are_updated = True
-    for ordinal, pod in reversed(view.present(wanted)):
+    for ordinal, pod in reversed(view.existing_pods(wanted)):
         is_available = view.is_available(pod)
         if not is_available and not _is_terminating(pod) and not pods.is_terminal(pod):
             is_abandoned = revision_of(pod) not in (view.current, view.update)

@@ -140,24 +140,25 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
         )
         return _unbound(claim, PENDING, "Normal", "ExternalProvisioning", message)
     if problem := storage.data_source_problem(claim.spec):
-        # It is older than the rule against that, or is made from a template that is.
+        # Validation refuses such a data source, but the claim or its template may be older than that rule.
         return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", problem)
     provision = new_replicated_volumes.provision if is_replicated else local_path.provision
-    made = provision(claim, storage_class, observed.nodes)
-    if isinstance(made, local_path.ProvisioningError):
-        if made.elsewhere and storage.SELECTED_NODE in claim.metadata.annotations:
+    provisioned = provision(claim, storage_class, observed.nodes)
+    if isinstance(provisioned, local_path.ProvisioningError):
+        if provisioned.elsewhere and storage.SELECTED_NODE in claim.metadata.annotations:
             # The scheduler may choose again.
             changed = copy.deepcopy(claim)
             del changed.metadata.annotations[storage.SELECTED_NODE]
-            note = EventNote(claim, "Warning", "ProvisioningFailed", made.message)
+            note = EventNote(claim, "Warning", "ProvisioningFailed", provisioned.message)
             return Decision((operations.update(changed),), (note,))
-        return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", made.message)
-    volume, node = made
+        return _unbound(claim, PENDING, "Warning", "ProvisioningFailed", provisioned.message)
+    volume, node = provisioned
     wanted = with_finalizer(bound_claim(claim, volume), storage.CLAIM_PROTECTION)
     message = f"Successfully provisioned volume {volume.metadata.name} on node {node.metadata.name}"
     notes = [EventNote(claim, "Normal", "ProvisioningSucceeded", message)]
     if storage_class.parameters:
-        # A class from before the rule against them. Pods must not wait for its replacement after a failover.
+        # Validation refuses parameters, but the class may be older than that rule. This is only a warning,
+        # because after a failover pods must not wait until somebody replaces the class.
         ignored = f"the parameters of class {storage_class.metadata.name!r} have no effect on the new volume"
         notes.append(EventNote(claim, "Warning", "ParametersIgnored", ignored))
     record = new_replicated_volumes.new_record(volume.metadata.name, claim, storage_class, node.metadata.name)
@@ -195,7 +196,7 @@ class ClaimController(Controller[Key]):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self._users = Index(cluster.pods, _claims_of_placed)
+        self._pods_by_claim = Index(cluster.pods, _claims_of_placed)
         self._volumes = Index(cluster.volumes, lambda volume: (claim_ref_of(volume),))
         #: By `spec.volumeName`; "" for claims without a volume.
         self._by_volume = Index(cluster.claims, lambda claim: (claim.spec.volume_name,))
@@ -226,7 +227,7 @@ class ClaimController(Controller[Key]):
                 nodes={node.metadata.name: node for node in cluster.nodes.items()},
                 storage_class=cluster.storage_classes.get("", storage.class_of(claim) or ""),
                 default_class=storage.default_class(cluster.storage_classes.items()),
-                in_use=key in self._users,
+                in_use=key in self._pods_by_claim,
                 now=now_timestamp(self._clock),
             )
         )
@@ -265,7 +266,9 @@ class ClaimController(Controller[Key]):
             for each in known
             if each.spec.HasField("claim_ref")
         ]
-        if new is None or new.spec.HasField("claim_ref") or (old is not None and old.spec == new.spec):
+        if new is None or new.spec.HasField("claim_ref"):
+            return keys
+        if old is not None and old.spec == new.spec:
             return keys
         return [*keys, *self._waiting()]
 

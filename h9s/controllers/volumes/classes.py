@@ -16,9 +16,10 @@ def decide(name: str, classes: Collection[volumes_pb2.StorageClass]) -> Decision
     """Create the class if it is missing. Changes by users are kept."""
     if any(each.metadata.name == name for each in classes):
         return NOTHING_TO_DO
-    new, default = _BUILT_IN[name](), storage.default_class(classes)
+    new = _BUILT_IN[name]()
+    default = storage.default_class(classes)
     if default is not None and default.provisioner == replication.PROVISIONER:
-        # As the newest default, it would give new claims one copy in silence.
+        # The newest default class wins, so new claims would silently get one copy instead of two.
         new.metadata.annotations.pop(storage.IS_DEFAULT_CLASS, None)
     return Decision((operations.create(new),))
 

@@ -19,7 +19,8 @@ from h9s.errors import RefusedError
 
 
 def require_adoptable(claim: PersistentVolumeClaim, workloads: Iterable[ApiObject]) -> None:
-    """Raise RefusedError if something would go on with the folder, and so with other files than the stack.
+    """Raise RefusedError if a service or workload would keep using the folder while the stack uses the
+    volume.
 
     `workloads` has all workloads of the cluster, and its active pods.
     """
@@ -42,7 +43,7 @@ def _require_to_follow(claim: PersistentVolumeClaim, workload: ApiObject) -> Non
     if not paths:
         return
 
-    # Only a service of the claim's own stack gets the volume, if it has one pod and mounts nothing above.
+    # A service gets the volume only if it is of the claim's stack, has one pod, and mounts no parent folder.
     namespace, stack = workload.metadata.namespace, pod.metadata.labels.get(STACK_LABEL)
     is_own = namespace == claim.metadata.namespace and host_folders.is_for(claim, pod.metadata.labels)
     stays_inside = all(host_folders.is_inside(path, folder) for path in paths)
@@ -62,8 +63,8 @@ def _require_to_follow(claim: PersistentVolumeClaim, workload: ApiObject) -> Non
         )
 
 
-def without_earlier_pods(claim: PersistentVolumeClaim, near: Iterable[Pod]) -> list[Operation]:
-    """Delete the pods that are older than the tie. They lack the claim, so closing its volume would not keep
-    them from starting again."""
-    users = pods_on_folder(claim, near)
+def without_earlier_pods(claim: PersistentVolumeClaim, namespace_pods: Iterable[Pod]) -> list[Operation]:
+    """Return the deletions of the pods that use the folder but were created before its claim. They do not
+    refer to the claim, so closing its volume would not keep them from starting again."""
+    users = pods_on_folder(claim, namespace_pods)
     return [operations.delete(pod) for pod in users if claim.metadata.name not in storage.claim_names(pod)]

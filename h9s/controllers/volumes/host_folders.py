@@ -1,4 +1,7 @@
-"""Gives the claim of a host folder its volume, and replaces the pods that have the wrong folder."""
+"""Gives the claim of a host folder its volume, and replaces the pods that have the wrong folder.
+
+Such a claim is called a tie, because it ties a stack's services to the node that has the folder.
+"""
 
 from __future__ import annotations
 
@@ -25,48 +28,52 @@ def decide(
     claim: PersistentVolumeClaim,
     volume: PersistentVolume | None,
     node: Node | None,
-    near: Sequence[Pod],
+    namespace_pods: Sequence[Pod],
     movable: Container[str],
 ) -> Decision:
     """Return one commit for the claim of a host folder.
 
-    `volume` is the one that names the folder. `near` are the pods of the claim's namespace. `movable` has the
-    uids of the ReplicaSets whose new pods go where the claim says.
+    `volume` is the one that names the folder. `movable` has the uids of the ReplicaSets whose new pods go
+    where the claim says.
     """
     # The files have moved into a volume. That comes first, because it holds without the folder's node.
     if host_folders.is_adopted(claim):
-        return _delete_pods(pods_on_folder(claim, near))
+        return _delete_pods(pods_on_folder(claim, namespace_pods))
     if node is None or claim.metadata.HasField("deletion_timestamp"):
         return NOTHING_TO_DO
     if volume is None:
-        return _create_volume(claim, node, near)
+        return _create_volume(claim, node, namespace_pods)
     if not host_folders.is_folder(volume) or not storage.refers_to(volume, claim):
         return NOTHING_TO_DO
     # The volume follows the claim to another node before the pods do, so that their replacements can start.
     moved = _on_node(volume, node)
     if moved != volume:
         return Decision((operations.update(moved),))
-    return _delete_pods([pod for pod in pods_on_folder(claim, near) if _is_astray(pod, claim, movable)])
+    return _delete_pods(
+        [pod for pod in pods_on_folder(claim, namespace_pods) if _is_astray(pod, claim, movable)]
+    )
 
 
 def _delete_pods(members: Sequence[Pod]) -> Decision:
     return Decision(tuple(map(operations.delete, first_batch(members))))
 
 
-def _create_volume(claim: PersistentVolumeClaim, node: Node, near: Sequence[Pod]) -> Decision:
+def _create_volume(claim: PersistentVolumeClaim, node: Node, namespace_pods: Sequence[Pod]) -> Decision:
     """Create the volume of a claim that has never had one, if a pod mounts its folder."""
     folder = host_folders.folder_of(claim)
-    # Anybody can write such a claim. Only a pod that admission has let in shows the right to the path.
-    if claim.spec.volume_name or not any(folder in host_folders.data_paths(pod.spec) for pod in near):
+    # Anybody can write such a claim. Only an admitted pod proves that the namespace may use the path.
+    if claim.spec.volume_name or not any(
+        folder in host_folders.data_paths(pod.spec) for pod in namespace_pods
+    ):
         return NOTHING_TO_DO
     return Decision((operations.unchanged(claim), operations.create(_on_node(_new_volume(claim), node))))
 
 
-def pods_on_folder(claim: PersistentVolumeClaim, near: Iterable[Pod]) -> list[Pod]:
+def pods_on_folder(claim: PersistentVolumeClaim, namespace_pods: Iterable[Pod]) -> list[Pod]:
     """Return the stack's pods that mount the folder of their machine, and not a volume in its place."""
     return [
         pod
-        for pod in near
+        for pod in namespace_pods
         if pods.is_active(pod) and host_folders.is_for(claim, pod.metadata.labels)
         if host_folders.mounts(pod.spec, host_folders.folder_of(claim))
     ]
@@ -83,7 +90,8 @@ def _is_astray(pod: Pod, claim: PersistentVolumeClaim, movable: Container[str]) 
 
 
 def _new_volume(claim: PersistentVolumeClaim) -> PersistentVolume:
-    volume, folder = PersistentVolume(), host_folders.folder_of(claim)
+    volume = PersistentVolume()
+    folder = host_folders.folder_of(claim)
     volume.metadata.name = host_folders.volume_name(claim)
     volume.metadata.annotations[host_folders.FOLDER] = folder
     spec = volume.spec
@@ -98,8 +106,9 @@ def _new_volume(claim: PersistentVolumeClaim) -> PersistentVolume:
 def _on_node(volume: PersistentVolume, node: Node) -> PersistentVolume:
     """Return the volume, tied to this node. A deploy or a restore may name another node than before, but no
     file moves by that."""
-    changed, hostname = copy.deepcopy(volume), node.metadata.labels.get(storage.HOSTNAME_LABEL)
-    changed.metadata.labels[storage.HOSTNAME_LABEL] = hostname = hostname or node.metadata.name
+    changed = copy.deepcopy(volume)
+    hostname = node.metadata.labels.get(storage.HOSTNAME_LABEL) or node.metadata.name
+    changed.metadata.labels[storage.HOSTNAME_LABEL] = hostname
     changed.spec.ClearField("node_affinity")
     term = changed.spec.node_affinity.required.node_selector_terms.add()
     term.match_expressions.add(key=storage.HOSTNAME_LABEL, operator="In", values=[hostname])
@@ -134,11 +143,11 @@ class HostFolderController(Controller[Key]):
             if each.metadata.namespace == key[0]
             if not (each.spec.template.spec.node_name or each.spec.template.spec.node_selector)
         }
-        near = list(cluster.pods_by_namespace.get(key[0]))
-        decision = decide(claim, volume, node, near, movable)
+        namespace_pods = list(cluster.pods_by_namespace.get(key[0]))
+        decision = decide(claim, volume, node, namespace_pods, movable)
         if decision.operations or claim.spec.volume_name or volume is not None or node is None:
             return decision
-        # A service without replicas shows its right with a dry run of the pod that it would have.
+        # A service without replicas has no pod that proves its right to the path. A dry run of one does.
         for each in cluster.deployments.items():
             template = each.spec.template
             is_idle = each.metadata.namespace == key[0] and not each.spec.replicas

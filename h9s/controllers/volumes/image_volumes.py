@@ -1,5 +1,7 @@
-"""Creates the claim for an image's VOLUMEs when a howbelet asks for it, and replaces the pod, which has not
-started that container: admission gives the claim to the next one."""
+"""Creates the claim for an image's VOLUMEs when a howbelet asks for it, and deletes the pod that asked.
+
+That pod has not started the container yet. Admission adds the claim to the pod that replaces it.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +41,8 @@ def decide(pod: core_pb2.Pod, *, has_claim: bool) -> Decision:
 
 
 def _wanted(pod: core_pb2.Pod) -> list[str]:
+    """Return the folders in the claim that the pod's containers wait for. The list is empty if the pod has
+    the claim already, or would not be replaced."""
     claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES)
     if not claim or STACK_LABEL not in pod.metadata.labels or stack_volumes.volume_of_claim(pod.spec, claim):
         return []

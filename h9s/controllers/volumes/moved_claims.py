@@ -18,7 +18,8 @@ from h9s.client.informer import Key, key_of
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, first_batch
 
-#: A pod that was created longer after the move names its node itself. Its replacement would, too.
+#: A pod on the old node that was created more than this long after the move was not sent there by the
+#: scheduler: it names that node itself. It stays, because its replacement would name the node too.
 _LATEST_SECONDS = 30
 
 
@@ -31,15 +32,21 @@ def decide(
     terms = volume.spec.node_affinity.required.node_selector_terms
     fields = [field for term in terms for field in term.match_fields]
     copies = [name for field in fields for name in field.values]
-    left_behind = [
-        pod
-        for pod in candidates
-        if volume.spec.claim_ref.name in storage.claim_names(pod)
-        and pod.spec.node_name not in ("", volume.metadata.labels.get(storage.HOSTNAME_LABEL), *copies)
-        and pod.metadata.creation_timestamp.seconds <= latest
-        and not (pods.is_terminal(pod) or pods.is_deleted_for_good(pod))
-        and not (pod.metadata.HasField("deletion_timestamp") and pod.spec.node_name in ready_nodes)
-    ]
+    volume_nodes = (volume.metadata.labels.get(storage.HOSTNAME_LABEL), *copies)
+    left_behind = []
+    for pod in candidates:
+        if volume.spec.claim_ref.name not in storage.claim_names(pod):
+            continue
+        if not pod.spec.node_name or pod.spec.node_name in volume_nodes:
+            continue
+        if pod.metadata.creation_timestamp.seconds > latest:
+            continue
+        if pods.is_terminal(pod) or pods.is_deleted_for_good(pod):
+            continue
+        if pod.metadata.HasField("deletion_timestamp") and pod.spec.node_name in ready_nodes:
+            # Its node is stopping it already.
+            continue
+        left_behind.append(pod)
     # A lost node cannot confirm that its pod has ended, and a StatefulSet would wait for that.
     return Decision(
         tuple(

@@ -26,13 +26,15 @@ from h9s.placement.pod_requirements import requirements_of
 
 
 def start(state: RestoreState) -> Decision:
-    """Check a new move, and choose its way."""
+    """Check a new move, and choose how it is done. A replicated volume that keeps its class is switched over.
+    Any other volume is copied into a new one."""
     around, spec = state.around, state.restore.spec
     current = around.volume_node(spec.claim_name)
     assert around.claim is not None
     started = copy.deepcopy(state.restore)
     status = started.status
-    status.node_name, status.old_node_name = spec.node_name or current, current
+    status.node_name = spec.node_name or current
+    status.old_node_name = current
     status.volume_name = status.old_volume_name = around.claim.spec.volume_name
     status.claim_uid = around.claim.metadata.uid
     state = replace(state, restore=started)
@@ -97,6 +99,7 @@ def _require_pods_can_follow(state: RestoreState, node: str, claims: set[str] | 
 
 
 def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claims: set[str]) -> str:
+    """Return why the pod, or its replacement, could not run on the node; "" if it could."""
     owner = controller_of(pod)
     if owner is not None and owner.uid in state.pinned:
         return "its template has a nodeName"

@@ -33,7 +33,7 @@ class RestoreState:
     snapshot: ClaimSnapshot | None
     around: Surroundings
     classes: Mapping[str, volumes_pb2.StorageClass]
-    #: Those of all replicated volumes, by name.
+    #: The records of all replicated volumes, by name.
     records: Mapping[str, ReplicatedVolume] = field(default_factory=dict)
     #: The other restores of the claim that are under way.
     rivals: Sequence[ClaimRestore] = ()
@@ -73,28 +73,30 @@ def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
     """Return the claim as it is with the new volume."""
     restore, snapshot, old = state.restore, state.snapshot, state.around.claim
     if old is not None:
-        claim, moved = copy.deepcopy(old), restore.spec.storage_class_name or storage.moved_class(old)
+        claim = copy.deepcopy(old)
+        moved_class = restore.spec.storage_class_name or storage.moved_class(old)
     elif state.mode == snapshots.FROM_BACKUP:
-        claim, moved = copy.deepcopy(restore.status.backup.claim), restore.spec.storage_class_name
+        claim, moved_class = copy.deepcopy(restore.status.backup.claim), restore.spec.storage_class_name
     else:
         assert snapshot is not None
         claim = volumes_pb2.PersistentVolumeClaim(spec=snapshot.status.claim_spec)
         claim.metadata.namespace, claim.metadata.name = restore.metadata.namespace, restore.spec.claim_name
-        moved = snapshot.status.storage_class_name
-        # They tell a stack that the claim is its own. A copy is not, and has no manifest to agree with.
+        moved_class = snapshot.status.storage_class_name
+        # The labels tell a stack that the claim is its own, so a claim of another name does not get them.
+        # Such a claim has no manifest that its spec must agree with, so it names the moved class directly.
         if restore.spec.claim_name == snapshot.spec.claim_name:
             claim.metadata.labels.update(snapshot.status.claim_labels)
-        elif moved:
-            claim.spec.storage_class_name = moved
+        elif moved_class:
+            claim.spec.storage_class_name = moved_class
         if snapshot.status.replicated_bytes and snapshot.status.auto_grow != replication.grows_by_itself(
             claim
         ):
             claim.metadata.annotations[replication.AUTO_GROW] = str(snapshot.status.auto_grow).lower()
     claim.spec.volume_name, annotations = snapshots.new_volume_name(restore), claim.metadata.annotations
-    if old is not None or moved:
+    if old is not None or moved_class:
         annotations[storage.RESTORED_VOLUME] = claim.spec.volume_name
-    if moved and moved != storage.declared_class(claim):
-        annotations[storage.MOVED_TO_CLASS] = moved
+    if moved_class and moved_class != storage.declared_class(claim):
+        annotations[storage.MOVED_TO_CLASS] = moved_class
     elif storage.MOVED_TO_CLASS in annotations:
         del annotations[storage.MOVED_TO_CLASS]
     return claim
@@ -104,23 +106,26 @@ def size_for(state: RestoreState, content_bytes: int) -> int:
     """Return the size of the new volume if it is to be replicated, else 0. It is never less than the old
     one's."""
     claim, around = claim_to_bind(state), state.around
-    found = state.classes.get(storage.class_of(claim) or "")
+    storage_class = state.classes.get(storage.class_of(claim) or "")
     was_replicated = state.snapshot is not None and state.snapshot.status.replicated_bytes > 0
     if around.volume is not None and not state.restore.spec.storage_class_name:
         is_replicated = replication.is_replicated(around.volume)
-    elif found is not None:
-        is_replicated = found.provisioner == replication.PROVISIONER
+    elif storage_class is not None:
+        is_replicated = storage_class.provisioner == replication.PROVISIONER
     else:
         is_replicated = was_replicated
     if not is_replicated:
         return 0
-    before = 0 if around.record is None else around.record.spec.size_bytes
+    old_size = 0 if around.record is None else around.record.spec.size_bytes
     # The claim may request more than its volume could ever get, and that must not keep its data from coming
     # back. So a replicated volume returns with the size that it had, and grows afterwards if it can.
     # A claim that was created anew for the restore gets what it requests.
     is_new = around.claim is not None and not around.claim.spec.volume_name
-    is_sized = not is_new and (before or state.mode == snapshots.FROM_BACKUP or was_replicated)
-    size = replication.volume_bytes(max(content_bytes, before, 0 if is_sized else requested_bytes(claim)))
+    has_earlier_size = old_size or state.mode == snapshots.FROM_BACKUP or was_replicated
+    ignores_request = has_earlier_size and not is_new
+    size = replication.volume_bytes(
+        max(content_bytes, old_size, 0 if ignores_request else requested_bytes(claim))
+    )
     if why := replication.refusal(claim, size_bytes=size):
         raise RefusedError(why)
     return size
@@ -129,7 +134,8 @@ def size_for(state: RestoreState, content_bytes: int) -> int:
 def new_class(state: RestoreState) -> volumes_pb2.StorageClass:
     """Return the class of the new volume, once the restore has started."""
     name = storage.class_of(claim_to_bind(state)) or ""
-    found, is_replicated = state.classes.get(name), state.restore.status.replicated_bytes > 0
+    found = state.classes.get(name)
+    is_replicated = state.restore.status.replicated_bytes > 0
     provisioners = {replication.PROVISIONER} if is_replicated else storage.LOCAL_PATH_PROVISIONERS
     if found is not None and found.provisioner in provisioners:
         return found
@@ -153,7 +159,7 @@ def require_room(state: RestoreState, record: ReplicatedVolume, node: str) -> No
 
 
 def create_record(state: RestoreState) -> Decision:
-    """Have the empty replicated volume made."""
+    """Create the record of the new replicated volume, so that its nodes create empty copies."""
     status = state.restore.status
     name = snapshots.new_volume_name(state.restore)
     record = new_replicated_volumes.new_record(name, claim_to_bind(state), new_class(state), status.node_name)
@@ -199,12 +205,15 @@ def close_old_volume(state: RestoreState, **status: Any) -> Decision:
 
 
 def bind(state: RestoreState, node_name: str) -> Decision:
-    """Create the volume, and the claim or its move. The volume that a claim leaves is reclaimed as any."""
-    around, claim, node = state.around, claim_to_bind(state), state.around.nodes[node_name]
-    name, old, left = claim.spec.volume_name, around.claim, around.volume
+    """Return the commit that ends the restore: it creates the new volume, and creates the claim or points it
+    to that volume. The claim's old volume is then reclaimed like any other."""
+    around = state.around
+    claim = claim_to_bind(state)
+    node = state.around.nodes[node_name]
+    name, old_claim, old_volume = claim.spec.volume_name, around.claim, around.volume
     done = snapshots.advanced(state.restore, snapshots.SUCCEEDED)
     done.status.node_name = node_name
-    further: list[api_pb2.Operation] = []
+    further_changes: list[api_pb2.Operation] = []
     if (record := copy.deepcopy(state.new_record)) is None:
         directory = node.metadata.annotations.get(storage.LOCAL_PATH_DIRECTORY, "")
         volume = local_path.new_volume(name, claim, new_class(state), node, directory)
@@ -215,41 +224,43 @@ def bind(state: RestoreState, node_name: str) -> Decision:
             # Without this mark, a new claim is not bound to a volume that is smaller than it requests.
             claim.metadata.annotations[storage.BIND_COMPLETED] = "yes"
         record.metadata.annotations.pop(snapshots.UNBOUND_SINCE, "")
-        further.append(operations.update(record))
+        further_changes.append(operations.update(record))
         remark = _limit_size(claim, record) if state.mode == snapshots.MOVE and around.record is None else ""
         done.status.message = "; ".join(filter(None, (record.status.message, remark)))
     if host_folders.folder_of(claim) and _holds_the_folder(state):
         volume.metadata.annotations[host_folders.ADOPTED_FOLDER] = host_folders.folder_of(claim)
     if (tie := state.folder_claim) is not None:
-        folder, home = host_folders.folder_of(tie), host_folders.node_of(tie)
+        folder = host_folders.folder_of(tie)
+        home = host_folders.node_of(tie)
         kept = f"the folder {folder} stays on node {home} as it is now, and the stack no longer uses it"
         done.status.message = "; ".join(filter(None, (kept, done.status.message)))
-    elif old is not None and left is not None and storage.refers_to(left, old):
+    elif old_claim is not None and old_volume is not None and storage.refers_to(old_volume, old_claim):
         # Somebody may have set Retain on the volume itself.
-        volume.spec.persistent_volume_reclaim_policy = left.spec.persistent_volume_reclaim_policy
+        volume.spec.persistent_volume_reclaim_policy = old_volume.spec.persistent_volume_reclaim_policy
     elif policy := done.status.backup.reclaim_policy:
         volume.spec.persistent_volume_reclaim_policy = policy
     if around.record is not None:
-        further.append(operations.unchanged(around.record))
+        further_changes.append(operations.unchanged(around.record))
     if conditions.remove(claim.status.conditions, replication.CONDITION):
-        further.append(operations.update_status(claim))
-    write = operations.create(claim) if old is None else operations.update(claim)
-    return Decision((operations.create(volume), write, operations.update_status(done), *further))
+        further_changes.append(operations.update_status(claim))
+    write = operations.create(claim) if old_claim is None else operations.update(claim)
+    return Decision((operations.create(volume), write, operations.update_status(done), *further_changes))
 
 
 def _holds_the_folder(state: RestoreState) -> bool:
     """Return whether the new volume of a claim that names a host folder really takes the place of that
     folder."""
-    claim, left = state.around.claim, state.around.volume
-    if claim is None or left is None:
+    claim, old_volume = state.around.claim, state.around.volume
+    if claim is None or old_volume is None:
         # Only an administrator restores a backup.
         return state.mode == snapshots.FROM_BACKUP
-    return host_folders.is_tie(claim) or host_folders.confirms_adoption(left, claim)
+    return host_folders.is_tie(claim) or host_folders.confirms_adoption(old_volume, claim)
 
 
 def _limit_size(claim: volumes_pb2.PersistentVolumeClaim, record: ReplicatedVolume) -> str:
-    """Return what becomes of a claim whose size never held before. One that has outgrown its size is changed
-    to grow on."""
+    """Return the remark for a claim that moves from a volume without an enforced size to a replicated one. If
+    its files need more than its request, the claim is changed in place to grow by itself, unless its
+    annotation turns that off."""
     size = format_bytes(record.spec.size_bytes)
     if replication.grows_by_itself(claim):
         return ""

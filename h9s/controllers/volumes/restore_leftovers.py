@@ -67,11 +67,13 @@ class RestoreLeftoverController(Controller[str]):
 
     async def decide(self, key: str) -> Decision:
         cluster, restores = self._cluster, list(self._restores.get(key))
-        volume, record = cluster.volumes.get("", key), cluster.replicated_volumes.get("", key)
+        volume = cluster.volumes.get("", key)
+        record = cluster.replicated_volumes.get("", key)
         changes: tuple[Operation, ...] = ()
         if volume is not None:
             claim = cluster.claims.get(volume.spec.claim_ref.namespace, volume.spec.claim_ref.name)
-            # One that was left stays closed: a node may not have heard of the new one yet.
+            # A volume that its claim has left stays closed, because a node may not have heard of the new one
+            # yet.
             if claim is not None and claim.spec.volume_name == key:
                 changes += operations_to(volume, settled_volume(volume, restores))
         if record is not None:

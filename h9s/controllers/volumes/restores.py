@@ -132,7 +132,8 @@ def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bo
 
     A replicated volume is always a new one, because the old one may have no room for both contents.
     """
-    restore, claim = state.restore, state.around.claim or volumes_pb2.PersistentVolumeClaim()
+    restore = state.restore
+    claim = state.around.claim or volumes_pb2.PersistentVolumeClaim()
     size = new_volumes.size_for(state, needed_bytes)
     is_replicated = size != 0
     is_in_place = may_replace and not is_replicated
@@ -279,11 +280,12 @@ def _bind_together(state: RestoreState) -> Decision:
 
 
 def _must_stop_pods(state: RestoreState, old_node: str) -> bool:
-    """Return whether the old volume has yet to be closed.
+    """Return whether the old volume has yet to be closed, and its node can do that.
 
-    Pods on the node of the new volume are not deleted by the binding, and would run on with the old one.
+    Binding the new volume does not delete the pods on its node, and these would keep running with the old
+    volume.
     """
-    return not (state.restore.status.old_node_name or state.around.node_problem(old_node))
+    return not state.restore.status.old_node_name and not state.around.node_problem(old_node)
 
 
 #: What the controller does in those phases of `snapshots.TRANSITIONS` in which it is no node's turn.
@@ -333,7 +335,7 @@ class RestoreController(Controller[Key]):
             {each.metadata.name: each for each in cluster.replicated_volumes.items()},
             self._rivals_of(restore),
         )
-        # Only a move needs the rest, which costs a look at many objects.
+        # Only a move needs the pods, volumes and workloads, which are expensive to gather.
         if state.mode == MOVE:
             state = self._with_pods_and_volumes(state)
             if state.folder_claim is not None:

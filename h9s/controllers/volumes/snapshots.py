@@ -31,14 +31,14 @@ class Surroundings:
     claim: volumes_pb2.PersistentVolumeClaim | None
     volume: volumes_pb2.PersistentVolume | None
     nodes: Mapping[str, core_pb2.Node]
-    #: The cluster's.
+    #: The cluster's current revision.
     revision: int = 0
-    #: If the volume is replicated.
+    #: The volume's record, if it is replicated.
     record: ReplicatedVolume | None = None
 
     @classmethod
     def of(cls, obj: ClaimSnapshot | ClaimRestore, cluster: Cluster) -> Surroundings:
-        """As the cache has them."""
+        """Return the surroundings of a snapshot or restore, from the cache."""
         claim = cluster.claims.get(obj.metadata.namespace, obj.spec.claim_name)
         volume = cluster.volumes.get("", claim.spec.volume_name) if claim is not None else None
         nodes = {node.metadata.name: node for node in cluster.nodes.items()}
@@ -46,7 +46,7 @@ class Surroundings:
         return cls(claim, volume, nodes, cluster.cache.revision, record)
 
     def require_current(self, obj: snapshots.SnapshotOrRestore) -> None:
-        """Raises RefusedError if it has come back with a backup."""
+        """Raise RefusedError if the snapshot or restore has come back with a backup of the cluster."""
         if snapshots.predates_cluster_restore(obj, self.revision):
             raise RefusedError("it was unfinished when the cluster was restored, and will not be retried")
 
@@ -64,7 +64,7 @@ class Surroundings:
         return ""
 
     def require_nodes(self, *names: str) -> None:
-        """Raises RefusedError with the first `node_problem`."""
+        """Raise RefusedError with the first `node_problem` of these nodes, if any."""
         for problem in filter(None, map(self.node_problem, names)):
             raise RefusedError(problem)
 
@@ -90,7 +90,7 @@ class Surroundings:
 
 
 def decide(snapshot: ClaimSnapshot, around: Surroundings) -> Decision:
-    """One commit."""
+    """Return the commit that hands a new snapshot to its node, or that ends it as failed."""
     if snapshots.is_over(snapshot):
         return NOTHING_TO_DO
     try:
@@ -137,7 +137,7 @@ def unfinished(collection: Collection[Any]) -> Iterable[Key]:
 
 
 class SnapshotController(Controller[Key]):
-    """Keys are those of snapshots."""
+    """The controller of ClaimSnapshots. Its keys are their namespaces and names."""
 
     name: ClassVar[str] = "claimsnapshot"
     workers: ClassVar[int] = 1
