@@ -32,16 +32,18 @@ from h9s.errors import (
     UnavailableError,
 )
 
-#: The size of a message before its last commit, at most, and of the largest commit. Together they are less
-#: than the 8 MiB that apiservers accept: a message that they refuse ends the stream for all.
+#: The most commits in one message.
 _MESSAGE_ITEMS = 512
+#: A message takes no further commit once it has this size.
 _MESSAGE_BYTES = 1024 * 1024
+#: The size of the largest commit. With `_MESSAGE_BYTES` it keeps a message below the 8 MiB that apiservers
+#: accept. A larger message would end the stream, and so disturb all other commits.
 _COMMIT_BYTES = 4 * 1024 * 1024
 #: How often deadlines and the stream's liveness are checked, in seconds.
 _CHECK_SECONDS = 0.1
 
-#: How long a stream may be silent at least, in seconds: leaving it means to send everything again, and gRPC
-#: needs as long to detect a dead server.
+#: A stream is never given up after a shorter silence than this, in seconds. A new stream must send all
+#: pending commits again, and gRPC itself needs this long to detect a dead server.
 _MIN_SILENCE_SECONDS = 1.2
 
 _Stream: TypeAlias = Duplex[api_pb2.CommitStreamRequest, api_pb2.CommitStreamResponse]
@@ -103,7 +105,7 @@ class BatchingClient(Client):
     ) -> asyncio.Future[api_pb2.CommitResponse]:
         """Start a commit without waiting, and return the future of its answer.
 
-        Cancelling that does not stop the commit.
+        Cancelling the future does not stop the commit.
         """
         if self._running is None or self._running.done():
             raise UnavailableError("this client is not running; use it as `async with`")
@@ -149,10 +151,10 @@ class _PendingCommit:
         self.started = started
         self.deadline = deadline
         self.attempts = WriteAttempts()
-        #: Its request id was replaced, because the first one had expired.
+        #: Whether the request id was replaced, because the first one had expired.
         self.has_new_id = False
         self.backoff: Backoff | None = None
-        #: It was answered with an error and waits here for its next attempt.
+        #: Whether the commit was answered with an error, and waits for its next attempt.
         self.awaits_retry = False
         #: When its last attempt began.
         self.sent_at = started
@@ -165,6 +167,7 @@ class CommitStream:
         self._calls = calls
         self._clock = calls.clock
         self._request_ids = request_ids
+        #: The last tag in use. A tag is the number by which an answer refers to its commit.
         self._tag = 0
         self._pending: dict[int, _PendingCommit] = {}
         self._unsent: deque[_PendingCommit] = deque()
@@ -351,7 +354,11 @@ class CommitStream:
             self._wakeup.set()
 
     def _renew_id(self, pending: _PendingCommit, error: RequestExpiredError) -> bool:
-        """Give a commit that was certainly not executed a new id by the server's clock, once."""
+        """Replace an expired request id by one with the server's time, and return whether that was done.
+
+        It is done at most once, and only if the commit was certainly not executed. Otherwise the new id could
+        make the server execute the commit twice.
+        """
         if pending.attempts.maybe_executed or pending.has_new_id or not error.server_time_ms:
             return False
         self._request_ids.correct(error.server_time_ms)

@@ -44,16 +44,16 @@ from h9s.config import ClientConfig
 from h9s.errors import InvalidError, NotFoundError, RequestExpiredError
 
 if TYPE_CHECKING:
-    # It imports cryptography, without which commands start faster.
+    # `h9s.pki` imports cryptography, which would slow down the start of commands.
     from h9s.pki import Identity
 
 #: How many objects one page of a list has.
 PAGE_SIZE = 500
-#: A conversion webhook may take 30 s.
+#: The timeout of `convert`. A conversion webhook may take 30 s.
 _CONVERT_SECONDS = 40.0
-#: An apiserver gives up a plan before that.
+#: The timeout of `plan`. It is longer than the apiserver's own limit for a plan.
 _PLAN_SECONDS = 90.0
-#: Nodes may need some time for a disk that sleeps.
+#: The timeout of `find_folders`. A node may have to wait for a disk to spin up.
 _FIND_SECONDS = 60.0
 
 
@@ -139,12 +139,13 @@ class Client:
         return self.delegated(access_pb2.Delegation(name=user.name, role=user.role, uid=user.uid))
 
     def delegated(self, delegation: access_pb2.Delegation) -> Client:
-        """Return a client whose calls are authorized and recorded as those of another user. Every client may
-        ask for an impersonation; with anything else, calls raise ForbiddenError unless this client is a
-        gateway, and the user a person or a program.
+        """Return a client whose calls are authorized and recorded as those of another user.
 
-        It uses this client's connections and present certificate. It is cheap enough to make one for each
-        request, and need not be closed.
+        Every client may ask for an impersonation. Only a gateway may use the other forms of delegation, and
+        only for a person or a program. Otherwise the calls raise ForbiddenError.
+
+        The new client uses this client's connections and present certificate. It is cheap enough to make one
+        for each request, and need not be closed.
         """
         if not isinstance(self._transport, GrpcTransport):
             raise TypeError("only a client with gRPC channels of its own can act on behalf of a user")
@@ -245,13 +246,14 @@ class Client:
         """
         key = ops.key_of(cls, name, namespace)
         if after_revision is None:
-            # Not at the top: commands start faster without.
+            # This is imported late, so that commands start faster.
             from h9s.api.fields import FieldRequirement
 
             first = api_pb2.ListRequest(
                 key=ops.key_of(cls, "", namespace), limit=1, metadata_only=metadata_only
             )
-            # A user may have the permission only for this name.
+            # The list only fetches the current revision. It selects the name too, because the user may have
+            # permission for that one object only.
             first.field_selector = (
                 str(FieldRequirement("metadata.name", True, name)) if name else field_selector
             )
@@ -346,7 +348,8 @@ class Client:
         stored = response.objects[0]
         if stored.HasField("value"):
             return decode_object(cls, stored)
-        # A repeated answer for a revision that is compacted: it has only the object's name.
+        # The commit was retried, and the revision that it wrote has been compacted since. The server no
+        # longer has the object, so only its name can be returned.
         gone = class_of(cls)()
         gone.metadata.name, gone.metadata.namespace = name, operation.key.namespace
         return gone
@@ -377,6 +380,8 @@ class Client:
                     methods.COMMIT, request, timeout=timeout, attempts=attempts
                 )
             except RequestExpiredError as error:
+                # This machine's clock may be wrong, so try once more with an id that has the server's time.
+                # That is safe only if no attempt was executed, because a new id makes it a new write.
                 if attempts.maybe_executed or has_new_id or not error.server_time_ms:
                     raise
                 self._request_ids.correct(error.server_time_ms)
@@ -387,7 +392,8 @@ class Client:
         stored = response.objects[0]
         if stored.HasField("value"):
             return decode_object(type(obj), stored)
-        # A repeated answer for a revision that is compacted: it has only that revision.
+        # The commit was retried, and the revision that it wrote has been compacted since. The answer then has
+        # only that revision, so return the object as it was sent.
         written = copy.deepcopy(obj)
         written.metadata.resource_version = str(stored.mod_revision)
         return written
@@ -497,10 +503,11 @@ class Client:
     ) -> plans_pb2.PlanResponse:
         """Return what would happen after the operations, and then without these machines or any one."""
         request = plans_pb2.PlanRequest(operations=operations, without_nodes=without_nodes, any_node=any_node)
-        # The empty request finds the leader in the usual time, or fails.
-        found = await self._calls.call_leader(methods.PLAN, plans_pb2.PlanRequest())
+        # Send an empty request first. If there is no leader, that fails after the normal timeout instead of
+        # the long one.
+        empty_plan = await self._calls.call_leader(methods.PLAN, plans_pb2.PlanRequest())
         if not request.ByteSize():
-            return found
+            return empty_plan
         return await self._calls.call_leader(methods.PLAN, request, timeout=_PLAN_SECONDS, patient=True)
 
     async def find_folders(
@@ -513,7 +520,7 @@ class Client:
         )
 
     async def find_proxies(self, namespace: str, stack: str) -> docker_view_pb2.FindProxiesResponse:
-        """Return a stack's remembered options, and the proxies of the others."""
+        """Return a stack's remembered options, and the reverse proxies of other stacks."""
         request = docker_view_pb2.FindProxiesRequest(namespace=namespace, stack=stack)
         return await self._calls.call_any(methods.FIND_PROXIES, request)
 
@@ -542,7 +549,7 @@ class Client:
     async def review_self(
         self, accesses: Iterable[cluster_pb2.ResourceAccess] = ()
     ) -> cluster_pb2.ReviewSelfResponse:
-        """Return who this client is for the apiservers, and which of these accesses they deny it."""
+        """Return the identity of this client, and which of these accesses the apiservers deny it."""
         request = cluster_pb2.ReviewSelfRequest(accesses=accesses)
         return await self._calls.call_any(methods.REVIEW_SELF, request)
 

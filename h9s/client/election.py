@@ -1,5 +1,7 @@
 """Leader election: of several equal processes, only the holder of a Lease object acts.
 
+The Lease object is called the *record* here.
+
 The semantics are those of Kubernetes' client-go: a candidate takes the lease if its record has not changed
 for the lease's duration *by the candidate's own clock*, so clocks need not agree. The holder stops acting if
 it could not renew for `renew_deadline`, which is shorter.
@@ -46,9 +48,9 @@ logger = logging.getLogger(__name__)
 NAMESPACE = "h9s-system"
 _RELEASE_TIMEOUT = 1.0
 
-#: A lease's duration as a multiple of the time that a renewal took, within its limits.
+#: A lease lasts this many times as long as a renewal takes, within the limits of `LeaseTimings`.
 _ROUND_TRIPS = 15.0
-#: The time of the slowest renewal counts a little less after each quicker one.
+#: Each renewal multiplies the remembered time of the slowest one by this, so that it is forgotten gradually.
 _DECAY = 0.97
 
 
@@ -79,8 +81,9 @@ class LeaseTimings:
         return replace(self, duration=duration, renew_deadline=deadline)
 
 
-#: For schedulers and controller managers: they may suddenly have thousands of pods to process, before a
-#: renewal has shown that they need more time. Each renewal makes all replicas write, also in an idle cluster.
+#: The timings for schedulers and controller managers. Their lease is longer, because they may suddenly have
+#: thousands of pods to process, before a slow renewal has extended it. They renew less often, because each
+#: renewal makes all replicas write, also in an idle cluster.
 CONTROL_LOOP_TIMINGS = LeaseTimings(duration=6.0, renew_deadline=5.0, renew_interval=2.0)
 
 
@@ -103,8 +106,9 @@ class LeaderElection:
     ) -> None:
         """Make a candidate that does not lead yet.
 
-        With `nodes`, an identity `NODE.NAME` tells where a candidate runs. Then two may lead for a moment: if
-        a lost node returns, its candidate acts until its renewal fails.
+        With `nodes`, an identity `NODE.NAME` tells where a candidate runs, and an extended lease is taken
+        over early if its holder's node is lost. Two candidates may then lead for a moment: if the lost node
+        returns, its candidate acts until its renewal fails.
         """
         self.identity = identity
         self.is_leading = False
@@ -121,7 +125,7 @@ class LeaderElection:
         #: How long after `_seen_at` this candidate may lead, by the record that it wrote then.
         self._lead_seconds = timings.renew_deadline
         self._leading = metrics.LEADING.labels(lease_name)
-        #: While this candidate waits: ends when the lease is free.
+        #: While this candidate waits for the lease, the timeout that fires when the lease expires.
         self._expiry: asyncio.Timeout | None = None
         self._nodes = nodes
         if nodes is not None:
@@ -230,11 +234,11 @@ class LeaderElection:
         if spec.holder_identity in ("", self.identity):
             return 0.0
         seconds: float = spec.lease_duration_seconds
-        if self._is_lost(spec.holder_identity.rpartition(".")[0]):
+        if self._is_node_lost(spec.holder_identity.rpartition(".")[0]):
             seconds = min(seconds, self._timings.duration)
         return self._seen_at + seconds - self._clock.monotonic()
 
-    def _is_lost(self, name: str) -> bool:
+    def _is_node_lost(self, name: str) -> bool:
         node = None if self._nodes is None else self._nodes.get("", name)
         ready = None if node is None else conditions.get(node.status.conditions, READY)
         return ready is not None and ready.reason in (NODE_SILENT, HOWBELET_UNRESPONSIVE)
@@ -251,7 +255,8 @@ class LeaderElection:
 
     async def _keep_renewing(self) -> NoReturn:
         while True:
-            # Renewals that reach the leader together cost it and all disks only one write.
+            # All holders renew at the same moments of the wall clock, because renewals that reach the leader
+            # together share one write to disk.
             pause = until_beat(self._timings.renew_interval, now=self._clock.wall())
             due = self._clock.monotonic() + pause
             await asyncio.sleep(pause)

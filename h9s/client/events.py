@@ -37,6 +37,7 @@ class _Series:
     """One event and its repeats."""
 
     event: core_pb2.Event
+    #: Whether the Event object exists, so that a repeat updates it.
     stored: bool = False
 
 
@@ -151,6 +152,7 @@ class EventRecorder:
             return []
         series = batch[error.operation]
         if series.stored and isinstance(error, NotFoundError):
+            # The Event was deleted meanwhile, so create it again.
             series.stored = False
         elif not series.stored and isinstance(error, AlreadyExistsError):
             series.event.metadata.name = self._new_name(series.event.involved_object.name)
@@ -179,6 +181,6 @@ class EventRecorder:
         )
 
     def _new_name(self, name: str) -> str:
-        # Events of one transaction have the same revision: their names still sort by time.
+        # Events of one transaction share a revision, so the name contains the time to keep them in order.
         microseconds = int(self._client.clock.wall() * 1_000_000)
         return f"{name[:200]}.{microseconds:013x}{self._client.rng.getrandbits(32):08x}"

@@ -16,9 +16,11 @@ from h9s.client.objects.updates import read_merge_write
 from h9s.clock import wall_ms
 from h9s.errors import ConflictError, UnavailableError
 
-#: Chunks shrink and grow so that each takes between these times. A ping waits behind a chunk, and the
-#: connection counts as lost if that takes 0.7 s.
-_FAST_SECONDS, _SLOW_SECONDS = 0.2, 0.4
+#: If a chunk is uploaded faster than this, the next one is twice as large.
+_FAST_SECONDS = 0.2
+#: If a chunk takes longer than this, the next one is half as large. A keep-alive ping waits behind a chunk,
+#: and the connection counts as lost if the ping takes 0.7 s.
+_SLOW_SECONDS = 0.4
 _SMALLEST_CHUNK_BYTES = 16 * 1024
 _POLL_SECONDS = 0.25
 
@@ -60,7 +62,7 @@ async def _write(client: Client, spec: LoadedImageSpec) -> api_pb2.Operation:
         image.metadata.name = name
         return ops.create(image)
     image.metadata.CopyFrom(old.metadata)
-    # Nodes write the status all the time.
+    # Update without a precondition. Nodes write the status all the time, which would cause conflicts.
     image.metadata.ClearField("resource_version")
     return ops.update(image)
 
@@ -112,8 +114,10 @@ async def remove_images(client: Client, names: Iterable[str]) -> None:
 
 @dataclass
 class Distribution:
-    """Which nodes have an image. Each node is in one of the first five fields, whose values give the
-    reason."""
+    """Which nodes have an image.
+
+    Each node is in one of the first five fields. The dictionaries map the name of a node to the reason.
+    """
 
     loaded: list[str] = field(default_factory=list)
     #: These have the archive, but cannot run the image.
@@ -128,24 +132,24 @@ class Distribution:
 
 def distribution(image: LoadedImage, nodes: Sequence[core_pb2.Node]) -> Distribution:
     """Return what the nodes' reports about an image add up to."""
-    found = Distribution()
+    result = Distribution()
     ready = {node.metadata.name for node in loaded_images.ready_nodes(nodes)}
     for node in sorted(nodes, key=lambda node: node.metadata.name):
         name = node.metadata.name
         report = loaded_images.report_of(image, name)
         if report is not None and report.state == LOADED:
-            found.loaded.append(name)
+            result.loaded.append(name)
         elif report is not None and report.state == KEPT:
-            found.kept[name] = report.message
+            result.kept[name] = report.message
         elif name not in ready:
-            found.away.append(name)
+            result.away.append(name)
         elif report is not None and report.state == FAILED:
-            found.failed[name] = report.message
+            result.failed[name] = report.message
         else:
-            found.pending[name] = f"it is still {report.state.lower()}" if report else "it has not answered"
+            result.pending[name] = f"it is still {report.state.lower()}" if report else "it has not answered"
     copies = {*loaded_images.holders(image)} & {node.metadata.name for node in nodes}
-    found.is_redundant = len(copies) >= min(loaded_images.COPIES, len(nodes))
-    return found
+    result.is_redundant = len(copies) >= min(loaded_images.COPIES, len(nodes))
+    return result
 
 
 async def wait_for_nodes(client: Client, image: LoadedImage, *, deadline: float) -> Distribution:

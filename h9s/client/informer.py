@@ -171,35 +171,35 @@ class Index(Generic[M, V]):
         """
         self._values_of = values_of
         self._key_of = collection.key_of
-        self._found: defaultdict[V, dict[Key, M]] = defaultdict(dict)
+        self._objects_by_value: defaultdict[V, dict[Key, M]] = defaultdict(dict)
         # Two handlers: if the new object has no valid value, the old one must be removed all the same.
         collection.add_handler(self._remove_old)
         collection.add_handler(self._add_new)
 
     def get(self, value: V) -> list[M]:
         """Return all objects with a value, in no particular order."""
-        return list(self._found[value].values()) if value in self._found else []
+        return list(self._objects_by_value[value].values()) if value in self._objects_by_value else []
 
     def count(self, value: V) -> int:
         """Return the number of objects with a value."""
-        return len(self._found.get(value, ()))
+        return len(self._objects_by_value.get(value, ()))
 
     def __contains__(self, value: V) -> bool:
-        return value in self._found
+        return value in self._objects_by_value
 
     def _remove_old(self, old: M | None, _: M | None) -> None:
         if old is None:
             return
         for value in list(self._values_of(old)):
-            self._found[value].pop(self._key_of(old), None)
-            if not self._found[value]:
-                del self._found[value]
+            self._objects_by_value[value].pop(self._key_of(old), None)
+            if not self._objects_by_value[value]:
+                del self._objects_by_value[value]
 
     def _add_new(self, _: M | None, new: M | None) -> None:
         if new is None:
             return
         for value in list(self._values_of(new)):
-            self._found[value][self._key_of(new)] = new
+            self._objects_by_value[value][self._key_of(new)] = new
 
 
 class Informer(Collection[M]):
@@ -250,8 +250,10 @@ class Informer(Collection[M]):
         return self.synced.is_set()
 
     def restore(self, objects: Iterable[M]) -> None:
-        """Start with objects that an earlier process has saved, while the apiservers are unavailable. The
-        first list replaces them; after it, this does nothing."""
+        """Start with objects that an earlier process has saved, in case the apiservers are unavailable.
+
+        The first list replaces these objects. After the first list, this method does nothing.
+        """
         if not self.has_synced:
             for obj in objects:
                 self.apply(key_of(obj), obj)

@@ -42,10 +42,10 @@ from h9s.pki import BACKDATE_SECONDS, make_csr
 
 logger = logging.getLogger(__name__)
 
-#: A port that requires client certificates closes each connection. So does a server that is stopping, but
-#: not so often in a row.
+#: After this many closed connections in a row, the port is taken for one that requires client certificates,
+#: and so for no join address. A server that is stopping closes connections too, but not that often.
 _CLOSED_IN_A_ROW = 10
-#: For the kernel of another machine to accept a connection, with one packet lost.
+#: The timeout for testing an address with a TCP connection. It allows for one lost packet.
 _CONNECT_SECONDS = 2.0
 
 
@@ -137,24 +137,32 @@ class JoinClient:
         raise UnauthenticatedError(f"the cluster at {self._names} has another join token for {role}s")
 
     async def join_node(self, token: str, *, node_name: str) -> JoinedNode:
-        """Make this machine a node. It takes the tokens of `pin_ca`, and raises the errors of `pin_ca` and
-        `join`."""
+        """Make this machine a node.
+
+        It accepts the same tokens as `pin_ca`, and raises the errors of `pin_ca` and `join`.
+        """
         pinned = await self.pin_ca(token, role=WORKER)
         key, request = make_csr(node_name)
         answer = await self.join(pinned, node_name=node_name, certificate_signing_request=request)
         trusted = answer.trusted_ca_pem or answer.ca_pem
         if infos(pinned.ca)[0] not in infos(trusted):
             raise UnauthenticatedError(f"{self._names} belongs to another cluster than the token")
-        servers = await self._from_here(answer.api_addresses)
+        servers = await self._reachable_addresses(answer.api_addresses)
         config = ClientConfig(servers=servers, ca=trusted, certificate=answer.certificate_pem, key=key)
         return JoinedNode(config=config, cluster_id=answer.cluster_id)
 
-    async def _from_here(self, members: Sequence[str]) -> tuple[str, ...]:
-        """Return the apiservers' addresses for this machine. Behind a NAT, their own lead nowhere, and the
-        hosts at which it joins do."""
+    async def _reachable_addresses(self, members: Sequence[str]) -> tuple[str, ...]:
+        """Return the addresses at which this machine reaches the apiservers.
+
+        Normally these are `members`. If the apiservers are behind a NAT, their own addresses are unreachable.
+        Then the result combines the hosts of the join addresses with the members' ports.
+        """
         hosts = [address.rpartition(":")[0] for address in self._addresses]
-        is_named = any(member.rpartition(":")[0] in hosts for member in members)
-        if is_named or any(await asyncio.gather(*(asyncio.to_thread(_accepts, one) for one in members))):
+        joins_at_member = any(member.rpartition(":")[0] in hosts for member in members)
+        if joins_at_member:
+            return tuple(members)
+        accepted = await asyncio.gather(*(asyncio.to_thread(_accepts, member) for member in members))
+        if any(accepted):
             return tuple(members)
         ports = sorted({member.rpartition(":")[2] for member in members})
         return tuple(f"{host}:{port}" for host in dict.fromkeys(hosts) for port in ports)
@@ -216,13 +224,15 @@ class _JoinTransport(GrpcTransport):
     ) -> R:
         try:
             if not self._verifies:
+                # gRPC always verifies the server. So fetch its certificate first, and trust exactly that.
                 certificate = await fetch_certificate(server, timeout=timeout)
                 begin = CertificateInfo.of(certificate).not_before
                 if self._wall() < begin:
-                    # gRPC would refuse the certificate. It was signed later than its validity begins.
+                    # gRPC would refuse the certificate as not valid yet, so check the clock now. Certificates
+                    # are backdated, so the cluster's time is at least `begin` plus `BACKDATE_SECONDS`.
                     self._check_clock(self._wall() - begin - BACKDATE_SECONDS)
+                # Keep the channel if the certificate is the same. It may just have finished a slow handshake.
                 if certificate != self._config.ca:
-                    # Otherwise the channel stays: it may just have finished a slow handshake.
                     self.use(_config(certificate))
             return await super().unary(server, method, request, timeout=timeout, metadata=metadata)
         except UntrustedServerError:
@@ -273,8 +283,9 @@ def _accepts(address: str) -> bool:
 
 def _reason(error: OSError) -> str:
     """Return the cause of an error in the system's words, because asyncio's message repeats the address."""
-    is_of_system = isinstance(error, ConnectionError) and error.errno
-    return os.strerror(error.errno) if is_of_system and error.errno else error.strerror or str(error)
+    if isinstance(error, ConnectionError) and error.errno:
+        return os.strerror(error.errno)
+    return error.strerror or str(error)
 
 
 def _config(ca: bytes) -> ClientConfig:

@@ -56,7 +56,8 @@ class WatchBatch(Generic[M]):
 
 def decode_object(cls: ClassOrKind[M], stored: api_pb2.Object) -> M:
     """Return the typed object of an answer. Raises InternalError if the server sent another kind."""
-    message, cls = from_object(stored), class_of(cls)
+    message = from_object(stored)
+    cls = class_of(cls)
     if not isinstance(message, cls):
         raise InternalError(f"the apiserver sent a {type(message).__name__} instead of a {cls.__name__}")
     return message
@@ -73,7 +74,7 @@ def decode_mixed_batch(
 
     def is_wanted(value: any_pb2.Any) -> bool:
         if value.type_url.endswith(_CUSTOM_OBJECT) and (custom_objects or not takes_custom):
-            # Finding their kind would decode them.
+            # All custom objects are wanted, or none. That saves decoding this one to find its kind.
             return custom_objects
         return kind_of_any(value) in kinds
 

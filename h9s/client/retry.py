@@ -52,13 +52,13 @@ class RetryPolicy:
     def next_timeout(self, failures: int, *, usual: float = 0.0) -> float:
         """Return the time limit of the next attempt, after `failures` attempts that timed out.
 
-        `usual` is how long the last answer to such a call took. Without it, a slow machine would send every
-        call several times.
+        `usual` is how long the last answer to such a call took. The limit is at least twice that, because
+        otherwise every call to a slow server would time out and be sent several times.
         """
         first = max(self.attempt_timeout, 2 * usual)
         return min(first * 2.0 ** min(failures, 30), self.attempt_timeout_maximum)
 
-    #: Its name in 0.2.
+    #: The name of `next_timeout` in release 0.2.
     patience = next_timeout
 
 
@@ -115,9 +115,12 @@ class RequestIds:
 async def run_group(main: Coroutine[Any, Any, T]) -> T:
     """Await a coroutine that runs a TaskGroup, from a loop that continues after the group has failed.
 
-    When a task is cancelled just as a child of its TaskGroup fails, Python 3.11 reports only the failure, and
-    a task whose TaskGroup has failed looks as if it was being cancelled for ever after. So the group gets a
-    task of its own, and this function raises CancelledError where both happen at once.
+    This works around two flaws of Python 3.11:
+
+    - After a TaskGroup has failed, its task looks as if it was being cancelled for ever. So the group gets a
+      task of its own.
+    - If a task is cancelled just as a child of its TaskGroup fails, only the failure is reported. This
+      function raises CancelledError instead.
     """
     caller = asyncio.current_task()
     assert caller is not None

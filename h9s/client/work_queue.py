@@ -38,7 +38,9 @@ class WorkQueue(Generic[K]):
         self._rng = rng
         self._policy = retry
         self._ready: asyncio.Queue[K] = asyncio.Queue()
+        #: The keys that must be processed, and when each was added.
         self._dirty: dict[K, float] = {}
+        #: The keys that workers hold, and when each was taken.
         self._processing: dict[K, float] = {}
         self._backoffs: dict[K, Backoff] = {}
         self._timers: dict[K, asyncio.TimerHandle] = {}
@@ -127,7 +129,7 @@ class WorkQueue(Generic[K]):
                 self._crashes.inc()
                 self.add_rate_limited(key)
             except asyncio.CancelledError:
-                # The next call of `work` processes it.
+                # Queue the interrupted key again, for the next call of `work`.
                 self.add(key)
                 raise
             else:

@@ -38,10 +38,13 @@ logger = logging.getLogger(__name__)
 
 COMPONENT = "howbe-gateway"
 _EVERY_ADDRESS = ("0.0.0.0", "::")
+#: The timeout of one announcement to the leader.
 _TIMEOUT_SECONDS = 3.0
+#: The timeout of the last announcement, which says that the gateway stops.
 _STOP_SECONDS = 0.5
 #: The gateway's watches have rare bookmarks, so pings must show that an apiserver is frozen or its machine
-#: lost. By default gRPC waits a minute for their answers. Users wait here, so it pings as often as they do.
+#: lost. By default gRPC waits a minute for a ping's answer. Users wait for the gateway, so it also keeps the
+#: frequent pings of `CHANNEL_OPTIONS`, which other daemons reduce.
 _CHANNEL_OPTIONS = (*CHANNEL_OPTIONS, ("grpc.http2.ping_timeout_ms", 2500))
 
 

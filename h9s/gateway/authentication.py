@@ -1,4 +1,8 @@
-"""For whom a request is made and what it asks for, as the apiservers need it. They check both."""
+"""Describes who makes a request and what it asks for, so that the apiservers can check both.
+
+The result is a Delegation, which the gateway sends with each call for the request. It names the user by
+certificate or token, and its RequestInfo has the verb and the resource.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from h9s.gateway.streams.protocol_switches import TOKEN_PROTOCOL
 from h9s.pki import ROLE_ADMIN, ROLE_USER, Identity
 
 _CONFIGURATION_PATH, _KEYS_PATH = "/.well-known/openid-configuration", "/openid/v1/jwks"
-#: With these, other systems verify tokens by themselves.
+#: The paths from which other systems get the keys to verify the cluster's tokens.
 ISSUER_PATHS = (_CONFIGURATION_PATH, _KEYS_PATH)
 
 _VERBS = {
@@ -32,21 +36,23 @@ _VERBS = {
     "DELETE": "delete",
 }
 _COLLECTION_VERBS = {**_VERBS, "GET": "list", "HEAD": "list", "DELETE": "deletecollection"}
-#: WebSockets ask for these with GET, but reading pods must not be enough to run commands in them.
+#: These subresources are always authorized as `create`. WebSockets ask for them with GET, but the permission
+#: to read pods must not be enough to run commands in them.
 _CONNECTIONS = frozenset({"exec", "attach", "portforward"})
 #: These are authorized as the resources of metrics.k8s.io that `kubectl top` reads.
 _MEASURED = {("h9s.io", "podusages"): "pods", ("h9s.io", "nodeusages"): "nodes"}
 _SELECTED_NAME = re.compile(r"(?:^|,)metadata\.name==?([^,]+)")
 _EXTRA_HEADER = "impersonate-extra-"
-#: A Delegation must fit into the 8 KiB of a call's metadata. No object has a longer name than a field may.
+#: A Delegation must fit into the 8 KiB of a call's metadata.
 _MAX_DELEGATION_BYTES = 5600
+#: The fields of a RequestInfo are cut to this length. No object has a name that long.
 _MAX_FIELD_LENGTH = 512
 _MAX_AGENT_LENGTH = 200
 
 
 def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     """Return the request's user, with its RequestInfo. `holder` is the owner of the client's certificate,
-    which counts before a token, as in Kubernetes. Raises StatusError.
+    which has priority over a token, as in Kubernetes. Raises StatusError.
 
     For `OWN_RESOURCES`, the result has no RequestInfo, so the apiservers check each call as they check
     howbectl's.
@@ -57,6 +63,7 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
         delegation = Delegation(name=holder.name, role=holder.role, uid=holder.uid)
         if holder.validity is not None:
             delegation.expires_at_seconds = int(holder.validity.expires_at)
+    # One search in the joined names tells whether any header begins with "Impersonate-".
     if "\nimpersonate-" in "\n".join(("", *http.headers)).lower():
         delegation.impersonate.CopyFrom(_impersonated(http))
     describe(delegation.request, http)
@@ -84,11 +91,14 @@ def needs_check(delegation: Delegation) -> bool:
     That is not needed for the fixed roles, nor for a plain read, whose calls are checked anyway.
     """
     if has_fixed_role(delegation):
-        # The handlers of `OWN_RESOURCES` may answer before they make a call, which would refuse a node.
+        # A delegation without RequestInfo is for `OWN_RESOURCES`. Their handlers may answer without any call,
+        # and then nothing else would refuse a certificate such as a node's.
         return delegation.role != ROLE_ADMIN and not delegation.HasField("request")
     info = delegation.request
     resource = _built_in_resource(info)
-    return info.verb not in ("get", "list") or bool(info.subresource) or not (resource and resource.stored)
+    is_stored = resource is not None and resource.stored is not None
+    is_plain_read = info.verb in ("get", "list") and not info.subresource and is_stored
+    return not is_plain_read
 
 
 async def check(client: Client) -> UserInfo:
@@ -181,14 +191,19 @@ def describe(info: RequestInfo, http: web.BaseRequest) -> None:
     info.user_agent = _text(http.headers.get("User-Agent", "")[:_MAX_AGENT_LENGTH])
     path = split_path(http.rel_url.raw_path)
     if path is None:
-        info.verb, info.path = method.lower(), _field(http.rel_url.raw_path)
+        info.verb = method.lower()
+        info.path = _field(http.rel_url.raw_path)
         return
     group, _, version = path.api_version.rpartition("/")
     resource, name, subresource = [*path.below, "", "", ""][:3]
     if not resource or (subresource and not name):
         raise unknown_path()
-    info.api_group, info.api_version, info.resource = _field(group), _field(version), _field(resource)
-    info.namespace, info.name, info.subresource = _field(path.namespace), _field(name), _field(subresource)
+    info.api_group = _field(group)
+    info.api_version = _field(version)
+    info.resource = _field(resource)
+    info.namespace = _field(path.namespace)
+    info.name = _field(name)
+    info.subresource = _field(subresource)
     info.verb = (_VERBS if name else _COLLECTION_VERBS).get(method, method.lower())
     if subresource in _CONNECTIONS and (group, resource) == ("", "pods"):
         info.verb = "create"

@@ -22,7 +22,7 @@ _MAX_DUPLICATES = 100
 
 
 class Parsed(NamedTuple):
-    """The value of a body, and the paths of the first keys that it has twice; the last one counts."""
+    """The value of a body, and the paths of its duplicate keys. Of duplicate keys, the last one wins."""
 
     value: Any
     duplicates: tuple[str, ...] = ()
@@ -74,7 +74,7 @@ def parse_yaml(body: bytes) -> Parsed:
         ]
         if len(values) != 1:
             raise bad_request(f"the body must have one YAML document, not {len(values)}")
-        # Through JSON: aliases become copies, and the same limits hold.
+        # Convert to JSON and back, so that aliases become copies and the limits for JSON apply.
         return _parse_json(json.dumps(values[0], allow_nan=False))
     except (InvalidError, ValueError, RecursionError) as error:
         raise bad_request(f"the body cannot be read as YAML: {error}") from error
@@ -111,7 +111,8 @@ def _is_shallow_and_unique(text: str, value: Any) -> bool:
     twice."""
     if text.count("{") + text.count("[") > _MAX_DEPTH or "\\u0022" in text:
         return False
-    # A key that was dropped takes its quotes with it. Only the escape above could make up for them.
+    # The parser drops a duplicate key, so the value serializes with fewer quotes than the text has. Only an
+    # escaped quote could add quotes and hide that, and the test above has ruled it out.
     return orjson.dumps(value).count(b'"') == text.count('"')
 
 

@@ -17,11 +17,11 @@ from h9s.monitoring.metrics import REGISTRY
 
 logger = logging.getLogger(__name__)
 
-#: Selectors and the commands of exec are in the URL.
+#: The limit is high, because selectors and the commands of exec are in the URL.
 MAX_URL_BYTES = 1024 * 1024
 MAX_HEADER_BYTES = 64 * 1024
 MAX_HEADERS = 100
-#: Each item of these lists takes microseconds to parse, on the event loop.
+#: The query and the headers with lists are limited, because parsing each item blocks the event loop.
 MAX_PARAMETERS = 10_000
 MAX_LIST_HEADER_BYTES = 4 * 1024
 _LIST_HEADERS = ("Accept", "Accept-Encoding", "If-None-Match")
@@ -103,7 +103,7 @@ class Connection(web.RequestHandler):
             max_headers=MAX_HEADERS,
             auto_decompress=False,
         )
-        #: From the end of a request's head to the end of its response.
+        #: True from the end of a request's head to the end of its response.
         self.is_busy = False
         #: Done when all is sent and the client has closed its side, or the connection broke.
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -131,7 +131,8 @@ class Connection(web.RequestHandler):
     def data_received(self, data: bytes) -> None:
         if self._is_refused:
             return
-        is_head = data and not self.is_busy and (self._last_body is None or self._last_body.is_eof())
+        is_between_requests = not self.is_busy and (self._last_body is None or self._last_body.is_eof())
+        is_head = data and is_between_requests
         try:
             super().data_received(data)
             # Most heads arrive in one piece, and need no timer.

@@ -25,7 +25,7 @@ CHECKS = {"livez": ("ping",), "readyz": ("ping", "apiservers"), "healthz": ("pin
 METRICS_PATH = "/metrics"
 #: The header that names the fault of a failed check, for programs.
 FAULT_HEADER = "H9s-Fault"
-#: The web page of 0.4.0 looks for the first two texts.
+#: The text for each fault. Keep the first two as they are, because the web page of 0.4.0 looks for them.
 _PROBLEMS = {
     Fault.NO_LEADER: "there is no leader",
     Fault.NO_APISERVER: "no apiserver answers",
@@ -79,7 +79,7 @@ async def has_leader(client: Client) -> bool:
             logger.debug("%s does not answer: %s", server, error.message)
             return ""
 
-    # The one that answered may be cut off from the others.
+    # The apiserver that answered may be cut off from the others, so ask all of them.
     return any(await asyncio.gather(*map(ask, client.servers)))
 
 

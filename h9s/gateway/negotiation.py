@@ -30,11 +30,12 @@ class Accepted(NamedTuple):
 def negotiate(accept: str) -> Accepted:
     """Return the best offer for an Accept header. Raises StatusError 406.
 
-    A client that takes both protobuf and JSON gets JSON, because those bytes are cached.
+    A client that takes both protobuf and JSON gets JSON, because the gateway caches objects as JSON.
     """
     offers = []
     for name, parameters in ranked(accept or JSON):
-        media_type, form = _MEDIA_TYPES.get(name), parameters.get("as", "").removesuffix("List")
+        media_type = _MEDIA_TYPES.get(name)
+        form = parameters.get("as", "").removesuffix("List")
         version = f"{parameters.get('g')}/{parameters.get('v')}"
         is_known = form == METADATA or (form == TABLE and media_type != PROTOBUF)
         if media_type and not form:

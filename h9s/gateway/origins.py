@@ -54,7 +54,8 @@ def _is_followed_link(http: web.BaseRequest) -> bool:
 def _loads_file_of_pod(http: web.BaseRequest) -> bool:
     """Return whether a page loads a script, style or image through the proxy of a pod or service. The pages
     that this proxy serves are sandboxed, so even their own files come from another origin."""
-    # A browser sends `Origin` whenever the page wants to read the answer, which the pod could then allow.
+    # A browser sends `Origin` whenever the page wants to read the answer. Such a request is not exempt,
+    # because the pod could allow the read with its own CORS headers.
     if http.method not in ("GET", "HEAD") or "Upgrade" in http.headers or "Origin" in http.headers:
         return False
     path = split_path(http.rel_url.raw_path)
@@ -90,7 +91,8 @@ def _brings_its_own_token(http: web.BaseRequest) -> bool:
     """Return whether the request has a token that its sender must know, which another page does not."""
     protocols = http.headers.getall("Sec-WebSocket-Protocol", ())
     if any(TOKEN_PROTOCOL in line for line in protocols):
-        # The web page's terminal sends its token in this way. `Authorization` would count before it.
+        # The web page's terminal sends its token in this way. An `Authorization` header would have priority
+        # over that token, and a proxy may have added it.
         return "Authorization" not in http.headers
     # A browser never adds a bearer token by itself, but a proxy may.
     is_bearer = http.headers.get("Authorization", "").lower().startswith("bearer ")

@@ -61,7 +61,7 @@ def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
     return (found.api_version, plural) if _DEFINITION_NAME.fullmatch(f"{plural}.{group}") else None
 
 
-# Each request needs the result three times in a row.
+# A cache of one entry is enough, because each request splits its path three times in a row.
 @lru_cache(maxsize=1)
 def split_path(raw_path: str) -> Segments | None:
     """Return the segments of a path, or None if it does not lead below an API version. Raises StatusError."""
@@ -69,14 +69,16 @@ def split_path(raw_path: str) -> Segments | None:
     start = {"api": 2, "apis": 3}.get(parts[0]) if parts else None
     if start is None or not any(parts[start:]):
         return None
-    api_version, parts = "/".join(parts[1:start]), parts[start:]
+    api_version = "/".join(parts[1:start])
+    parts = parts[start:]
     watch = parts[0] == "watch"
     if watch:
         parts = parts[1:]
     namespace = ""
     below_namespaces = _NAMESPACES.subresources if api_version == "v1" else ()
     if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in ("", *below_namespaces):
-        namespace, parts = _segment(parts[1]), parts[2:]
+        namespace = _segment(parts[1])
+        parts = parts[2:]
     return Segments(api_version, watch, namespace, tuple(parts))
 
 
@@ -184,9 +186,12 @@ class ApiRequest:
         return document
 
     async def compute(self, work: Callable[[], T], *, size: int = 0) -> T:
-        """Run pure work on the body and `size` more bytes. It runs in a thread if that is much."""
-        is_much = self.body_may_expand or len(self._body or b"") + size > INLINE_BYTES
-        return await asyncio.to_thread(work) if is_much else work()
+        """Run `work`, a pure function that processes the body and `size` more bytes.
+
+        It runs in a thread if that input is large, so that it does not block the event loop.
+        """
+        is_large = self.body_may_expand or len(self._body or b"") + size > INLINE_BYTES
+        return await asyncio.to_thread(work) if is_large else work()
 
     def unsupported_media_type(self, *supported: str) -> StatusError:
         """Return the error for a body of none of these types."""

@@ -30,15 +30,18 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     items = await (_pods(request) if resource.namespaced else _nodes(request))
     if request.name and not items:
         raise not_found(resource, request.name)
-    kind, api_version = accepted.form or resource.kind, accepted.form_version or resource.api_version
+    kind = accepted.form or resource.kind
+    api_version = accepted.form_version or resource.api_version
     if kind == TABLE:
         content = _table(items, api_version)
     else:
         if accepted.form:
             items = [_partial(item, api_version) for item in items]
-        kind, content = (
-            (kind, items[0]) if request.name else (f"{kind}List", {"metadata": {}, "items": items})
-        )
+        if request.name:
+            content = items[0]
+        else:
+            kind = f"{kind}List"
+            content = {"metadata": {}, "items": items}
     body = orjson.dumps({"kind": kind, "apiVersion": api_version, **content})
     return await send_json(request, [body], media_type=accepted.media_type)
 
@@ -85,6 +88,7 @@ async def selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
 async def _measure(request: ApiRequest, nodes: set[str]) -> api_pb2.UsageResponse:
     if not nodes:
         return api_pb2.UsageResponse()
+    # The call measures either one node or, with an empty name, all of them.
     only = min(nodes) if len(nodes) == 1 else ""
     try:
         usage = await request.client.usage(request.namespace, node_name=only)

@@ -85,7 +85,7 @@ class Resource:
 STATUS = Subresource("status", _READ_WRITE)
 SCALE = Subresource("scale", _READ_WRITE, "Scale", "autoscaling/v1")
 _PROXY_VERBS = ("create", "delete", "get", "patch", "update")
-#: Beside `status` and `scale`. Each needs a handler of its own.
+#: The subresources of each kind, other than `status` and `scale`. Each needs a handler of its own.
 _SUBRESOURCES = {
     "CertificateSigningRequest": (Subresource("approval", _READ_WRITE),),
     "Namespace": (Subresource("finalize", ("update",)),),

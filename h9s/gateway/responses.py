@@ -24,8 +24,10 @@ _CHUNK_BYTES = 128 * 1024
 WRITE_SECONDS = 60.0
 #: Some clients refuse a response with 100 headers.
 _MAX_WARNINGS = 32
-#: As in Kubernetes, each warning is cut to the first length only if all together exceed the second.
-_MAX_WARNING_LENGTH, _MAX_UNCUT_LENGTH = 256, 4096
+#: As in Kubernetes, warnings are sent whole if they have at most this many bytes together.
+_MAX_UNCUT_LENGTH = 4096
+#: Otherwise each warning is cut to this length.
+_MAX_WARNING_LENGTH = 256
 
 
 def respond(request: ApiRequest, document: dict[str, Any], status: int = 200) -> web.Response:
@@ -44,7 +46,8 @@ async def send_json(
     request: ApiRequest, parts: Sequence[bytes], *, media_type: str, status: int = 200
 ) -> web.StreamResponse:
     """Answer with the JSON text that `parts` make together, converted to `media_type`."""
-    size, pretty = sum(map(len, parts)), request.flag("pretty")
+    size = sum(map(len, parts))
+    pretty = request.flag("pretty")
     if media_type != JSON or pretty:
         text = b"".join(parts)
         parts = [await request.compute(lambda: _convert(text, media_type, pretty=pretty), size=size)]
@@ -90,7 +93,8 @@ class LiveResponse(ChunkedResponse):
         super().__init__(request, media_type=JSON)
         # Otherwise a browser lets a second tab wait until the first one has the whole answer.
         self._response.headers["Cache-Control"] = "no-store"
-        # aiohttp's writers share one future while they wait: the time limit of one would cancel the others.
+        # Writes take turns, because aiohttp's writers wait on one shared future. The timeout of one write
+        # would cancel the others.
         self._writing = asyncio.Lock()
 
     async def __aenter__(self) -> Self:
@@ -98,7 +102,8 @@ class LiveResponse(ChunkedResponse):
 
     async def __aexit__(self, error_type: type[BaseException] | None, *_: object) -> None:
         if error_type is asyncio.CancelledError and self.has_begun and self._gzip:
-            # A gateway that stops ends the answer regularly. Unless the client has left, it needs the end.
+            # A gateway that stops cancels the handler and ends the response normally. The client then needs
+            # the end of the gzip stream too. If it has left instead, the write fails, which is fine.
             with suppress(ConnectionError):
                 await self._response.write(self._gzip.flush())
 

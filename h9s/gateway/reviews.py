@@ -62,7 +62,7 @@ async def _token_request(request: ApiRequest, document: _Document) -> _Document:
             request.name,
             request.namespace,
             audiences=_list(document, "spec.audiences"),
-            # For the apiservers 0 means the default.
+            # The apiservers take 0 for the default, so an explicit 0 or less is sent as 1.
             expiration_seconds=0 if seconds is None else min(max(seconds, 1), 2**62),
             bound_object=bound,
         )
@@ -80,7 +80,8 @@ async def _token_request(request: ApiRequest, document: _Document) -> _Document:
 
 
 async def _token_review(request: ApiRequest, document: _Document) -> _Document:
-    token, audiences = field_of(document, "spec.token", str), _list(document, "spec.audiences")
+    token = field_of(document, "spec.token", str)
+    audiences = _list(document, "spec.audiences")
     if not token:
         raise bad_request("token is required for TokenReview in authentication")
     answer = await request.client.access.review_token(token, audiences)
@@ -107,7 +108,8 @@ async def _own_access(request: ApiRequest, document: _Document) -> _Document:
 
 async def _subject_access(request: ApiRequest, document: _Document) -> _Document:
     spec, access = _access_in(request, document)
-    named, groups = _strings(document, "spec", "user", "uid"), _list(document, "spec.groups")
+    named = _strings(document, "spec", "user", "uid")
+    groups = _list(document, "spec.groups")
     if "user" not in named and not groups:
         raise request.invalid("spec.user", "at least one of user or group must be specified")
     user = UserInfo(username=named.get("user", ""), uid=named.get("uid", ""), groups=groups)
@@ -164,7 +166,8 @@ def _access_in(request: ApiRequest, document: _Document) -> tuple[_Document, Req
 
 
 def _decision(answer: ReviewAccessResponse) -> _Document:
-    # As in Kubernetes, no rule is no reason: kubectl would print it after the "no" that scripts compare.
+    # As in Kubernetes, a denial has no reason if the user just lacks a rule. `kubectl auth can-i` would print
+    # a reason after its "no", and scripts compare that output.
     reason = answer.short_reason if answer.HasField("short_reason") else previous_release.short_reason(answer)
     return {"allowed": answer.allowed, **_without_empty(reason=reason)}
 

@@ -1,5 +1,9 @@
 """Finds the handler of each request, and turns every error into a Status.
 
+`Router.handle` first refuses cross-origin requests, and serves what needs no credentials: health checks, the
+version and the web page. Any other request gets a client that acts for its user. It then goes to an
+aggregated API, to discovery, or to the handler of its resource and verb.
+
 A long list is sent while its later pages are still read. If one of them fails, the gateway breaks the
 connection, so that no client takes a part for the whole.
 """
@@ -48,7 +52,8 @@ _SUBRESOURCE_VERBS = {**_OBJECT_VERBS, "POST": "create"}
 _COLLECTION_VERBS = {"GET": "list", "HEAD": "list", "POST": "create", "DELETE": "deletecollection"}
 _UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600}
 _DURATION = re.compile(rf"([0-9]{{1,19}}(?:\.[0-9]{{1,19}})?)({'|'.join(_UNITS)})")
-#: The page checks a text after each pause in typing, and a worker takes a second to start.
+#: How long an idle worker process is kept. The web page checks a text after each pause in typing, and a new
+#: worker takes a second to start.
 _WORKER_IDLE_SECONDS = 60.0
 
 
@@ -60,17 +65,15 @@ class Router:
         self._page = Page(client)
         cache = SerializationCache()
         self._definitions = Definitions(client, on_outdated=cache.forget)
-        #: Whoever serves requests runs it too.
+        #: The owner of the router must run the aggregator.
         self.aggregator = Aggregator(client)
         self.watchers = EndpointWatchers()
-        #: These workers read the texts of submissions. Whoever serves requests closes them.
+        #: These workers read the texts of submissions. The owner of the router must close them.
         self.workers = WorkerProcesses(idle_seconds=_WORKER_IDLE_SECONDS)
         self._discovery = Discovery(self._definitions, remote_versions=self.aggregator.remote_versions)
-        reads, writes, deletions = (
-            Reads(cache, clock=clock),
-            Writes(cache, clock=clock),
-            Deletions(cache, clock=clock),
-        )
+        reads = Reads(cache, clock=clock)
+        writes = Writes(cache, clock=clock)
+        deletions = Deletions(cache, clock=clock)
         self._by_verb: dict[str, Handler] = {
             "get": reads.get,
             "list": reads.list,
@@ -202,7 +205,8 @@ def _verb(request: ApiRequest, *, watch: bool) -> str:
     """Return Kubernetes' verb for the request; "" if there is none."""
     method = request.http.method
     is_list = method == "GET" and not request.name
-    if watch or (is_list and (request.flag("watch") or request.resource.verbs == ("watch",))):
+    is_watch_of_list = is_list and (request.flag("watch") or request.resource.verbs == ("watch",))
+    if watch or is_watch_of_list:
         return "watch" if method == "GET" else ""
     if request.subresource:
         return _SUBRESOURCE_VERBS.get(method, "")

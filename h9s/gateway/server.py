@@ -46,14 +46,14 @@ _REQUEST_SECONDS = Histogram(
 _IN_PROGRESS = Gauge(
     "h9s_gateway_requests_in_progress", "Requests that are being served, by verb", ["verb"], registry=REGISTRY
 )
-#: `labels` checks its arguments and takes a lock at each call.
+#: This is cached, because `labels` checks its arguments and takes a lock at each call.
 _seconds_of = cache(_REQUEST_SECONDS.labels)
 _CONNECTIONS = Gauge("h9s_gateway_connections", "Open connections of clients", registry=REGISTRY)
 
 
 @dataclass(frozen=True)
 class Limits:
-    """What slow clients may take."""
+    """The limits on the time and the handshakes that slow clients can use up."""
 
     handshake_seconds: float = 32.0
     #: With more handshakes in progress, the oldest is ended.
@@ -153,7 +153,9 @@ class Server:
         connection.begin_request(http)
         if (refusal := refusal_of_long_lists(http)) is not None:
             return refusal
-        verb, code, started = _verb(http), 500, self._clock.monotonic()
+        verb = _verb(http)
+        code = 500
+        started = self._clock.monotonic()
         task = asyncio.current_task()
         assert task is not None
         self._requests[task] = verb

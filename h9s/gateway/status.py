@@ -82,29 +82,29 @@ def details_of(resource: Resource, name: str) -> dict[str, Any]:
 
 
 def bad_request(message: str) -> StatusError:
-    """The request cannot be understood."""
+    """Return the error for a request that cannot be understood."""
     return StatusError(400, "BadRequest", message)
 
 
 def unknown_path() -> StatusError:
-    """Nothing is served at this path."""
+    """Return the error for a path at which nothing is served."""
     return StatusError(404, "NotFound", "the server could not find the requested resource", {})
 
 
 def not_found(resource: Resource, name: str) -> StatusError:
-    """The object does not exist."""
+    """Return the error for an object that does not exist."""
     message = f'{resource.qualified_name} "{name}" not found'
     return StatusError(404, "NotFound", message, details_of(resource, name))
 
 
 def conflict(resource: Resource, name: str, cause: str) -> StatusError:
-    """A precondition does not hold."""
+    """Return the error for a precondition that does not hold."""
     message = f'Operation cannot be fulfilled on {resource.qualified_name} "{name}": {cause}'
     return StatusError(409, "Conflict", message, details_of(resource, name))
 
 
 def invalid(group: str, kind: str, name: str, field_errors: Sequence[FieldError]) -> StatusError:
-    """Return the object breaks rules of its kind."""
+    """Return the error for an object that breaks rules of its kind."""
     # Deployment tools search for Kubernetes' words to decide that they must replace the object.
     field_errors = [
         FieldError(each.path, f"{each.message} (field is immutable)")
@@ -122,7 +122,7 @@ def invalid(group: str, kind: str, name: str, field_errors: Sequence[FieldError]
 
 
 def invalid_option(options: str, name: str, message: str, code: FieldCode = FieldCode.INVALID) -> StatusError:
-    """An option of the request has a value that is not allowed. `options`: as in `ListOptions`."""
+    """Return the error for an option with a wrong value. `options` is its kind, such as "ListOptions"."""
     return invalid("meta.k8s.io", options, "", [FieldError(name, message, code)])
 
 
@@ -165,7 +165,7 @@ def status_response(error: StatusError | H9sError) -> web.Response:
 def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError | None:
     named = Details.of_error(error)
     if is_unknown_kind(error) and not resource.built_in_kind:
-        # Its definition has gone since the request arrived.
+        # The custom kind's definition was deleted after the request arrived.
         return unknown_path()
     if isinstance(error, errors.InvalidError) and error.field_errors:
         return invalid(resource.group, resource.kind, name, error.field_errors)

@@ -62,7 +62,8 @@ class ClientCertificate:
 def _parse(der: bytes) -> ClientCertificate | None:
     pem = ssl.DER_cert_to_PEM_cert(der).encode()
     try:
-        user, info = Identity.of_certificate(pem), CertificateInfo.of(pem)
+        user = Identity.of_certificate(pem)
+        info = CertificateInfo.of(pem)
     except InvalidError as error:
         logger.debug("a client certificate has no identity: %s", error.message)
         return None
@@ -128,7 +129,7 @@ class TlsAcceptor:
         self._handshake_seconds = handshake_seconds
         self._max_handshakes = max_handshakes
         self._clock = clock
-        #: Oldest first.
+        #: The handshakes in progress, the oldest first.
         self._handshakes: dict[asyncio.Task[None], socket.socket] = {}
         self._passed_through: dict[asyncio.Task[None], socket.socket] = {}
         self._next_warning = clock.monotonic()
@@ -143,19 +144,25 @@ class TlsAcceptor:
             self._configure(self._config, page)
 
     def _configure(self, config: ClientConfig, page: PageCertificate | None) -> None:
-        own, named = self._contexts_for(config), {}
+        own = self._contexts_for(config)
+        own_for_programs, _ = own
+        named = {}
         if page is not None:
             shown = replace(config, certificate=page.credential.certificate, key=page.credential.key)
             for_programs, for_browsers = self._contexts_for(shown)
             for name in page.names:
-                # With a name of the gateway's own, a kubeconfig may expect the cluster's authority.
-                named[name] = own[0] if is_valid_for(config.certificate, name) else for_programs, for_browsers
+                if is_valid_for(config.certificate, name):
+                    # The gateway's own certificate has this name too. Programs keep getting that one, because
+                    # their kubeconfig may trust only the cluster's authority.
+                    named[name] = (own_for_programs, for_browsers)
+                else:
+                    named[name] = (for_programs, for_browsers)
         self._config, self._page, self._own_contexts, self._named_contexts = config, page, own, named
 
     def _contexts_for(self, config: ClientConfig) -> tuple[ssl.SSLContext, ssl.SSLContext]:
         """Return the TLS context for programs, and the one for browsers."""
-        # Python cannot tell a client which CAs count. So a browser that is asked for a certificate would
-        # make its user choose among all that it has.
+        # Browsers are not asked for a client certificate. Python cannot tell a client which CAs it accepts,
+        # so a browser would make its user choose among all certificates that it has.
         contexts = [_server_context(config, mode) for mode in (ssl.CERT_OPTIONAL, ssl.CERT_NONE)]
         for context in contexts:
             context.sslobject_class = _sending_alerts(self._report_failure)
@@ -287,6 +294,7 @@ async def _peek(connection: socket.socket) -> bytes:
     size = min(_RECORD_HEADER_BYTES + int.from_bytes(first[3:_RECORD_HEADER_BYTES]), _PEEK_BYTES)
     if not first.startswith(_HANDSHAKE_RECORD) or len(first) >= size:
         return first
+    # With this low-water mark, the socket counts as readable only once the whole record has arrived.
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size)
     try:
         await until_readable(connection.fileno())

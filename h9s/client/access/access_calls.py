@@ -19,7 +19,7 @@ class Access:
         self._calls = calls
 
     async def identify(self) -> access_pb2.UserInfo:
-        """Return who this client is for the apiservers.
+        """Return the user and groups that the apiservers authenticate this client as.
 
         Raises UnauthenticatedError, and ForbiddenError if the client is delegated for a REST request that its
         user may not make.
@@ -39,7 +39,7 @@ class Access:
         return await self._calls.call_any(methods.ISSUE_CERTIFICATE, request)
 
     async def issue_front_proxy_certificate(self, request_pem: bytes) -> access_pb2.IssueCertificateResponse:
-        """Return the certificate that the services of APIServices trust to name users.
+        """Return a front proxy certificate. Aggregated API servers trust its holder to name users.
 
         Only gateways may ask.
         """
@@ -71,7 +71,7 @@ class Access:
         return await self._calls.call_any(methods.CREATE_TOKEN, request, timeout=timeout)
 
     async def review_token(self, token: str, audiences: Iterable[str] = ()) -> access_pb2.ReviewTokenResponse:
-        """Return whose the token is, or why it is not valid."""
+        """Return the user that the token belongs to, or why it is not valid."""
         request = access_pb2.ReviewTokenRequest(token=token, audiences=audiences)
         return await self._calls.call_any(methods.REVIEW_TOKEN, request)
 

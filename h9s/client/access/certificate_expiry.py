@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 _HEADER = ["CERTIFICATE", "ENDS", "SIGNED-BY"]
 _DAY = 86_400
-#: Warn if a certificate expires in fewer days: nobody renews it, or its renewal has failed.
+#: Warn if a certificate expires within this many days. By then, automatic renewal should have replaced it.
 _WARNING_DAYS = 30
 
 
@@ -104,8 +104,8 @@ async def read_certificates(client: Client, servers: Sequence[str], *, timeout: 
         (status for answer in answers for status in answer.certificates),
         key=lambda status: status.first_seen.seconds,
     )
-    # Each replica knows the certificates that clients showed it. The latest one of a client is its current
-    # one.
+    # Each replica knows the certificates that clients have shown it. A client's current certificate is the
+    # one that was first seen most recently. Of the administrators' certificates, only the caller's is listed.
     newest = {
         each.holder: Certificate(each.holder, float(each.not_after.seconds), each.authority_key_id)
         for each in seen

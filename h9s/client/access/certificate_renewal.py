@@ -1,8 +1,8 @@
 """Certificate rotation without a restart, for every daemon that is a client of the API.
 
-The certificate is renewed long before it expires; the present one authorizes that. The trusted CAs follow
-those of the replicas, so that a CA can be replaced. The configuration file has priority: if somebody else
-changes it (an administrator, another process that uses it), the change is used within seconds.
+A daemon renews its certificate long before it expires, and authenticates the request with that certificate.
+It also trusts the same CAs as the replicas, so that a CA can be replaced. The configuration file has
+priority: if an administrator or another process changes the file, the daemon uses the change within seconds.
 """
 
 from __future__ import annotations
@@ -64,9 +64,12 @@ class CertificateRenewal:
         #: The file's content when it was last read or written.
         self._stored = client.config
         # Jitter: the processes that share a file, and the nodes of a cluster, must not all renew at once.
-        self._early = self._rng.uniform(0.0, 0.1)
+        # Each renews earlier by a random fraction of the certificate's remaining time.
+        self._early_fraction = self._rng.uniform(0.0, 0.1)
         self._ca_check_at = self._clock.monotonic() + self._rng.uniform(0.0, timings.ca_check)
+        #: The earliest time for the next attempt to renew.
         self._renew_at = self._clock.monotonic()
+        #: Whether the CA that signed the certificate was replaced.
         self._is_outdated = False
 
     async def run(self) -> NoReturn:
@@ -83,13 +86,14 @@ class CertificateRenewal:
     def _reload_file(self) -> None:
         """Use the file if somebody else has changed it."""
         try:
-            # Checking the key takes far longer than reading the file.
+            # Compare first, because `load_checked` verifies the key, which is much slower than reading.
             if replace(ClientConfig.load(self._path), generation=self._stored.generation) == self._stored:
                 return
-            found = load_checked(self._path)
-            self._stored = found
-            if found.certificate and _identity(found) == _identity(self._client.config):
-                self._use(found)
+            changed = load_checked(self._path)
+            self._stored = changed
+            # A certificate for another identity is ignored, so that a running process keeps its identity.
+            if changed.certificate and _identity(changed) == _identity(self._client.config):
+                self._use(changed)
         except H9sError as error:
             logger.warning("keeping the previous certificate: %s", error.message)
 
@@ -117,8 +121,9 @@ class CertificateRenewal:
     async def _renew_if_due(self) -> None:
         config, now = self._client.config, self._clock.wall()
         info = CertificateInfo.of(config.certificate)
-        early = self._early * max(info.not_after - now, 0.0)
-        if not (self._is_outdated or info.is_due(now + early)) or self._clock.monotonic() < self._renew_at:
+        early = self._early_fraction * max(info.not_after - now, 0.0)
+        is_due = self._is_outdated or info.is_due(now + early)
+        if not is_due or self._clock.monotonic() < self._renew_at:
             return
         key, request = make_csr(_identity(config).name)
         try:
@@ -183,8 +188,8 @@ class CertificateRenewal:
 def trusted_cas(own: bytes, answers: Sequence[bytes | None]) -> bytes:
     """Return the CAs to trust, given the CAs of each replica, or None for one that has not answered.
 
-    A CA is dropped only if all replicas have answered and none trusts it, because one that was unavailable
-    may still have a certificate from it.
+    `own` has the CAs that are trusted so far. One of them is dropped only if all replicas have answered and
+    none trusts it, because a replica that did not answer may still use a certificate from that CA.
     """
     known = [each for each in answers if each]
     if not known:

@@ -14,8 +14,10 @@ CONTEXT = "h9s"
 #: Every gateway's certificate has this name.
 GATEWAY_NAME = "kubernetes"
 LOCAL_API_HOST = "127.0.0.1"
-#: Counted from the base port: the port of a gateway, and the one of that host which leads to all gateways.
-GATEWAY_OFFSET, LOCAL_API_OFFSET = 4, 43
+#: The port of a gateway, as an offset from the base port.
+GATEWAY_OFFSET = 4
+#: The port of `LOCAL_API_HOST` that forwards to all gateways, as an offset from the base port.
+LOCAL_API_OFFSET = 43
 #: The API version of the programs that give kubectl its credentials.
 EXEC_VERSION = "client.authentication.k8s.io/v1"
 

@@ -9,6 +9,7 @@ from h9s.client import previous_release
 from h9s.client.connection import transport as methods
 from h9s.client.connection.calls import Calls
 
+#: The length of the nonce that identifies one sign-in across its retries.
 _ATTEMPT_BYTES = 16
 
 
@@ -24,8 +25,11 @@ class Sessions:
         return await self._call(methods.CREATE_SIGN_IN_LINK, access_pb2.CreateSignInLinkRequest(), timeout)
 
     async def sign_in(self, code: str, request: access_pb2.RequestInfo) -> access_pb2.SignInResponse:
-        """Use up a sign-in link. This also succeeds if the leader is lost before it answers. Only gateways
-        may call it."""
+        """Exchange the code of a sign-in link for a session. Only gateways may call this.
+
+        A link works only once. All retries of this call carry the same nonce, so a retry still succeeds if
+        the leader has accepted the code and was lost before it answered.
+        """
         attempt = self._calls.rng.randbytes(_ATTEMPT_BYTES)
         message = access_pb2.SignInRequest(code=code, attempt=attempt, request=request)
         answer = await self._call(methods.SIGN_IN, message)
@@ -37,8 +41,10 @@ class Sessions:
         await self._call(methods.SIGN_OUT, access_pb2.SignOutRequest(token=token, request=request))
 
     async def try_provider(self, setting: Mapping[str, bytes]) -> access_pb2.TryProviderResponse:
-        """Try the data of a setting (`h9s.api.access.oidc`). Raises InvalidError, or RefusedError with what
-        is wrong at the provider."""
+        """Test an OpenID Connect setting (see `h9s.api.access.oidc`) against its provider.
+
+        Raises InvalidError, or RefusedError with what is wrong at the provider.
+        """
         return await self._call_provider(methods.TRY_PROVIDER, access_pb2.TryProviderRequest(setting=setting))
 
     async def ask_provider(self, request: access_pb2.AskProviderRequest) -> access_pb2.AskProviderResponse:
@@ -56,7 +62,7 @@ class Sessions:
         self, method: methods.Method[methods.Q, methods.R], request: methods.Q, *, at_leader: bool = False
     ) -> methods.R:
         call = self._calls.call_leader if at_leader else self._calls.call_any
-        # A code works once, so a slow provider is no reason to ask again.
+        # An authorization code works only once, so a slow answer must not cause a retry.
         return await call(method, request, patient=True)
 
     async def _call(

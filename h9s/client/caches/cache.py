@@ -23,7 +23,7 @@ from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy
 from h9s.errors import FutureRevisionError, InvalidError, UnavailableError
 
-#: How many changes to apply before other tasks may run: each may call twenty handlers.
+#: How many changes to apply before other tasks may run. One change may call twenty handlers.
 _CHUNK = 50
 
 
@@ -39,7 +39,7 @@ def _key_of_custom(obj: CustomObject) -> Key:
 def _metadata_of(obj: CustomObject) -> CustomObject:
     """Return a new message with only the metadata that the cache keeps.
 
-    Clearing fields would not free their memory.
+    Protobuf does not free the memory of cleared fields, so the result is serialized and parsed again.
     """
     copy = CustomObject(api_version=obj.api_version, kind=obj.kind, plural=obj.plural, metadata=obj.metadata)
     copy.metadata.ClearField("managed_fields")
@@ -60,8 +60,8 @@ class Cache:
     ) -> None:
         """Make an empty cache of these classes.
 
-        With `custom_objects` it follows those too, and `classes` must then include their definitions. `retry`
-        gives the waits between attempts while the apiservers are unavailable.
+        With `custom_objects` the cache also holds the objects of all custom kinds, and `classes` must include
+        CustomResourceDefinition. `retry` gives the waits between attempts while no apiserver is available.
         """
         #: The objects of all custom kinds, by `custom_key`; without content, annotations and managed fields.
         #: The objects of a new definition come after it in the same watch, so no kind is ever known in part.
@@ -90,7 +90,7 @@ class Cache:
         return list(self._collections.values())
 
     async def wait_for(self, revision: int) -> None:
-        """Wait until all changes up to `revision` are applied."""
+        """Wait until all changes up to `revision` are applied, or a restore has reset the revisions."""
         restores = self._restores
         while self.revision < revision and self._restores == restores:
             await self._advanced.wait()
@@ -105,6 +105,7 @@ class Cache:
         )
 
     async def _list(self) -> None:
+        """List all kinds at the revision of the first list, and replace the collections' contents."""
         revision = 0
         listings: list[tuple[Collection[Any], Sequence[Any]]] = []
         for collection in self._collections.values():
@@ -113,6 +114,7 @@ class Cache:
             except InvalidError as error:
                 if not is_too_new(kind_of(collection.cls), error):
                     raise
+                # The cluster does not know this kind yet, so it has no such objects.
                 listings.append((collection, []))
                 continue
             revision = listing.revision

@@ -1,8 +1,10 @@
 """Single objects that others refer to, such as Secrets: each is watched by its name and shared by its users.
 
-They are never listed: a node may read a Secret only by name, and only while a pod on that node, or an
-Ingress, refers to it. The watch ends with its last user. (A kubelet's watch-based Secret manager does the
-same.)
+A *user* here is whatever needs the object, such as a pod. The caller identifies it by any string.
+
+The objects are never listed, because a node may read a Secret only by name, and only while a pod on that node
+or an Ingress refers to it. A watch ends when its last user is released. A kubelet's watch-based Secret
+manager works in the same way.
 """
 
 from __future__ import annotations
@@ -37,8 +39,8 @@ class ObjectReader(Protocol):
     ) -> M | None:
         """Return the current object, or None if there is none. It is shared and must not be changed.
 
-        Until `release`, the `user` is notified of its changes. With `fresh`, a new user does not rely on the
-        watch of earlier ones, which may be behind. Raises H9sError if the object cannot be read.
+        Until `release`, the `user` is notified when the object changes. With `fresh`, the object is read anew
+        for a new user, because an existing watch may lag. Raises H9sError if the object cannot be read.
         """
         ...
 
@@ -153,7 +155,8 @@ class ObjectWatches:
         """Read the object as it is now, and the revision after which to watch."""
         found, revision = await self._client.look_up(key.cls, key.name, key.namespace)
         if found is None:
-            # Only an object that exists comes with a revision.
+            # A missing object comes without a revision, so take one from this machine's Node. Then read the
+            # object again, because it may have been created before that revision.
             _, revision = await self._client.look_up(core_pb2.Node, self._node_name)
             found, read_at = await self._client.look_up(key.cls, key.name, key.namespace)
             revision = read_at or revision
@@ -179,6 +182,7 @@ class ObjectWatches:
         changed = _version(current) != _version(watched.current) or (error is None) != (watched.error is None)
         watched.current, watched.error = current, error
         watched.known.set()
+        # `get` itself returns the first answer, so that needs a notification only if a user gave up waiting.
         must_notify = (was_known and changed) or watched.had_timeout
         watched.had_timeout = False
         if must_notify:

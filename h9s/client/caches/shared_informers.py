@@ -27,6 +27,7 @@ from h9s.files.checkpoint import Checkpoint
 
 logger = logging.getLogger(__name__)
 
+#: The start of a record in a checkpoint: the length of the content, and its CRC-32.
 _HEADER = struct.Struct(">II")
 
 
@@ -143,7 +144,8 @@ class SharedInformers:
                 try:
                     await asyncio.shield(saving)
                 finally:
-                    # If this task is cancelled, the thread goes on, and could write after `run` has ended.
+                    # Cancelling does not stop the thread. Wait for it, so that nothing is written after
+                    # `run` has ended.
                     await saving
         finally:
             if self._unsaved.is_set() and self.has_synced:

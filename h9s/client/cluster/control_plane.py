@@ -1,8 +1,8 @@
 """The control plane as a client sees it: which apiservers there are, changes of them, and certificates.
 
-Replicas are replaced over time, until none is left of those that a configuration names. So a client asks now
-and then for the current members and stores their addresses in a file beside its configuration: the next
-process finds the cluster too.
+Replicas are replaced over time, so one day a configuration may name none that still exists. A client
+therefore asks for the current members regularly. It stores their addresses in a file beside its
+configuration, so that the next process finds the cluster too.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ logger = logging.getLogger(__name__)
 
 Q = TypeVar("Q", bound=Message)
 
-#: Seconds from a client's first answer to its first query of the members, so that short commands send none;
-#: then from one query to the next.
+#: The delay from a client's first answer to its first query of the members. Short commands end before that.
 _FIRST_SECONDS = 2.0
+#: The interval between two queries of the members.
 _INTERVAL_SECONDS = 60.0
 #: The interval if there is a sign of a change, such as a server that has failed.
 _URGENT_SECONDS = 1.0
@@ -66,7 +66,8 @@ class MemberDiscovery:
             logger.info("the cluster's apiservers are %s", ", ".join(addresses))
         self._members = addresses
         self._calls.servers.set_members(addresses)
-        # Includes a configured address that leads to the members from here, if they have another one.
+        # Store `known` instead of `addresses`. It also has the configured addresses that are needed to reach
+        # the members from this machine, for example through a NAT.
         self._save(self._calls.servers.known)
 
     def _save(self, addresses: tuple[str, ...]) -> None:
@@ -200,7 +201,7 @@ class Members:
         return answer.replicas
 
     async def transfer_leadership(self, replica_id: str = "") -> None:
-        """Make another replica the leader: this one, or any that is up to date."""
+        """Make the named replica the leader, or without a name any other that is up to date."""
         request = cluster_pb2.TransferLeadershipRequest(id=replica_id)
         await self._calls.call_leader(methods.TRANSFER_LEADERSHIP, request)
 

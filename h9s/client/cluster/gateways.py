@@ -36,7 +36,8 @@ class GatewayWatch:
             client, services_pb2.EndpointSlice, namespace=API_NAMESPACE, label_selector=_SELECTOR
         )
         self._slices.add_handler(lambda _old, _new: on_change(_ready(self._slices.items())))
-        # Each server has a gateway. A client has to know of a new one before those that it knows are lost.
+        # Each server runs a gateway, so a change of the gateways may mean a new apiserver. The client must
+        # learn its address before the apiservers that it knows are gone.
         self._slices.add_handler(lambda _old, _new: client.members.refresh_soon())
 
     def ready(self) -> list[Address]:

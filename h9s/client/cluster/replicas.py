@@ -43,7 +43,8 @@ async def ask_replicas(
             named = {member.api_address for answer in answers.values() for member in answer.replicas}
             for server in sorted(named.union(client.servers) - {"", *tasks}):
                 tasks[server] = group.create_task(ask(server))
-            now, pending = client.clock.monotonic(), [task for task in tasks.values() if not task.done()]
+            now = client.clock.monotonic()
+            pending = [task for task in tasks.values() if not task.done()]
             if answers:
                 deadline = min(deadline, now + grace)
             if not pending or now >= deadline:

@@ -1,4 +1,7 @@
-"""Reads and writes the objects in which the cluster keeps its settings, with the caller's rights."""
+"""Reads and writes the objects in which the cluster keeps its settings, with the caller's rights.
+
+A *group* is a set of related settings. Its *place* says in which objects its values are stored.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,9 @@ async def _objects_of(client: Client, group: type[Group]) -> list[Any]:
     for place in places.places_to_read(group):
         if not place.name:
             found += (await client.list(place.kind)).items
-        elif (stored := (await client.look_up(place.kind, place.name, place.namespace))[0]) is not None:
+            continue
+        stored, _ = await client.look_up(place.kind, place.name, place.namespace)
+        if stored is not None:
             found.append(stored)
     return found
 
@@ -81,6 +86,7 @@ def writes_between(
             if old is None:
                 yield operations.create(new)
             elif place.immutable:
+                # An immutable object cannot be updated, so it is deleted and created again.
                 fresh = copy.deepcopy(new)
                 fresh.metadata.Clear()
                 fresh.metadata.name, fresh.metadata.namespace = place.name, place.namespace

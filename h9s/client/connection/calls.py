@@ -58,14 +58,17 @@ R = TypeVar("R", bound=Message)
 #: How long, in seconds, all replicas may answer that they have not reached a revision before the call fails.
 _FUTURE_REVISION_SECONDS = 1.0
 
-#: While all servers refuse connections, a call waits so many times as long as it took to find that out, up to
-#: so many seconds. That is next to nothing, except where retries would keep a slow server from starting.
-_REST_FACTOR, _LONGEST_REST = 8.0, 5.0
-
-#: When new watches get no answer in time, all watches of a client may be silent for longer: at most so many
-#: times as long, and for so many seconds. Otherwise a slow server does nothing but begin them again.
-_MOST_LIVENESS_FACTOR, _LONGER_LIVENESS_SECONDS = 8.0, 120.0
-#: After so many attempts that timed out, the next call begins with the limit that this one has reached.
+#: If all servers refuse connections, a call rests for this multiple of the time that the quickest refusal
+#: took. That is usually next to nothing. On a slow machine, it leaves a server the processor time to start.
+_REST_FACTOR = 8.0
+#: The longest such rest, in seconds.
+_LONGEST_REST = 5.0
+#: When a new watch gets no answer in time, the client raises the liveness timeout of all its watches, at most
+#: by this factor. Otherwise a slow server would spend all its time on restarted watches.
+_MOST_LIVENESS_FACTOR = 8.0
+#: How long the raised liveness timeout stays in force.
+_LONGER_LIVENESS_SECONDS = 120.0
+#: After this many timeouts in one call, later calls of the same method start with a longer timeout too.
 _MANY_TIMEOUTS = 4
 
 #: After these errors it is certain that the server did not execute the request.
@@ -94,7 +97,7 @@ class _Refusals:
     """The evidence, during one call, that no server will take this client's certificate.
 
     One refusal does not prove that: a server that is stopping closes the connection in the same way, and the
-    clock by which the certificate has ended may be wrong.
+    certificate may only look expired because this machine's clock is wrong.
     """
 
     def __init__(self) -> None:
@@ -135,10 +138,10 @@ class Calls:
         self.rng = rng
         self.name = name
         self.observer = observer or _metrics_of(name)
-        #: That of the client's configuration.
+        #: The cluster's generation, as in the client's configuration.
         self.generation: int | None = None
         self.hangs = HangDetector(self._check_health, servers=lambda: servers.known)
-        #: By server.
+        #: For each server, the watch that gets frequent bookmarks. See `h9s.client.connection.lookout`.
         self.lookouts: dict[str, Lookout] = {}
         #: How long the last answer took, by the path of its method.
         self._answer_seconds: dict[str, float] = {}
@@ -258,66 +261,79 @@ class Calls:
         deadline = started + (self.policy.deadline if timeout is None else timeout)
         backoff = self.backoff()
         tried: set[str] = set()
-        last: H9sError | None = None
+        last_error: H9sError | None = None
         untrusted: set[str] = set()
         refusals = _Refusals()
         not_held: HistoryNotHeldError | None = None
         timeouts = 0
-        # The quickest attempt of this round, in seconds; 0 if one was not refused.
-        quickest = math.inf
+        # The duration of this round's quickest refused connection. It is 0 if an attempt failed otherwise.
+        quickest_refusal = math.inf
         while True:
             now = self.clock.monotonic()
             server = choose(tried)
-            wait = 0.0 if server else self.wait_after(last, backoff)
             if server is None:
-                wait = max(wait, min(_REST_FACTOR * quickest, _LONGEST_REST, (deadline - now) / 2))
-            if now + wait >= deadline:
-                raise self._timed_out(method, last, started)
-            if server is None and not_held is not None:
-                self._observe(method, not_held.reason, started)
-                raise not_held
-            if server is None:
-                await asyncio.sleep(wait)
+                # Every server has been tried, so this round is over.
+                rest = min(_REST_FACTOR * quickest_refusal, _LONGEST_REST, (deadline - now) / 2)
+                pause = max(self.wait_after(last_error, backoff), rest)
+                if now + pause >= deadline:
+                    raise self._timed_out(method, last_error, started)
+                if not_held is not None:
+                    # No replica had the history, and another round would not change that.
+                    self._observe(method, not_held.reason, started)
+                    raise not_held
+                await asyncio.sleep(pause)
                 tried.clear()
-                quickest = math.inf
+                quickest_refusal = math.inf
                 continue
-            wait = self.policy.next_timeout(timeouts, usual=self._answer_seconds.get(method.path, 0.0))
-            limit = deadline - now if patient else min(wait, deadline - now)
+            if now >= deadline:
+                raise self._timed_out(method, last_error, started)
+
+            usual_seconds = self._answer_seconds.get(method.path, 0.0)
+            attempt_timeout = self.policy.next_timeout(timeouts, usual=usual_seconds)
+            limit = deadline - now if patient else min(attempt_timeout, deadline - now)
             send = self.slow_call if patient else self.transport.unary
             try:
                 answer = await send(server, method, request, timeout=limit)
             except H9sError as error:
+                # First decide whether the error ends the call.
                 attempts.record(error)
                 refusals.record(server, error)
                 if not self.policy.waits_despite_refusal and (refusal := refusals.final(self.servers.known)):
                     self._observe(method, refusal.reason, started)
                     raise refusal from None
-                # The daemons of a replaced server would fill its log if their calls failed at once.
-                waits = self.generation is not None and error.fault in RESTORE_FAULTS
-                if isinstance(error, UntrustedServerError) and not waits:
+                # After a restore, a daemon may be refused for its generation. It keeps retrying with
+                # back-off, because calls that fail at once would fill its machine's log.
+                awaits_restore = self.generation is not None and error.fault in RESTORE_FAULTS
+                if isinstance(error, UntrustedServerError) and not awaits_restore:
                     untrusted.add(server)
                 if isinstance(error, HistoryNotHeldError):
                     not_held = error
                 is_hopeless = untrusted.issuperset(self.servers.known)
                 if is_hopeless:
-                    # A configured address may still lead to the cluster, if these are its replaced servers.
+                    # No known server is trusted. They may have been replaced, so look for a stored or
+                    # configured address that still leads to the cluster.
                     self.record_failure(server, error, started=now)
                     is_hopeless = choose({server, *tried, *untrusted}) is None
                 if is_hopeless or not self._may_retry(error, started):
                     self._observe(method, error.reason, started)
                     raise
+
+                # The call goes on, so prepare the next attempt.
                 self.observer.retried(method.name, error.reason)
                 self.record_failure(server, error, started=now)
                 # When a queue is full, only waiting helps: another server would not take the request either.
                 is_full = isinstance(error, OverloadedError) or retry_after(error) > 0
                 tried.update(self.servers.known if is_full else [server])
-                timeouts += isinstance(error, TimeoutExpiredError)
+                if isinstance(error, TimeoutExpiredError):
+                    timeouts += 1
                 if timeouts >= _MANY_TIMEOUTS:
-                    self._answer_seconds[method.path] = wait
+                    self._answer_seconds[method.path] = attempt_timeout
                 is_refused = isinstance(error, NotConnectedError) and error.fault == Fault.CONNECTION_REFUSED
-                quickest = min(quickest, self.clock.monotonic() - now if is_refused else 0.0)
-                if is_full or last is None or last.fault != Fault.SERVER_REPLACED:
-                    last = error
+                quickest_refusal = min(quickest_refusal, self.clock.monotonic() - now if is_refused else 0.0)
+                # "The server was replaced" explains a timeout better than later errors do, so it is kept. A
+                # full queue still takes its place, because the next pause depends on that error.
+                if is_full or last_error is None or last_error.fault != Fault.SERVER_REPLACED:
+                    last_error = error
             else:
                 self._answer_seconds[method.path] = self.clock.monotonic() - now
                 self.hangs.heard(server)
@@ -381,21 +397,26 @@ async def watch(
             calls.observer.reconnected(WATCH.name)
         request.after_revision = position
         lookout = calls.lookouts.get(server) if rare_bookmarks else None
+        # The first such watch on a server becomes its lookout. Later ones rely on it, and get rare bookmarks.
+        is_lookout = rare_bookmarks and not lookout
         if rare_bookmarks:
             request.min_bookmark_interval_ms = RARE_BOOKMARKS_MS if lookout else 0
             calls.lookouts.setdefault(server, Lookout())
         # The first response comes at once, however rare bookmarks are.
-        wait, has_begun = calls.liveness(), False
+        allowed_silence = calls.liveness()
+        has_begun = False
         try:
             stream = calls.transport.stream(server, WATCH, request)
             if request.min_bookmark_interval_ms and not lookout:
-                # No bookmarks would show in time that the server hangs.
+                # The caller has asked for rare bookmarks, and there is no lookout to notice a hang.
                 stream = calls.hangs.stream(server, stream, MOVABLE)
             async with aclosing(stream):
                 while True:
-                    async with lookout.time_limit(wait) if lookout and has_begun else time_limit(wait):
+                    limit = lookout.time_limit if lookout and has_begun else time_limit
+                    async with limit(allowed_silence):
                         response = await anext(stream, None)
-                    wait, has_begun = calls.liveness() + request.min_bookmark_interval_ms / 1000, True
+                    allowed_silence = calls.liveness() + request.min_bookmark_interval_ms / 1000
+                    has_begun = True
                     if response is None:
                         raise UnavailableError(f"{server} ended the watch")
                     last_success = calls.clock.monotonic()
@@ -407,9 +428,9 @@ async def watch(
                         yield response
         except TimeoutError:
             if not has_begun:
-                calls.record_silent_start(wait)
+                calls.record_silent_start(allowed_silence)
             elif lookout and lookout.has_ended:
-                # If the server is at fault, the lookout has recorded that.
+                # Reconnect at once. If the server has failed, the lookout has already recorded that.
                 last_success = calls.clock.monotonic()
                 continue
             error: H9sError = TimeoutExpiredError(f"{server}: the watch was silent for too long")
@@ -422,7 +443,7 @@ async def watch(
                 raise
             error = raised
         finally:
-            if rare_bookmarks and not lookout:
+            if is_lookout:
                 calls.lookouts.pop(server).end()
         now = calls.clock.monotonic()
         if now - last_success > calls.policy.deadline + request.min_bookmark_interval_ms / 1000:
@@ -437,7 +458,7 @@ async def watch(
 
 
 def _metrics_of(client: str) -> CallObserver:
-    # Not at the top: Prometheus takes long to import, and howbectl does not need it.
+    # This is imported late, because Prometheus takes long to import and howbectl does not need it.
     from h9s.client.connection.metrics import CallMetrics
 
     return CallMetrics(client)

@@ -42,7 +42,7 @@ TRAILER = "h9s-error-bin"
 
 #: What gRPC says, with the code UNAVAILABLE, if there is no connection.
 _NO_CONNECTION = "failed to connect"
-#: The faults of a server's certificate at the wrong time, and the words for each.
+#: The faults of a server's certificate that is outside its validity period, and how a message words each.
 _NOT_VALID_NOW: dict[str, str] = {
     Fault.CERTIFICATE_EXPIRED: "has expired",
     Fault.CERTIFICATE_NOT_YET_VALID: "is not valid yet",
@@ -51,7 +51,8 @@ _NOT_TRUSTED = (Fault.OTHER_AUTHORITY, Fault.OTHER_SERVER_NAME, *_NOT_VALID_NOW)
 #: What gRPC says, with the code INTERNAL, of a write on a call whose connection is gone.
 _BROKEN_CALL = "Internal error from Core"
 _UNKNOWN_METHOD = "Method not found!"
-#: A server that does not accept a client's certificate only ends the connection during the handshake.
+#: The faults that may mean a rejected client certificate. A server gives no reason for such a rejection: it
+#: just ends the connection during the handshake.
 _MAYBE_NOT_ACCEPTED = (Fault.CONNECTION_CLOSED, Fault.HANDSHAKE_FAILED)
 
 _BY_CODE: dict[grpc.StatusCode, type[H9sError]] = {
@@ -141,7 +142,7 @@ def translate(error: BaseException, server: str, config: ClientConfig, *, clock:
     if isinstance(error, grpc.aio.AioRpcError):
         return _explain_certificate(error_of_call(error, server), server, config, clock=clock)
     if isinstance(error, asyncio.CancelledError):
-        # gRPC raises this too if the call was cancelled (its channel closed) and not the task.
+        # gRPC also raises CancelledError if only the call was cancelled, because its channel was closed.
         task = asyncio.current_task()
         if task is not None and task.cancelling():
             return error
@@ -153,7 +154,7 @@ def _explain_certificate(error: H9sError, server: str, config: ClientConfig, *, 
     """Return the error, or a clearer one if a certificate is the cause."""
     if not isinstance(error, NotConnectedError):
         return error
-    # Not at the top: commands start faster without.
+    # These are imported late, so that commands start faster.
     from h9s.monitoring.certificates import TLS_FAILURES, has_ended, problem_of
     from h9s.pki import Credential
 

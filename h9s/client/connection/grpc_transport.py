@@ -71,8 +71,9 @@ CHANNEL_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
 )
 
-#: For the daemons of a cluster, which hold watches open all day. Each ping wakes both sides. They still leave
-#: a lost server before its node counts as lost or a Lease expires, and single calls have their own limits.
+#: For the daemons of a cluster, which hold watches open all day. They ping less often, because each ping
+#: wakes both sides. That is still often enough to leave a lost server before its node counts as lost or a
+#: Lease expires. Unary calls have their own timeouts.
 _DAEMON_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.keepalive_time_ms", 2000),
     # Ends the connection to a server that is frozen. By default gRPC waits a minute for a ping's answer.
@@ -94,7 +95,7 @@ BULK_OPTIONS: tuple[tuple[str, Any], ...] = (
     (_CONNECT_LIMIT, 3000),
 )
 
-#: For single questions that have no other server to turn to: only the call's own time limit ends them.
+#: For single calls that have no other server to turn to. Only the call's own timeout should end them.
 UNHURRIED_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.keepalive_timeout_ms", 60_000),
     ("grpc.http2.ping_timeout_ms", 60_000),
@@ -111,7 +112,7 @@ SERVER_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.so_reuseport", 0),
 )
 
-#: Everything that a call raises; the last two for one that has ended already.
+#: Everything that a gRPC call raises. The last two mean that the call had already ended.
 _CALL_ERRORS = (
     grpc.aio.AioRpcError,
     asyncio.CancelledError,
@@ -145,7 +146,8 @@ def open_channel(
         certificate_chain=config.certificate or None,
     )
     if config.generation is not None and target_name == APISERVER_NAME:
-        # No apiserver of an earlier generation has this name, whatever its version.
+        # The expected name contains the generation. So TLS itself rejects every apiserver from before a
+        # restore, whichever version of h9s it runs.
         target_name = apiserver_name(config.generation)
         options["grpc.primary_user_agent"] = DAEMON_AGENT + OWN.agent
     options["grpc.ssl_target_name_override"] = target_name
@@ -173,7 +175,7 @@ class DrainingChannels:
             await channel.close()
 
     async def _close_later(self, channel: grpc.aio.Channel, seconds: float) -> None:
-        # Without gRPC's own grace period: during that, a channel cannot be closed earlier.
+        # gRPC's own grace period is not used, because `close` could not cut it short.
         await asyncio.sleep(seconds)
         self._closing.pop(channel, None)
         await channel.close()
@@ -256,7 +258,7 @@ class GrpcTransport:
     def use(self, config: ClientConfig) -> None:
         """Use this certificate and trust these CAs from the next call on.
 
-        Calls in progress continue, unless they are with another generation.
+        Calls in progress continue, unless the new configuration has another generation.
         """
         seconds = _DRAIN_SECONDS if config.generation == self._config.generation else 0.0
         self._config = config
@@ -295,11 +297,14 @@ class GrpcTransport:
         return self._connect_limits.get(server, (self._options[_CONNECT_LIMIT], -math.inf))
 
     def _allow_more_time(self, server: str) -> None:
-        """Connect anew with twice the time. gRPC would begin the same handshake again and again, and keep a
-        slow machine too busy to finish one."""
+        """Replace the server's channel by one with twice the connect timeout.
+
+        Otherwise gRPC would abort and restart the handshake for ever, and keep a slow machine too busy to
+        finish one.
+        """
         limit, earliest = self._connect_limit(server)
         now = self._clock.monotonic()
-        # All calls on a channel report the same failure.
+        # All calls on a channel report the same failure. `earliest` lets it double the timeout only once.
         if limit >= _LONGEST_CONNECT_MS or now < earliest or server not in self._channels:
             return
         self._connect_limits[server] = (2 * limit, now + limit / 1000)
@@ -309,7 +314,9 @@ class GrpcTransport:
     def commit_stream(self, server: str, metadata: Metadata) -> SharedCommitStream:
         """Return the stream for Commits to the server that have this metadata."""
         # A new token needs a new stream.
-        streams, metadata = self._commit_streams, self._with_token(metadata)
+        metadata = self._with_token(metadata)
+        # The stream is removed and inserted again, so the first entry is always the least recently used.
+        streams = self._commit_streams
         commits = streams.pop((server, metadata), None)
         if commits is None:
             if len(streams) >= MAX_COMMIT_STREAMS:
@@ -320,6 +327,7 @@ class GrpcTransport:
         return commits
 
     def _callable(self, server: str, method: Method[Q, R], shape: str) -> Any:
+        """Return gRPC's cached callable for a method. `shape` names its type, such as "unary_stream"."""
         found = self._callables.get((server, method.path))
         if found is None:
             if self._closed:

@@ -4,8 +4,8 @@ gRPC's own threads accept connections and answer pings even if the server's even
 an answer to a call shows that a server works. The rule for all calls that may be silent for long:
 
 1. Each answer of a server counts for all calls that wait for it. Most clients get enough of those anyway.
-2. After a quiet time without any, the client asks one question that costs the server next to nothing.
-3. If nothing arrives in the time for the answer either, the waiting calls end with ServerHangsError.
+2. After a *quiet time* without any answer, the client sends a *question*, which is a cheap health check.
+3. If that is not answered in time either, the waiting calls end with ServerHangsError.
 
 A call that could continue on another server ends only if another one does answer. If all are slow, or this
 client is, moving would only add to the load.
@@ -38,9 +38,11 @@ class ServerHangsError(UnavailableError):
 
 
 class Patience(NamedTuple):
-    """How long a call waits for a silent server, in seconds. The quiet time is rounded up to a beat."""
+    """How long a call waits for a silent server, in seconds."""
 
+    #: The silence after which the question is sent. Its end is rounded up to `_BEAT_SECONDS`.
     quiet: float
+    #: How long the server then has to answer.
     answer: float
     #: Whether the call could continue on another server.
     can_move: bool
@@ -51,7 +53,7 @@ class Patience(NamedTuple):
 HEARTBEATS = Patience(quiet=2.5, answer=2.0, can_move=True)
 #: For watches, reports and slow requests. The leader waits 10 s for the reports of a proxy.
 MOVABLE = Patience(quiet=4.5, answer=2.5, can_move=True)
-#: For logs, commands and forwarded ports. The user loses them, so they outlast a server that is only busy.
+#: For logs, commands and forwarded ports. They cannot be resumed, so they wait out a server that is busy.
 PINNED = Patience(quiet=4.5, answer=15.0, can_move=False)
 #: For transfers of files. On a slow link, the question waits behind their data.
 TRANSFER = Patience(quiet=4.5, answer=45.0, can_move=False)
@@ -62,7 +64,7 @@ HEALTH_CHECK = Method("/grpc.health.v1.Health/Check", HealthCheckRequest, Health
 QUESTION_SECONDS = 120.0
 #: The time for an answer is counted in steps, so that a pause of this process uses up only one of them.
 _STEP_SECONDS = 0.5
-#: After a question has failed, the next one follows so much later.
+#: The delay before a failed question is retried.
 _AGAIN_SECONDS = 1.0
 #: Silent servers are looked at on whole seconds, when daemons wake anyway.
 _BEAT_SECONDS = 1.0
@@ -76,7 +78,7 @@ class _Waiters:
     patience: Patience
     #: When the first of them began to wait.
     since: float
-    #: To end a call, its limit is set to the past.
+    #: The timeouts of the calls, as an ordered set. Moving a timeout into the past ends its call.
     limits: dict[asyncio.Timeout, None] = field(default_factory=dict)
     next_step: asyncio.TimerHandle | asyncio.Task[None] | None = None
 
@@ -157,6 +159,7 @@ class HangDetector:
         waiters.next_step = loop.call_at(due + until_beat(_BEAT_SECONDS, now=due), self._look, waiters)
 
     def _look(self, waiters: _Waiters) -> None:
+        """Examine the server if calls still wait for it and the quiet time is over."""
         if not waiters.limits:
             del self._waiters[waiters.server, waiters.patience]
         elif self._quiet_time_left(waiters) > 0:
@@ -165,6 +168,7 @@ class HangDetector:
             waiters.next_step = asyncio.create_task(self._examine(waiters), name="hang-detector")
 
     async def _examine(self, waiters: _Waiters) -> None:
+        """Send the question, and end the waiting calls if the server hangs."""
         if await self._hangs(waiters.server, waiters.patience):
             for limit in waiters.limits:
                 if not limit.expired():
@@ -228,7 +232,7 @@ class _MonitoredDuplex(Generic[Q, R]):
         self._server = server
         self._call = call
         self._patience = patience
-        #: Every later use raises it too, instead of saying only that the call was cancelled.
+        #: The error is kept so that later reads and writes raise it too, instead of "the call was cancelled".
         self._hang: ServerHangsError | None = None
 
     async def write(self, request: Q) -> None:

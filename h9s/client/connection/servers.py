@@ -18,9 +18,9 @@ _AVOID_LONGEST = 2.0
 class Servers:
     """The apiservers that one client knows.
 
-    A server that failed is avoided for as long as its failure took to show: it costs nothing to try one again
-    that refuses connections, but it does if the server hangs. It is tried all the same if all servers have
-    failed, or if another one names it as the leader.
+    A server that failed is avoided for as long as the failed attempt took, because retrying is cheap if the
+    server refuses connections, and expensive if it hangs. An avoided server is still tried if all servers
+    have failed, or if another one names it as the leader.
 
     Once the cluster's members are known, configured addresses of other servers are used only if no member
     answers.
@@ -30,6 +30,7 @@ class Servers:
         if not seeds:
             raise ValueError("a client needs the address of at least one server")
         self._clock = clock
+        #: The addresses from the configuration.
         self._seeds = tuple(dict.fromkeys(seeds))
         self._known = list(self._seeds)
         self._rng = rng
@@ -55,10 +56,11 @@ class Servers:
         return self._leader
 
     def set_members(self, members: Sequence[str]) -> None:
-        """Use these apiservers from now on; without any, nothing changes.
+        """Use these apiservers from now on. An empty list changes nothing.
 
         A configured address that answers stays in use: it may be another name of a member, or a load
-        balancer. If none of them is a member's own, all stay: from beyond a NAT, only they lead there.
+        balancer. If it answers although no configured address is a member's own, the client may be beyond a
+        NAT, where the members' addresses do not work. Then all configured addresses stay.
         """
         if not members:
             return

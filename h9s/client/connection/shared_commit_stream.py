@@ -22,17 +22,18 @@ from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 _Stream: TypeAlias = Duplex[api_pb2.CommitStreamRequest, api_pb2.CommitStreamResponse]
 _Answer: TypeAlias = asyncio.Future[api_pb2.CommitResponse]
 
-#: A stream is opened for a Commit that follows another within so many seconds, and closed so long after the
-#: last.
+#: A stream is opened for a Commit that follows another within this time.
 _NEXT_SECONDS = 1.0
+#: The stream is closed after this time without a Commit.
 _IDLE_SECONDS = 10.0
 #: Larger Commits get a call of their own: a message that is too large for a server ends the stream for all.
 _COMMIT_BYTES = 64 * 1024
 #: The most Commits in one message.
 _MESSAGE_ITEMS = 64
-#: A gateway's message with fewer Commits waits for more, for about as many turns of the event loop as a REST
-#: request needs to get here.
-_ENOUGH_ITEMS, _GATHER_TURNS = 12, 6
+#: In a busy gateway, a message with fewer Commits than this waits briefly for more.
+_ENOUGH_ITEMS = 12
+#: It waits for this many turns of the event loop, which is about what a REST request needs to get here.
+_GATHER_TURNS = 6
 
 
 class SharedCommitStream:
@@ -42,13 +43,13 @@ class SharedCommitStream:
         self._open_stream = open_stream
         self._server = server
         self._clock = clock
-        self._last = -_NEXT_SECONDS
+        self._last_commit_at = -_NEXT_SECONDS
         self._session: _StreamSession | None = None
 
     def accepts(self, request: api_pb2.CommitRequest) -> bool:
-        """Return whether to `send` this Commit, instead of making a separate call."""
-        before, self._last = self._last, self._clock.monotonic()
-        is_next = self._is_open() or self._last - before < _NEXT_SECONDS
+        """Return whether to `send` this Commit, instead of making a separate call. This records its time."""
+        before, self._last_commit_at = self._last_commit_at, self._clock.monotonic()
+        is_next = self._is_open() or self._last_commit_at - before < _NEXT_SECONDS
         return is_next and request.ByteSize() <= _COMMIT_BYTES
 
     async def send(
@@ -82,7 +83,7 @@ class SharedCommitStream:
     def _close_when_idle(self, session: _StreamSession) -> None:
         if self._session is not session or session.has_ended:
             return
-        left = self._last + _IDLE_SECONDS - self._clock.monotonic()
+        left = self._last_commit_at + _IDLE_SECONDS - self._clock.monotonic()
         if left > 0:
             asyncio.get_running_loop().call_later(left, self._close_when_idle, session)
         else:
@@ -144,7 +145,7 @@ class _StreamSession:
             while await self._has_unsent.wait():
                 if self._expects_more:
                     await self._gather()
-                # Without Commits whose caller has given up: it has retried elsewhere, or was cancelled.
+                # Skip Commits whose caller has given up, because it has timed out or was cancelled.
                 items = [item for item in self._unsent[:_MESSAGE_ITEMS] if item.tag in self._answers]
                 del self._unsent[:_MESSAGE_ITEMS]
                 if not self._unsent:

@@ -44,18 +44,19 @@ def load_checked(path: str | os.PathLike[str]) -> ClientConfig:
 def with_generation(config: ClientConfig) -> ClientConfig:
     """Return the configuration, bound to the generation in its certificate.
 
-    People's certificates work in all.
+    The certificates of people have no generation, and work in all of them.
     """
     return replace(config, generation=generations.of_certificate(config.certificate))
 
 
 def cluster_label(configured: str, *, ca: bytes, data_dir: Path) -> str:
-    """Return the label that distinguishes one cluster's containers, devices and firewall rules on a machine
-    from another's: the configured one, else the one that `data_dir` stores for a cluster with one of these
-    CAs, else a new one.
+    """Return the label that marks this cluster's containers, devices and firewall rules on a machine.
 
-    It is made from the cluster's first CA and does not change when that is replaced: existing containers
-    carry it. Call this again whenever the CAs have changed, so that `data_dir` knows them. Raises UsageError.
+    A configured label wins. Otherwise the label is a hash of the CAs that the cluster had at the first call.
+    Existing containers carry it, so it must not change when a CA is replaced. It is therefore stored in
+    `data_dir` with the ids of the current CAs, and reused as long as one of these is still in `ca`.
+
+    Call this again whenever the CAs have changed, so that `data_dir` knows them. Raises UsageError.
     """
     if configured or not ca:
         return configured or _new_label(ca)

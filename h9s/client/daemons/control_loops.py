@@ -38,7 +38,7 @@ nice_option = click.option(
 class ControlLoops(Protocol):
     """The work of a scheduler or controller manager. Both methods run until they are cancelled."""
 
-    #: `watch` keeps them current.
+    #: The cluster's nodes, which `watch` keeps current.
     nodes: Collection[Node]
 
     async def watch(self) -> None:
@@ -61,7 +61,8 @@ def elected_daemon(
         raise click.ClickException(error.message) from error
 
     async def serve() -> None:
-        clock, rng = SystemClock(), system_random()
+        clock = SystemClock()
+        rng = system_random()
         async with (
             BatchingClient(config, clock=clock, rng=rng, name=component) as client,
             # A client of its own, so that the lease is renewed even while many commits wait.

@@ -1,8 +1,10 @@
 """Identity leases: each scheduler, controller manager and notifier has one while it runs, leader or standby.
 
-A process writes its Lease with a long duration, and then only tells the leader of the apiservers that it is
-alive, which does not enter the log. The leader ends the Lease when that stops. So readers judge these Leases
-like any other, by `renewTime` and duration. Leader election uses another Lease, see `h9s.client.election`.
+A process writes its Lease with a long duration. After that it sends keep-alive calls to the leader of the
+apiservers, which are cheap because they do not enter Raft's log. When the calls stop, the leader ends the
+Lease. So readers can judge these Leases like any other, by `renewTime` and duration.
+
+Leader election uses another Lease, see `h9s.client.election`.
 """
 
 from __future__ import annotations
@@ -65,7 +67,8 @@ class IdentityLease:
         client, lease = self._client, copy.deepcopy(self._lease)
         is_held = await client.keep_alive(lease.metadata.name)
         lease.spec.lease_duration_seconds = WATCHED_SECONDS
-        # Readers judge by the wall clock, which may have been set since the last write.
+        # Write the Lease again after half of its duration. Readers compare `renewTime` with the wall clock,
+        # so this is also needed if the clock has jumped in either direction.
         if is_held and abs(client.clock.wall() - lease.spec.renew_time.seconds) < WATCHED_SECONDS / 2:
             return
         lease.spec.renew_time.CopyFrom(now_timestamp(client.clock))

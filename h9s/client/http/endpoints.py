@@ -38,7 +38,8 @@ def ready_endpoints(
         for number in (each.port for each in subset.ports if each.name == names[0]):
             for address in subset.addresses:
                 reference = address.target_ref
-                # PortForward passes NetworkPolicies, so Endpoints cannot lead it into another namespace.
+                # A pod is reached with PortForward, which bypasses NetworkPolicies. So only a pod in the
+                # Service's own namespace counts as one. Anything else is treated as a plain address.
                 if reference.kind == "Pod" and reference.namespace in ("", namespace):
                     found.append(Endpoint(address.ip, number, namespace, reference.name))
                 else:

@@ -17,6 +17,7 @@ from h9s.errors import UnavailableError
 
 #: One read can hold thousands of tiny chunks. After so many, other tasks get a turn.
 _EVENTS_PER_TURN = 50
+#: How much of a response `Exchange.beginning` keeps.
 _BEGINNING_BYTES = 4096
 
 
@@ -66,7 +67,7 @@ class Exchange:
     async def read_all(self, most_bytes: float = math.inf) -> bytes:
         """Return the whole body.
 
-        If it is longer than `most_bytes`, return only a beginning that is longer too.
+        Reading stops early once there are more than `most_bytes`, so a longer result means "too large".
         """
         body = bytearray()
         while len(body) <= most_bytes and (data := await self.read_body()):

@@ -1,4 +1,7 @@
-"""Whether an authority has issued a server's certificate, where OpenSSL does not look. Pure."""
+"""Checks whether an authority has issued a server's certificate. Pure.
+
+This is for certificates that OpenSSL wrongly takes for self-signed. See `TlsClient.connect`.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +33,7 @@ def has_issued(authority: bytes, certificate: bytes, *, now: datetime) -> bool:
 
 
 def _restricts(extension: x509.Extension[x509.ExtensionType]) -> bool:
+    """Return whether an extension of an authority may limit the servers that it can vouch for."""
     match extension.value:
         case x509.ExtendedKeyUsage() as usages:
             return ExtendedKeyUsageOID.SERVER_AUTH not in usages

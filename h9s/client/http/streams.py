@@ -22,9 +22,9 @@ Q = TypeVar("Q", bound=Message)
 #: How much is read, buffered or sent at a time.
 CHUNK_BYTES = 64 * 1024
 
-#: A name server that hangs must not hold the threads in which the event loop does its other work.
+#: DNS lookups have their own threads, so that a name server that hangs cannot block the default executor.
 _RESOLVERS = ThreadPoolExecutor(max_workers=8, thread_name_prefix="dns")
-#: By host, so that one name takes at most one of these threads.
+#: The lookups in progress, by host. Callers share them, so that one name takes at most one thread.
 _LOOKUPS: dict[str, Future[list[str] | Exception]] = {}
 
 
@@ -43,7 +43,7 @@ class ByteStream(Protocol):
 class Connection(ByteStream, Protocol):
     """A ByteStream that can be closed.
 
-    Reading raises H9sError if the connection breaks. Writing leaves that to the reader.
+    Reading raises H9sError if the connection breaks. Writing ignores that, because the reader reports it.
     """
 
     def close(self) -> None:
@@ -54,7 +54,7 @@ class Connection(ByteStream, Protocol):
 class CallWriter(Generic[Q]):
     """A writer that lets several tasks write to one call.
 
-    A failure is left to the call's reader, which learns the cause.
+    It ignores failed writes, because reading from the call raises their cause.
     """
 
     def __init__(self, call: Duplex[Q, Any]) -> None:
@@ -168,7 +168,7 @@ async def _addresses_of(host: str) -> list[str]:
 def _look_up(host: str) -> list[str] | Exception:
     """Return the addresses of a host, or the error.
 
-    It is not raised, because nobody may wait for it any more.
+    The error is not raised, because all callers may have given up, and asyncio would log it as unhandled.
     """
     try:
         return [str(found[4][0]) for found in socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)]

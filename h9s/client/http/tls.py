@@ -41,9 +41,10 @@ class TlsClient:
     async def connect(self, attempt: Callable[[ssl.SSLContext], Awaitable[T]], *, now: float) -> T:
         """Return the result of `attempt`, which opens a connection and does a TlsStream's handshake in it.
 
-        OpenSSL takes a certificate with the name of its issuer and no key identifier for self-signed. Go, and
-        so Kubernetes, checks the signature. If that is good, a second attempt trusts this certificate. `now`
-        is in seconds since 1970.
+        If a certificate has the same name as its issuer and no key identifier, OpenSSL rejects it as
+        self-signed. Go, and so Kubernetes, checks the signature instead. To accept the same servers, this
+        method then checks the signature itself, and makes a second attempt that trusts this one certificate.
+        `now` is in seconds since 1970.
         """
         try:
             return await attempt(self._context)
@@ -58,7 +59,8 @@ class TlsClient:
 
         OpenSSL still checks the certificate's names, dates and usages.
         """
-        pem, time = certificate.decode(), datetime.fromtimestamp(now, UTC)
+        pem = certificate.decode()
+        time = datetime.fromtimestamp(now, UTC)
         issued = ssl.PEM_cert_to_DER_cert(pem)
         if not any(
             has_issued(each, issued, now=time) for each in self._context.get_ca_certs(binary_form=True)
@@ -72,7 +74,7 @@ class TlsClient:
 class _SelfSignedError(UnavailableError):
     """OpenSSL takes the server's certificate for self-signed."""
 
-    #: The server's, in PEM.
+    #: The server's certificate, in PEM.
     certificate: bytes
 
 
@@ -129,7 +131,8 @@ class TlsStream:
         self, stream: ByteStream, context: ssl.SSLContext | None = None, server_name: str | None = None
     ) -> None:
         self._stream = stream
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         try:
             self._tls = (context or _unchecked_context()).wrap_bio(
                 self._incoming, self._outgoing, server_hostname=server_name
@@ -158,7 +161,7 @@ class TlsStream:
             except ssl.SSLWantReadError:
                 await self._receive()
             except ssl.SSLError as error:
-                # Many servers close without telling TLS. HTTP notices if something is missing.
+                # Many servers close without a TLS close_notify. HTTP notices if its answer is cut off.
                 if self._incoming.eof:
                     return b""
                 raise _failed(error) from error

@@ -4,10 +4,10 @@ Such a token contains no CA, so a machine that has only an address and the token
 It connects without checking the server's certificate, sends a random nonce, and gets the cluster's CA with an
 HMAC over both. The HMAC's key is derived from the token. From then on the machine trusts only this CA.
 
-- Somebody between both can pass the answer on, but cannot change it: that takes the token. With the true CA
-  pinned, he cannot pretend to be a server, so he never sees the token, which is sent only afterwards.
-- An old answer is useless for another nonce.
-- Whoever asks a server gets an answer against which he can test guesses of the token, offline. So a guess has
+- A man in the middle can relay the answer, but cannot change it without the token. The machine sends the
+  token only after it has pinned the true CA, so the attacker never sees the token.
+- The nonce prevents the replay of an old answer.
+- Anybody can get an answer from a server, and test guesses of the token against it offline. So a guess has
   to be expensive (scrypt, salted with the cluster's id), and tokens have at least 16 characters.
 
 Pure.
@@ -27,7 +27,7 @@ ROLES = (SERVER, WORKER)
 
 SHORTEST = 16
 LONGEST = 1024
-#: How the text of a token begins that `howbectl worker join` prints. It contains a CA.
+#: The prefix of the tokens that `howbectl worker join` prints. Those tokens contain a CA.
 WITH_CA_PREFIX = "h9s1."
 NONCE_BYTES = 32
 
@@ -89,6 +89,6 @@ def derive_key(token: str, *, cluster_id: str) -> bytes:
 
 def prove(key: bytes, *, role: str, nonce: bytes, cluster_id: str, ca: bytes) -> bytes:
     """Return the HMAC with which a server proves that `ca` is the cluster's."""
-    # Hashes have a fixed length, so no other parts can give the same text.
+    # Each part is hashed to a fixed length, so that different parts cannot be joined to the same bytes.
     parts = (role.encode(), nonce, cluster_id.encode(), ca)
     return hmac.digest(key, b"".join(hashlib.sha256(part).digest() for part in parts), "sha256")

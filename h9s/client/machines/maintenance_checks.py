@@ -40,7 +40,8 @@ async def plan_turns(client: Client, maintenance: Maintenance) -> AsyncIterator[
     """
     from h9s.client.cluster.cluster_settings import read_cluster_settings
 
-    cluster, spec = await client.cluster_status(), maintenance.spec
+    cluster = await client.cluster_status()
+    spec = maintenance.spec
     await client.commit([operations.create(maintenance)], dry_run=True)
     if not (await read_cluster_settings(client)).status.servers:
         raise RefusedError(
@@ -50,6 +51,6 @@ async def plan_turns(client: Client, maintenance: Maintenance) -> AsyncIterator[
     nodes = {each.metadata.name: each for each in (await client.list(Node)).items}
     for name in list(dict.fromkeys(spec.machines)) or restart_sequence(cluster, nodes.values()):
         plan = await plan_absence(client, spec, name, nodes.get(name))
-        members = await pods_on(client, name)
-        refusal = eviction_refusal(spec, name, members) or plan_refusal(spec, plan, nodes.get(name))
-        yield Turn(name, plan, members, refusal)
+        node_pods = await pods_on(client, name)
+        refusal = eviction_refusal(spec, name, node_pods) or plan_refusal(spec, plan, nodes.get(name))
+        yield Turn(name, plan, node_pods, refusal)

@@ -39,7 +39,7 @@ def restart_sequence(cluster: ClusterStatusResponse, nodes: Iterable[Node]) -> l
     return [*servers, *(name for _, name in workers)]
 
 
-def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> DrainSelection:
+def evictions_for(spec: MaintenanceSpec, node_pods: Iterable[Pod]) -> DrainSelection:
     """Choose the pods that leave a node before its reboot. Those that have ended stay, with their logs."""
     options = DrainOptions(
         ignore_daemon_sets=True,
@@ -50,13 +50,15 @@ def evictions_for(spec: MaintenanceSpec, members: Iterable[Pod]) -> DrainSelecti
     if spec.HasField("not_after"):
         # A reboot window has ordered this reboot, and not a command.
         options = replace(options, data_option="the setting rebootWindow.deleteEmptyDirData")
-    return select_pods(filterfalse(pods.is_terminal, members), options)
+    return select_pods(filterfalse(pods.is_terminal, node_pods), options)
 
 
-def eviction_refusal(spec: MaintenanceSpec, machine: str, members: Iterable[Pod]) -> str:
+def eviction_refusal(spec: MaintenanceSpec, machine: str, node_pods: Iterable[Pod]) -> str:
     """Return why the options do not allow to evict these pods of a machine, or ""."""
-    errors = "; it has ".join(evictions_for(spec, members).errors) if spec.action != DRILL else ""
-    return errors and f"{machine} has {errors}"
+    if spec.action == DRILL:
+        return ""
+    errors = "; it has ".join(evictions_for(spec, node_pods).errors)
+    return f"{machine} has {errors}" if errors else ""
 
 
 async def plan_absence(
@@ -67,8 +69,8 @@ async def plan_absence(
     if spec.action != DRILL and node is not None:
         cordoned = copy.deepcopy(node)
         cordoned.spec.unschedulable = True
-        members = (await client.list(Pod, field_selector=f"spec.nodeName={machine}")).items
-        leaving = evictions_for(spec, members).pods_to_evict
+        node_pods = (await client.list(Pod, field_selector=f"spec.nodeName={machine}")).items
+        leaving = evictions_for(spec, node_pods).pods_to_evict
         changes = [operations.update(cordoned), *map(operations.evict, leaving)]
     return await client.plan(changes, without_nodes=[machine])
 
@@ -78,7 +80,8 @@ def predicted(spec: MaintenanceSpec, plan: PlanResponse) -> list[PlanFinding]:
     if spec.action == DRILL:
         return list(plan.losses[0].findings)
     off = (each for each in plan.losses[0].findings if each.reason in ("NoMajority", "AddressLost"))
-    # A plan evicts all pods at once, but a reboot takes those of a workload one at a time.
+    # A plan evicts all pods at once, but a reboot evicts the pods of a workload one at a time. So a workload
+    # with several pods on the machine does not pause, even if the plan says so.
     ending = Counter(plans.title(each.workload) for each in plan.change.pods if each.fate == plans.ENDS)
     drained = (
         it for it in plan.change.findings if it.reason != "Pauses" or ending[plans.title(it.object)] < 2

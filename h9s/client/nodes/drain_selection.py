@@ -22,18 +22,19 @@ class DrainOptions:
 
     #: Leave pods of DaemonSets on the node, instead of refusing to drain it.
     ignore_daemon_sets: bool = False
-    #: Also evict pods whose data is deleted with them, or that no controller creates again.
+    #: Also evict pods with an emptyDir, whose data is deleted with them.
     delete_empty_dir_data: bool = False
+    #: Also evict pods that no controller creates again.
     force: bool = False
     #: An emptyDir counts as data only if it is on the disk, and a container can write to it.
     only_durable_data: bool = False
     #: Delete instead of evicting, without regard to disruption budgets.
     disable_eviction: bool = False
-    #: Also if a replicated volume cannot do without the node.
+    #: Drain even if a replicated volume cannot do without the node.
     allow_last_copy: bool = False
     #: Seconds that pods have to stop; None: what each pod says.
     grace_period: int | None = None
-    #: In seconds; 0 means no limit.
+    #: How long the drain may take, in seconds. 0 means no limit.
     timeout: float = 0.0
     dry_run: bool = False
     retry_seconds: float = RETRY_SECONDS
@@ -59,7 +60,7 @@ class DrainSelection:
     errors: tuple[str, ...] = ()
 
 
-def select_pods(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> DrainSelection:
+def select_pods(node_pods: Iterable[core_pb2.Pod], draining: DrainOptions) -> DrainSelection:
     """Choose the pods to evict, by kubectl's rules.
 
     Pods of DaemonSets stay. Pods without a controller, or with local data, are evicted only if the options
@@ -69,8 +70,8 @@ def select_pods(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> Drai
     pods_to_evict: list[core_pb2.Pod] = []
     daemons: list[str] = []
     unmanaged: list[str] = []
-    data: list[str] = []
-    for pod in filterfalse(drain_guards.is_drain_guard, members):
+    with_data: list[str] = []
+    for pod in filterfalse(drain_guards.is_drain_guard, node_pods):
         name = f"{pod.metadata.namespace}/{pod.metadata.name}"
         controller = controller_of(pod)
         ended = pods.is_terminal(pod)
@@ -81,11 +82,11 @@ def select_pods(members: Iterable[core_pb2.Pod], draining: DrainOptions) -> Drai
         if controller is None and not ended:
             unmanaged.append(name)
         if not ended and _has_data(pod, only_durable=draining.only_durable_data):
-            data.append(name)
+            with_data.append(name)
     checks = (
         (daemons, draining.ignore_daemon_sets, "DaemonSet-managed pods (--ignore-daemonsets leaves them)"),
         (
-            data,
+            with_data,
             draining.delete_empty_dir_data,
             f"pods with local storage ({draining.data_option} deletes it)",
         ),

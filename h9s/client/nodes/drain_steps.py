@@ -23,10 +23,11 @@ if TYPE_CHECKING:
 class Copies(NamedTuple):
     """The replicated volumes that have a copy on a node."""
 
-    #: The volumes that can do without the node, and those that cannot.
+    #: The volumes that can do without the node.
     spared: Sequence[ReplicatedVolume] = ()
+    #: The volumes whose last usable copy is on the node.
     last: Sequence[ReplicatedVolume] = ()
-    #: Set if the user may not read them.
+    #: A warning if the user may not read the volumes or the nodes, so that nothing was checked.
     warning: str = ""
 
 
@@ -40,9 +41,9 @@ async def pods_on(client: Client, name: str) -> Sequence[Pod]:
     return (await client.list(Pod, field_selector=f"spec.nodeName={name}")).items
 
 
-def choose_pods(name: str, members: Sequence[Pod], draining: DrainOptions) -> DrainSelection:
+def choose_pods(name: str, node_pods: Sequence[Pod], draining: DrainOptions) -> DrainSelection:
     """Return which pods are evicted. Raises RefusedError if the options do not allow the drain."""
-    chosen = select_pods(members, draining)
+    chosen = select_pods(node_pods, draining)
     if chosen.errors:
         raise RefusedError(f"cannot drain node {name!r}: it has " + "; it has ".join(chosen.errors))
     return chosen

@@ -19,10 +19,12 @@ from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 
 _Stream: TypeAlias = Duplex[api_pb2.HeartbeatRequest, api_pb2.HeartbeatResponse]
 
-#: Between two checks of the node's health.
+#: The interval between two checks of the node's health.
 _CHECK_SECONDS = 1.0
-#: How long a replica may take to accept a stream: at first, and after several have not.
-_OPEN_SECONDS, _LONGEST_OPEN_SECONDS = 4.0, 16.0
+#: How long a replica may take to accept a stream.
+_OPEN_SECONDS = 4.0
+#: That time doubles after each timeout, up to this limit.
+_LONGEST_OPEN_SECONDS = 16.0
 #: How long to wait until the replica has received the last message.
 _LAST_MESSAGE_SECONDS = 0.5
 
@@ -39,7 +41,8 @@ class HeartbeatStreams:
     ) -> None:
         """Send heartbeats until `is_healthy` returns False, or until cancelled.
 
-        The last message tells the replica which: a howbelet that is stopped leaves its pods running.
+        The last message tells the replica whether the node is unhealthy or the howbelet is only stopping. The
+        difference matters, because a stopped howbelet leaves its pods running.
         `on_accepted` is called once a replica has accepted the stream.
 
         Raises NotFoundError if there is no such Node, and the error that ended the stream, also if the
@@ -69,6 +72,7 @@ class HeartbeatStreams:
             interval = await _open(stream, request, server, self._open_seconds)
             self._open_seconds = _OPEN_SECONDS
             on_accepted()
+            # The replica answers only the first message, so this read returns when the stream ends.
             end = asyncio.create_task(stream.read())
             due = clock.monotonic() + interval
             while is_healthy():

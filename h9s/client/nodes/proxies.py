@@ -21,7 +21,7 @@ from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 #: How often a proxy repeats its report although nothing has changed, in seconds: howbelets wait only for
 #: proxies that report.
 REPORT_SECONDS = 1.0
-#: A call that lasted so long, in seconds, had reached the leader.
+#: If a call fails only after this many seconds, it is assumed to have reached the leader.
 _CONNECTED_SECONDS = 0.2
 
 _Stream: TypeAlias = Duplex[network_pb2.ProxyReport, network_pb2.ProxyReportResponse]

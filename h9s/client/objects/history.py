@@ -75,8 +75,10 @@ class History:
         return Point(response.revision, response.time_ms / 1000)
 
     async def revisions_page(self, request: history_pb2.RevisionsRequest) -> history_pb2.RevisionsResponse:
-        """Return one page of revisions. If no replica holds all of the history, it is from what one of them
-        has."""
+        """Return one page of revisions.
+
+        If no replica holds the whole history, the page comes from the partial history of one replica.
+        """
         request.key.feature_level = ALL_KINDS_LEVEL
         try:
             return await self._calls.call_any(REVISIONS, request)
@@ -122,8 +124,11 @@ class History:
         only: history_pb2.HistoryFilter | None = None,
     ) -> AsyncIterator[ObjectChange]:
         """Yield the objects that differ between `from_revision` and `to_revision` (0: now), by key; each with
-        the last revision in between that changed it. With `only`, a key without a kind means the kinds that
-        the caller may list."""
+        the last revision in between that changed it.
+
+        `only` filters the differences. If it is given, a key without a kind stands for all kinds that the
+        caller may list.
+        """
         request = history_pb2.DiffRequest(
             key=key, from_revision=from_revision, to_revision=to_revision, filter=only
         )

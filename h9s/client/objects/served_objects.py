@@ -15,15 +15,18 @@ _CONVERSION_BYTES = 256 * 1024
 
 
 async def as_served(client: Client, cls: ClassOrKind[M], stored: Sequence[M]) -> Sequence[M]:
-    """Return stored objects in the version of a custom kind that has its definition; others as they are."""
+    """Return stored objects in the version that `cls` names.
+
+    Only a custom kind that carries its definition is converted. Other objects are returned as they are.
+    """
     if not isinstance(cls, Kind) or cls.definition is None:
         return stored
     from h9s.api.custom_resources.versions import in_version, needs_webhook
 
     definition, wanted = cls.definition, cls.api_version
     objects: list[Any] = list(stored)
-    others = [index for index, each in enumerate(objects) if needs_webhook(definition, each, wanted)]
-    for part in _small_parts(others, objects):
+    for_webhook = [index for index, each in enumerate(objects) if needs_webhook(definition, each, wanted)]
+    for part in _small_parts(for_webhook, objects):
         converted = await client.convert([objects[index] for index in part], wanted)
         for index, each in zip(part, converted, strict=True):
             objects[index] = each
@@ -34,6 +37,7 @@ async def as_served(client: Client, cls: ClassOrKind[M], stored: Sequence[M]) ->
 def _small_parts(indexes: Sequence[int], objects: Sequence[ApiObject]) -> list[list[int]]:
     """Divide the indexes of objects, so that each part fits into one request."""
     parts: list[list[int]] = []
+    # Start as if a part were full, so that the first object opens a new one.
     size = _CONVERSION_BYTES
     for index in indexes:
         own = objects[index].ByteSize()

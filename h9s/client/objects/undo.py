@@ -36,7 +36,7 @@ _NOT_CREATED_AGAIN: dict[type[ApiObject], str] = {
 
 
 class ObjectToUndo(NamedTuple):
-    """An object to restore. A custom kind has its definition."""
+    """An object to restore. If `kind` is a custom kind, it must carry its definition."""
 
     kind: Kind
     namespace: str

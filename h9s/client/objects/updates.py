@@ -56,13 +56,15 @@ async def read_merge_write(
 ) -> T:
     """Pass the state that `read` returns to `write`, which merges and commits; return what that returns.
 
-    After one of `RACES` the state is read again. The error is raised unless `is_race` holds for it and the
-    states before and after; by default it does for a conflict, and whenever the two differ.
+    If `write` raises one of `RACES`, the state is read again. `is_race(error, before, after)` then decides
+    whether to try again or to raise the error. By default a conflict is retried, and so is any of these
+    errors if the state has changed.
 
     If `attempts` is None, there are no limit and no pauses. That is for servers, where the time limit of the
     request ends the attempts.
     """
-    state, failures = await read(), 0
+    state = await read()
+    failures = 0
     while True:
         try:
             return await write(state)
@@ -72,7 +74,8 @@ async def read_merge_write(
                 raise
             if attempts is not None:
                 await asyncio.sleep(client.rng.uniform(0, _MAX_PAUSE))
-            before, state = state, await read()
+            before = state
+            state = await read()
             if not is_race(error, before, state):
                 raise
 

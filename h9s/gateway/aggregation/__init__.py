@@ -1,4 +1,8 @@
-"""API aggregation: groups and versions that an APIService sends to a Service in the cluster."""
+"""API aggregation: groups and versions that an APIService sends to a Service in the cluster.
+
+`Aggregator` follows the APIServices, and runs an `Availability` check for each. Discovery lists the resources
+that the checks have found. A request for such a version is authorized by the apiservers, and then forwarded.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ _START_SECONDS = 3.0
 
 
 class Aggregator:
-    """Follows the APIServices while `run` runs; without it there are none."""
+    """The cluster's APIServices. It knows none until `run` is started."""
 
     def __init__(self, client: Client) -> None:
         """Begin without APIServices. `client` has the gateway's own identity."""
@@ -59,13 +63,13 @@ class Aggregator:
         raise AssertionError("the loop has no end")
 
     async def remote_versions(self) -> Sequence[RemoteVersion]:
-        """Return the versions that the Services have answered last, for discovery. This does not wait for
-        them."""
+        """Return the aggregated versions for discovery, as of each Service's last check."""
         await self._until_loaded()
         return [each.version for _, each in sorted(self._services.items()) if each.is_remote]
 
     async def find(self, raw_path: str) -> Availability | None:
         """Return the APIService whose Service serves this path, if there is one."""
+        # The path is /apis/GROUP/VERSION/..., possibly below /openapi/v3. Missing segments become "".
         root, group, version = [*raw_path.removeprefix("/openapi/v3").split("/", 4)[1:4], "", "", ""][:3]
         if root != "apis" or "." not in group or "." in version:
             return None
@@ -87,6 +91,7 @@ class Aggregator:
         )
 
     def _use(self, services: Iterable[APIService], tasks: asyncio.TaskGroup) -> None:
+        """Keep the checks that still apply to these APIServices, cancel the rest, and start missing ones."""
         current = {service.metadata.name: service for service in services}
         for name, known in list(self._services.items()):
             if name in current and known.is_about(current[name]):

@@ -1,7 +1,7 @@
 """Reads what the Service of an APIService says about itself. Pure.
 
-It becomes part of documents about the whole cluster, which no Service may make unreadable. So functions take
-only what has the right types, and raise UnavailableError otherwise.
+The answers become part of discovery documents for the whole cluster, which one faulty Service must not make
+unreadable. So the functions accept only values of the right types, and raise UnavailableError otherwise.
 """
 
 from __future__ import annotations
@@ -24,14 +24,16 @@ _OPTIONAL = {
     "shortNames": list,
     "categories": list,
 }
-#: In a URL, whatever its characters, this stays below what clients and proxies accept.
+#: The longest hash that is passed on. Even percent-encoded, it fits into URLs that clients and proxies accept.
 _MAX_HASH_LENGTH = 256
 
 
 def resources_in(body: bytes) -> list[Document]:
     """Return the entries of an APIResourceList."""
     document = _parse(body, "the answer to discovery")
-    entries = (document.get("resources") or []) if isinstance(document, dict) else None
+    entries = None
+    if isinstance(document, dict):
+        entries = document.get("resources") or []
     if not isinstance(entries, list) or not all(map(_is_resource, entries)):
         raise UnavailableError("the answer to discovery is not an APIResourceList")
     known = (*_REQUIRED, *_OPTIONAL)
@@ -42,10 +44,15 @@ def resources_in(body: bytes) -> list[Document]:
 
 
 def openapi_hash_in(body: bytes, api_version: str) -> str | None:
-    """Return the hash that an index of OpenAPI v3 gives the document of this version: "" if it gives none,
-    None if it has no such document. The rest of the URL is ignored: clients send their credentials there."""
+    """Return the hash in the URL that an OpenAPI v3 index gives for this version's document.
+
+    The result is "" if the URL has no usable hash, and None if the index has no such document. The rest of
+    the URL is ignored on purpose: clients would send their credentials to any URL that the Service names.
+    """
     index = _parse(body, "the index of OpenAPI")
-    paths = (index.get("paths") or {}) if isinstance(index, dict) else None
+    paths = None
+    if isinstance(index, dict):
+        paths = index.get("paths") or {}
     if not isinstance(paths, dict):
         raise UnavailableError("the index of OpenAPI has no map of paths")
     if (entry := paths.get(f"apis/{api_version}")) is None:

@@ -32,16 +32,18 @@ from h9s.gateway.streams.proxy.relay import request_head
 logger = logging.getLogger(__name__)
 
 _AVAILABLE = "Available"
-#: As in Kubernetes.
+#: The user in whose name the checks are sent, as in Kubernetes.
 _USER = UserInfo(username="system:kube-aggregator", groups=["system:masters"])
-#: Between two checks, while the Service is available and while it is not.
-_AVAILABLE_SECONDS, _UNAVAILABLE_SECONDS = 10.0, 2.0
-#: Between two reads of the index of OpenAPI, as in Kubernetes.
+#: The interval between two checks while the Service is available.
+_AVAILABLE_SECONDS = 10.0
+#: The interval between two checks while it is not.
+_UNAVAILABLE_SECONDS = 2.0
+#: The interval between two reads of the OpenAPI index, as in Kubernetes.
 _OPENAPI_SECONDS = 60.0
 _ANSWER_SECONDS = 5.0
 #: So many endpoints are asked at once. One good answer is enough.
 _ENDPOINTS = 3
-#: An adapter for custom metrics lists each metric as a resource.
+#: The size limit of an answer. It is high, because an adapter for custom metrics lists each metric.
 _MAX_BYTES = 8 * 1024 * 1024
 
 
@@ -107,8 +109,10 @@ class Availability:
         self.service = service
 
     async def run(self) -> None:
-        """Check the Service periodically, until cancelled. Every gateway does so, and writes only what
-        differs."""
+        """Check the Service periodically, until cancelled.
+
+        Every gateway runs its own checks, and writes the condition only if its result differs.
+        """
         while True:
             is_available, was_available = False, _is_available(self.service)
             try:
@@ -144,11 +148,13 @@ class Availability:
             ready = ready_endpoints(service, endpoints, reference.port)
         except UnavailableError as error:
             return "MissingEndpoints", error.message
+        # Get the certificate outside the `try`, so that a failure of the apiservers is not the Service's.
         await self._connections.credential()
         try:
             endpoint, body = await self._discover(ready)
             if self._resources is None or body != self._listed:
-                self._resources, self._listed = await asyncio.to_thread(resources_in, body), body
+                self._resources = await asyncio.to_thread(resources_in, body)
+                self._listed = body
                 self._read_openapi_at = -math.inf
         except H9sError as error:
             return "FailedDiscoveryCheck", f"failing or missing response: {error.message}"

@@ -21,8 +21,8 @@ from h9s.errors import UnavailableError
 from h9s.gateway.streams.pod_calls import connect
 from h9s.pki import FRONT_PROXY_NAME, ROLE_ADMIN, Identity, make_csr
 
-#: Who reads Services, connects to their pods and writes the status of APIServices. The users of an
-#: aggregated API need none of these permissions.
+#: The identity that reads Services, connects to their pods and writes the status of APIServices. So the users
+#: of an aggregated API need none of these permissions.
 AGGREGATOR = Identity(name="system:aggregator", role=ROLE_ADMIN)
 
 _CONNECT_SECONDS = 5.0
@@ -65,7 +65,7 @@ class Connections:
         async with AsyncExitStack() as stack:
 
             async def attempt(context: ssl.SSLContext) -> TlsStream:
-                # A server may serve nobody else until a connection whose handshake failed is closed.
+                # Close the connection of a failed first attempt. Some servers serve nobody else until then.
                 await stack.aclose()
                 return await TlsStream(await self._connect(endpoint, stack), context, name).handshake()
 

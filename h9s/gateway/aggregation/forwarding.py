@@ -32,6 +32,7 @@ _CHECK_SECONDS = 0.5
 _CHECK_LIMIT_SECONDS = 5.0
 #: These words decide how the other segments of a path are read.
 _KEYWORDS = ("watch", "namespaces")
+#: How many segments of a path can affect authorization. The longest form is
 #: `/apis/GROUP/VERSION/watch/namespaces/NAMESPACE/RESOURCE/NAME/SUBRESOURCE`.
 _AUTHORIZED_SEGMENTS = 9
 
@@ -79,6 +80,7 @@ async def _pass_on(
     head = request_head(http.method, f"{http.rel_url.raw_path}{mark}{query}", headers)
 
     async def on_response(_headers: CIMultiDict[str], _exchange: Exchange) -> bytes:
+        # The response has begun, so lift the timeout. The body may be a watch.
         limit.reschedule(None)
         return b""
 
@@ -111,11 +113,16 @@ async def _while_allowed(client: Client) -> NoReturn:
 
 
 def _require_unambiguous(raw_path: str) -> None:
-    """Raise StatusError if the Service could read the path differently. Servers decode and shorten a path
-    before they split it. That must not give another request than the one that was authorized."""
+    """Raise StatusError if the Service could read the path differently.
+
+    Servers decode and normalize a path before they split it. The result must be the same request that the
+    apiservers have authorized.
+    """
     segments = raw_path.removesuffix("/").split("/")[1:]
     for index, raw in enumerate(segments):
         segment = unquote(raw)
-        is_unclear = not segment or "/" in segment or (segment in _KEYWORDS and segment != raw)
-        if ".." in segment.split("/") or segment == "." or (index < _AUTHORIZED_SEGMENTS and is_unclear):
+        is_encoded_keyword = segment in _KEYWORDS and segment != raw
+        is_unclear = not segment or "/" in segment or is_encoded_keyword
+        is_dot_segment = ".." in segment.split("/") or segment == "."
+        if is_dot_segment or (index < _AUTHORIZED_SEGMENTS and is_unclear):
             raise bad_request(f"the path cannot have the segment {raw[:100]!r}")

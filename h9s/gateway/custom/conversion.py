@@ -12,7 +12,7 @@ from h9s.api.objects import encode
 from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.request import ApiRequest
 
-#: The most for one call.
+#: One call converts at most this many objects, and about this many bytes.
 _BATCH_OBJECTS = 100
 _BATCH_BYTES = 512 * 1024
 

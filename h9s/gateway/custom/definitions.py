@@ -30,7 +30,8 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 _READ_SECONDS = 30.0
-#: Clients begin with discovery, also to learn that the apiservers do not answer.
+#: The timeout for listing the definitions. It is short, because clients begin with discovery, and should
+#: learn soon if the apiservers do not answer.
 _LIST_SECONDS = 3.0
 
 
@@ -43,7 +44,10 @@ class _Known(NamedTuple):
 
 
 class _SharedRead(Generic[T]):
-    """A read that callers who wait at the same time share. It begins after they have asked."""
+    """A read that concurrent callers share.
+
+    A caller gets only the result of a read that began after its call, so the result is never stale.
+    """
 
     def __init__(self, read: Callable[[], Awaitable[T]]) -> None:
         self._read = read
@@ -52,6 +56,8 @@ class _SharedRead(Generic[T]):
         self._result: T
 
     async def result(self, seconds: float) -> T:
+        """Return the result of the next read. Raises UnavailableError after `seconds`."""
+        # Reads are numbered. One that is in progress now may have missed a change, so it does not count.
         needed = self._begun + 1
         try:
             async with time_limit(seconds), self._lock:
@@ -102,8 +108,10 @@ class Definitions:
         return known is not None and not _has_same_spec(known.definition, resource.definition)
 
     async def wait_for_change(self, resource: CustomResource) -> bool:
-        """Wait until the definition is no longer known to have the resource's spec. Return False if it is
-        gone, and True if it has another spec, or cannot be followed any longer."""
+        """Wait until the resource's definition changes, is deleted, or cannot be read any more.
+
+        Return False if it was deleted, and True otherwise.
+        """
         name = resource.definition.metadata.name
         try:
             while True:
@@ -116,12 +124,13 @@ class Definitions:
             return True
 
     async def _current(self, name: str) -> tuple[_Known | None, int]:
-        """Return the definition, and a revision at which it was so."""
+        """Return the definition and the revision at which it was read, or (None, 0) if there is none."""
         read = self._reads.setdefault(name, _SharedRead(partial(self._read, name)))
         return await read.result(_READ_SECONDS)
 
     async def _read(self, name: str) -> tuple[_Known | None, int]:
-        key, known = key_of(DEFINITION, name), self._known.get(name)
+        key = key_of(DEFINITION, name)
+        known = self._known.get(name)
         try:
             if known is not None:
                 answer = await self._client.stored.get(api_pb2.GetRequest(key=key, metadata_only=True))

@@ -22,9 +22,10 @@ _AGGREGATED = {
     f"{JSON};g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList": version
     for version in ("v2", "v2beta1")
 }
-#: Nothing in a cluster changes these.
+#: The paths whose documents do not depend on the cluster's state.
 _FIXED_PATHS = frozenset({"/api", "/version", *VERSIONS, *(openapi.V3 + path for path in VERSIONS)})
-#: Without apiservers, these say what was known last: they must not fail for the built-in kinds.
+#: The paths whose documents cover all groups. If no apiserver answers, they show the custom groups that were
+#: known last. They must not fail, because clients need them for the built-in kinds too.
 _SUMMARIES = frozenset({"", "/apis", openapi.V2, openapi.V3})
 
 

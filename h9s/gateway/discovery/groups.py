@@ -18,12 +18,14 @@ Document = dict[str, Any]
 
 #: The release of Kubernetes whose API is served.
 _MAJOR, _MINOR = "1", "37"
-#: Read with the code: a checkout may move on while the gateway runs.
+#: The commit is read at import, because a checkout may change while the gateway runs.
 _GIT = commit_of(Path(h9s.__file__).parent)
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 _OTHER_PATHS = ("/healthz", "/livez", "/readyz", "/metrics", "/openapi/v2", "/openapi/v3")
 #: The priorities of custom groups and their versions, and of built-in versions, as in Kubernetes.
-_CUSTOM_GROUP_PRIORITY, _CUSTOM_VERSION_PRIORITY, _BUILT_IN_VERSION_PRIORITY = 1000, 100, 15
+_CUSTOM_GROUP_PRIORITY = 1000
+_CUSTOM_VERSION_PRIORITY = 100
+_BUILT_IN_VERSION_PRIORITY = 15
 #: For a resource that has only subresources, as in Kubernetes. Some Go clients crash without a kind.
 _ONLY_SUBRESOURCES = {
     "responseKind": {"group": "", "version": "", "kind": ""},
@@ -42,7 +44,7 @@ class RemoteVersion:
     version_priority: int
     #: The `resources` of its APIResourceList; None if its server does not answer.
     resources: Sequence[Document] | None = None
-    #: Of its document of OpenAPI v3; "" if that has no hash, None if there is no such document.
+    #: The hash of its OpenAPI v3 document. It is "" if that has no hash, and None if there is no document.
     openapi_hash: str | None = None
 
     @property
@@ -55,7 +57,7 @@ class _Version(NamedTuple):
     """One version of a group, with its priority and its resources."""
 
     priority: int
-    #: As in an APIResourceList; None if they are not known.
+    #: The resources, as in an APIResourceList, or None if they are not known.
     entries: Sequence[Document] | None
 
 

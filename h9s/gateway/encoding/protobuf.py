@@ -14,21 +14,24 @@ from h9s.gateway.encoding.protobuf_values import codec
 Document = dict[str, Any]
 
 _PREFIX = b"k8s\0"
-#: Clients send and expect these under the version of any group.
+#: The kinds that clients send and expect under the API version of any group.
 META_KINDS = frozenset({"DeleteOptions", "PartialObjectMetadata", "PartialObjectMetadataList", "Status"})
-#: The most messages in a body, including the entries of maps. An empty one takes two bytes there, and
-#: hundreds when it is parsed.
+#: The most messages in a body, including the entries of maps. The size limit alone would not bound memory: an
+#: empty message takes two bytes in the body, but hundreds once it is parsed.
 MAX_MESSAGES = 400_000
-_VARINT, _WITH_LENGTH = 0, 2
-#: By wire type.
+# Protobuf's wire types, which are the lowest three bits of a field's tag.
+_VARINT = 0
+_WITH_LENGTH = 2
+#: The bytes that a value takes, for the wire types with a fixed length.
 _FIXED_LENGTHS = {1: 8, 5: 4}
+#: API versions that use the messages of another version.
 SAME_MESSAGES = {"autoscaling/v2beta2": "autoscaling/v2"}
 
 
 def supports(api_version: str, kind: str) -> bool:
     """Return whether the kind has a protobuf encoding. Tables and h9s' own kinds have none."""
     name = _message_name(api_version, kind)
-    # Clients choose the name, and `json_fields` would keep each one for ever.
+    # Check `types()` first. The name comes from a client, and `json_fields` caches every name for ever.
     return kind in META_KINDS or (name in types() and "metadata" in json_fields(name))
 
 
@@ -45,6 +48,7 @@ def decode(body: bytes) -> Document:
         document: Document = codec("meta.TypeMeta").decode(envelope.typeMeta)
         name = _message_of(document)
         raw = envelope.raw
+        # A message takes at least two bytes, so a shorter body need not be counted.
         if len(raw) > 2 * MAX_MESSAGES:
             _refuse_many_messages(raw, name)
         document.update(codec(name).decode(message_class(name).FromString(raw)))
@@ -109,7 +113,8 @@ def _message_name(api_version: str, kind: str) -> str:
 
 
 def _message_of(document: Document) -> str:
-    api_version, kind = document.get("apiVersion", ""), document.get("kind", "")
+    api_version = document.get("apiVersion", "")
+    kind = document.get("kind", "")
     if not supports(api_version, kind):
         raise InvalidError(f"kind {kind[:100]!r} of {api_version[:100]!r} has no protobuf encoding: use JSON")
     return _message_name(api_version, kind)

@@ -131,16 +131,20 @@ def _encode_schema(schema: dict[str, Any]) -> Any:
 
 def _schema_or(name: str, other: Codec) -> Codec:
     """Return the codec of a message that has either a schema or the field of this name."""
-    return Codec(
-        lambda value: (
-            _decode_schema(value.schema) if value.HasField("schema") else other.decode(getattr(value, name))
-        ),
-        lambda value: (
-            {"schema": _encode_schema(value), **({"allows": True} if name == "allows" else {})}
-            if isinstance(value, dict)
-            else {name: other.encode(value)}
-        ),
-    )
+
+    def decode(message: Any) -> Any:
+        if message.HasField("schema"):
+            return _decode_schema(message.schema)
+        return other.decode(getattr(message, name))
+
+    def encode(value: Any) -> dict[str, Any]:
+        if not isinstance(value, dict):
+            return {name: other.encode(value)}
+        if name == "allows":
+            return {"schema": _encode_schema(value), "allows": True}
+        return {"schema": _encode_schema(value)}
+
+    return Codec(decode, encode)
 
 
 def _list_of(item: Codec) -> Codec:

@@ -30,11 +30,12 @@ _VERSION = resource_versions.of_collection(1)
 
 async def serve(request: ApiRequest, verb: str, *, clock: Clock) -> web.StreamResponse:
     """Answer any request for such a resource."""
-    # No other call would refuse the certificate of a node.
+    # This handler reads nothing from the apiservers, so only this check can refuse the request.
     await authentication.check(request.client)
     resource = request.resource
     if verb in ("list", "watch"):
-        renderer, options = Renderer(request, clock), ListOptions.of(request, watch=verb == "watch")
+        renderer = Renderer(request, clock)
+        options = ListOptions.of(request, watch=verb == "watch")
         metadata = {"resourceVersion": str(options.version or _VERSION)}
         if verb == "list":
             return await renderer.send_list([], metadata)

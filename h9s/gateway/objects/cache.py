@@ -38,10 +38,12 @@ class SerializedObject:
     def __init__(self, resource: Resource, revision: int, value: bytes) -> None:
         """Decode the stored bytes. `revision` is 0 for an object that is not stored."""
         self.resource, self.revision, self.value = resource, revision, value
-        # Not cached_property: before Python 3.12 all objects share its lock, and a thread would hold it.
+        # These are not cached properties. Before Python 3.12, all instances share one lock for such a
+        # property, so a worker thread would block the event loop.
         self._item = self._metadata = self._brief = b""
         self._cells: RowCells | None = None
-        #: The message that is decoded here, for the first text. A list: only one thread can pop it.
+        #: The message that is decoded below is kept for the first text, which saves decoding it again. It is
+        #: in a list because `pop` is atomic, so only one thread can take it.
         self._unused: list[ApiObject] = []
         message = self._stored()
         self._unused.append(message)
@@ -144,6 +146,10 @@ class SerializationCache:
             self._remove(self._entries[key])
 
     def _track(self, entry: SerializedObject, *, deleted: bool) -> None:
+        """Record which version of the entry's object is the latest, and mark the other as outdated.
+
+        After a deletion, both are outdated.
+        """
         identity = (entry.resource, entry.uid)
         known = self._latest.pop(identity, None)
         if known is None and not deleted:

@@ -23,7 +23,7 @@ MERGE_PATCH = "application/merge-patch+json"
 STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
 APPLY_PATCH = "application/apply-patch+yaml"
 
-#: Programs search for these words.
+#: Kubernetes' own text for a conflict. Clients search for these words.
 _MODIFIED = "the object has been modified; please apply your changes to the latest version and try again"
 _MAX_LISTED_FIELDS = 100
 
@@ -72,7 +72,8 @@ class Change:
         ignores_type = request.content_type == STRATEGIC_MERGE_PATCH or is_custom_status
         for key in ("kind", "apiVersion"):
             given = patched.get(key) or document[key]
-            # Clients count on that: Ansible's patch of a Scale has the kind of the workload.
+            # Some patches may name a wrong kind or version, which is then ignored. Clients rely on that:
+            # Ansible's patch of a Scale has the kind of the workload.
             is_ignored = ignores_type or (self._is_scale and key == "apiVersion")
             if given != document[key] and not (is_ignored and isinstance(given, str)):
                 raise self._unreadable(f"it cannot change the {key}, which is {document[key]}")
@@ -115,7 +116,8 @@ class Change:
         return restrict(new, current, request.resource, request.subresource)
 
     def _updated(self, new: ApiObject, live: SerializedObject | None) -> ApiObject:
-        current, subresource = live.message() if live else None, self._request.subresource
+        current = live.message() if live else None
+        subresource = self._request.subresource
         if current is not None:
             keep_unchanged(new, current, self._request.resource.api_version)
         new = restrict(new, current, self._request.resource, subresource)
@@ -156,7 +158,10 @@ class Change:
 
     def _prune(self, message: ApiObject) -> list[str]:
         """Give a custom object its defaults, and remove the fields that its schema lacks, so that no manager
-        owns them. Return their paths. What is applied is not a whole object, and stays as it is."""
+        owns them. Return the paths of the removed fields.
+
+        A Scale or the body of an apply is not a whole object, so it stays as it is.
+        """
         resource = self._request.resource
         if (
             not isinstance(resource, CustomResource)
@@ -181,7 +186,8 @@ class Change:
         request, validation = self._request, self._options.field_validation
         field_errors = [f'duplicate field "{path}"' for path in request.duplicate_fields[:_MAX_LISTED_FIELDS]]
         field_errors += [f'unknown field "{path}"' for path in unknown[:_MAX_LISTED_FIELDS]]
-        if field_errors and (validation == "Strict" or (unknown and request.content_type == APPLY_PATCH)):
+        applies_unknown_fields = unknown and request.content_type == APPLY_PATCH
+        if field_errors and (validation == "Strict" or applies_unknown_fields):
             raise self._unreadable(f"strict decoding error: {', '.join(field_errors)}")
         if validation == "Warn":
             request.warnings += field_errors
@@ -204,7 +210,8 @@ def require_type(document: dict[str, Any], kind: str, api_version: str = "") -> 
 
 def require_name(request: ApiRequest, document: dict[str, Any]) -> None:
     """Raise StatusError if the document names another object than the URL."""
-    name, namespace = field_of(document, "metadata.name", str), field_of(document, "metadata.namespace", str)
+    name = field_of(document, "metadata.name", str)
+    namespace = field_of(document, "metadata.namespace", str)
     if request.name and name != request.name:
         raise bad_request(
             f"the name of the object ({name or ''}) does not match the name on the URL ({request.name})"

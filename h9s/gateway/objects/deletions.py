@@ -50,7 +50,8 @@ class Deletions:
     async def delete(self, request: ApiRequest) -> web.StreamResponse:
         """Handle the DELETE of an object."""
         renderer = Renderer(request, self._clock)
-        resource, options = request.resource, await _options(request)
+        resource = request.resource
+        options = await _options(request)
         stored = await self._delete(request, request.name, options)
         metadata = decode(request.kind, stored.value.value, 0).metadata
         if resource.built_in_kind not in _RETURNED and not metadata.HasField("deletion_timestamp"):
@@ -63,7 +64,8 @@ class Deletions:
 
     async def delete_collection(self, request: ApiRequest) -> web.StreamResponse:
         """Delete all selected objects, each by itself, and answer with them as they were listed."""
-        renderer, selection = Renderer(request, self._clock), ListOptions.of(request)
+        renderer = Renderer(request, self._clock)
+        selection = ListOptions.of(request)
         options = await _options(request)
 
         async def delete_one(stored: api_pb2.Object) -> bytes:
@@ -71,7 +73,7 @@ class Deletions:
             if request.kind.built_in_name == "PriorityClass" and entry.name in SYSTEM_CLASSES:
                 request.warnings.append(f"the system's PriorityClass {entry.name} stays")
                 return b""
-            # Somebody else may have been faster.
+            # Another client may have deleted the object since it was listed.
             with suppress(NotFoundError):
                 await self._delete(request, entry.name, options)
             return await rendered(renderer.item, entry)

@@ -1,6 +1,8 @@
-"""Where other people's proxies follow endpoints. Pods there wait for them before they stop.
+"""Finds the namespaces in which third-party proxies follow endpoints.
 
-Such a proxy does not say what it has applied. But whichever it is, it watches EndpointSlices or Endpoints.
+A pod in such a namespace waits before it stops, so that those proxies can take it out of service first.
+Unlike h9s's own proxies, they do not report which changes they have applied. But they can be recognized,
+because each of them watches EndpointSlices or Endpoints.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from contextlib import contextmanager
 from h9s.gateway.request import ApiRequest
 
 _KINDS = ("EndpointSlice", "Endpoints")
-#: The beginnings of User-Agents, in lower case, of programs that are no proxies and need not slow any pod.
+#: The User-Agent prefixes, in lower case, of programs that are not proxies. No pod needs to wait for them.
 _OBSERVERS = ("kubectl", "k9s", "mozilla/", "prometheus", "kube-state-metrics", "argocd-", "patroni")
 
 
@@ -33,7 +35,11 @@ class EndpointWatchers:
         any watch that the apiservers have accepted."""
         agent = request.http.headers.get("User-Agent", "").lower()
         is_proxy = request.resource.built_in_kind in _KINDS and not agent.startswith(_OBSERVERS)
-        own = Counter([request.namespace] if is_proxy else [])
+        if not is_proxy:
+            yield
+            return
+        # Subtracting a Counter also removes the namespaces whose count reaches zero.
+        own = Counter([request.namespace])
         self._counts += own
         try:
             yield

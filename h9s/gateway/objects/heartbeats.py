@@ -1,6 +1,8 @@
-"""Adds what `api.nodes.heartbeats` shows to the answers of reads.
+"""Adds the heartbeats of nodes to the answers of reads.
 
-The Leases of nodes are only in requests for their namespace. A stored Lease of the same name comes first.
+h9s does not store heartbeats, but Kubernetes' clients expect their times in each Node, and a Lease for each
+node. `h9s.api.nodes.heartbeats` makes both up from the Node. These Leases appear only in requests that name
+their namespace. A stored Lease of the same name has priority.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ def has_node_leases(request: ApiRequest) -> bool:
 
 
 def node_leases_in(page: api_pb2.ListResponse) -> dict[str, bytes]:
-    """Return what `add_leases` has added, by name."""
+    """Return the serialized Leases that `add_leases` has added, by name. Only they lack a create_revision."""
     values = (each.value.value for each in page.objects if not each.create_revision)
     return {Lease.FromString(value).metadata.name: value for value in values}
 
@@ -56,6 +58,7 @@ async def get_lease(request: ApiRequest) -> api_pb2.GetResponse:
 
 async def add_leases(request: ApiRequest, options: ListOptions, page: api_pb2.ListResponse) -> None:
     """Add the selected Leases of nodes to the last page of the stored ones."""
+    # These Leases have no labels.
     if not Selector.parse(options.label_selector).matches({}):
         return
     selector, clock = FieldSelector.parse(options.field_selector), request.client.clock

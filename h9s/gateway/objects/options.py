@@ -70,8 +70,10 @@ class ListOptions:
     @classmethod
     def of(cls, request: ApiRequest, *, watch: bool = False) -> ListOptions:
         query, resource = request.query, request.resource
-        version, match = requested_version(request), query.get("resourceVersionMatch", "")
-        limit, token = max(0, request.integer("limit") or 0), query.get("continue", "")
+        version = requested_version(request)
+        match = query.get("resourceVersionMatch", "")
+        limit = max(0, request.integer("limit") or 0)
+        token = query.get("continue", "")
         initial_events = request.flag("sendInitialEvents") if "sendInitialEvents" in query else None
         if initial_events is not None and not watch:
             raise invalid_option("ListOptions", "sendInitialEvents", "is only for watches")
@@ -82,6 +84,8 @@ class ListOptions:
         fields, after_conversion = query.get("fieldSelector", ""), None
         if isinstance(resource, CustomResource):
             fields, after_conversion = split_selector(resource, fields)
+        # As in Kubernetes, a list with a resourceVersion and a limit is exact unless it says otherwise.
+        is_implicitly_exact = bool(version and limit and not match and not watch)
         return cls(
             label_selector=query.get("labelSelector", ""),
             field_selector=stored_field_selector(resource.api_version, resource.built_in_kind, fields),
@@ -89,12 +93,13 @@ class ListOptions:
             limit=0 if watch else limit,
             continue_token="" if watch else token,
             version=version,
-            exact=match == "Exact" or bool(version and limit and not match and not watch),
+            exact=match == "Exact" or is_implicitly_exact,
             initial_events=initial_events,
         )
 
 
 def _match_problem(request: ApiRequest, match: str, *, watch: bool) -> str:
+    """Return what is wrong with the parameter resourceVersionMatch, or "" if it is valid."""
     query = request.query
     if watch and "sendInitialEvents" in query:
         return "" if match == "NotOlderThan" else "must be NotOlderThan with sendInitialEvents"
@@ -108,11 +113,9 @@ def _match_problem(request: ApiRequest, match: str, *, watch: bool) -> str:
         return "cannot be given together with continue"
     if not query.get("resourceVersion"):
         return "needs a resourceVersion"
-    return (
-        'cannot be Exact for resourceVersion "0"'
-        if match == "Exact" and not requested_version(request)
-        else ""
-    )
+    if match == "Exact" and not requested_version(request):
+        return 'cannot be Exact for resourceVersion "0"'
+    return ""
 
 
 @dataclass(frozen=True)
@@ -129,7 +132,8 @@ class WriteOptions:
     def of(cls, request: ApiRequest, *, apply: bool = False) -> WriteOptions:
         query = request.query
         kind = {"POST": "CreateOptions", "PUT": "UpdateOptions"}.get(request.http.method, "PatchOptions")
-        manager, validation = query.get("fieldManager", ""), query.get("fieldValidation") or "Warn"
+        manager = query.get("fieldManager", "")
+        validation = query.get("fieldValidation") or "Warn"
         if apply and not manager:
             raise invalid_option(kind, "fieldManager", "required for an apply patch", FieldCode.REQUIRED)
         if len(manager) > _MAX_MANAGER_LENGTH or not manager.isprintable():
@@ -155,7 +159,7 @@ class DeleteOptions:
 
     dry_run: bool
     grace_period_seconds: int | None
-    #: "": the default of the kind.
+    #: An empty policy means the default of the kind.
     propagation_policy: str
     uid: str
     version: int | None

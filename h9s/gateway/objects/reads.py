@@ -34,7 +34,8 @@ class Reads:
 
     async def get(self, request: ApiRequest) -> web.StreamResponse:
         """Answer with one object, or with its Scale."""
-        renderer, version = Renderer(request, self._clock), requested_version(request)
+        renderer = Renderer(request, self._clock)
+        version = requested_version(request)
         try:
             answer = await request.client.stored.get(api_pb2.GetRequest(key=key_of(request, request.name)))
         except NotFoundError:
@@ -51,7 +52,8 @@ class Reads:
 
     async def list(self, request: ApiRequest) -> web.StreamResponse:
         """Answer with a collection, or with one page of it."""
-        renderer, options = Renderer(request, self._clock), ListOptions.of(request)
+        renderer = Renderer(request, self._clock)
+        options = ListOptions.of(request)
         try:
             return await self._list(request, renderer, options)
         except CompactedError:
@@ -106,7 +108,9 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
         )
         return asyncio.create_task(request.client.stored.page(wanted))
 
-    fetching, count, more = fetch(options.continue_token, 0), 0, True
+    fetching = fetch(options.continue_token, 0)
+    count = 0
+    more = True
     try:
         while more:
             page = await fetching
@@ -126,7 +130,8 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
                     revision=page.revision, continue_token=page.continue_token, objects=selected
                 )
             count += len(page.objects)
-            more = bool(page.continue_token) and not 0 < options.limit <= count
+            has_reached_limit = 0 < options.limit <= count
+            more = bool(page.continue_token) and not has_reached_limit
             if more:
                 # The apiserver builds the next page while the caller works on this one.
                 fetching = fetch(page.continue_token, count)
@@ -136,11 +141,13 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
 
 
 async def version_if_plain(request: ApiRequest, options: ListOptions) -> int:
-    """Return the REST resourceVersion that the request's one stands for if that is a large plain revision,
-    and otherwise 0.
+    """Read the request's resourceVersion as a plain revision, and return that as a REST resourceVersion.
 
-    Call this only if the resourceVersion seems compacted, so that only such a request pays for asking where
-    the cluster is.
+    A *plain revision* is a revision of the store, as howbectl prints it. A large one is first mistaken for a
+    REST resourceVersion, and then seems compacted (see `h9s.api.resource_versions`). Returns 0 if the number
+    is not such a revision.
+
+    Call this only after a CompactedError, because it costs a call to learn the cluster's latest revision.
     """
     number = parse_version(request.query.get("resourceVersion", ""))
     if not number or number != options.version:
@@ -152,6 +159,7 @@ async def version_if_plain(request: ApiRequest, options: ListOptions) -> int:
 
 
 def _require_reached(version: int, revision: int) -> None:
+    """Raise FutureRevisionError if the requested resourceVersion is newer than the revision that was read."""
     if resource_versions.is_plain_revision(version, latest=revision):
         version = resource_versions.of_collection(version)
     if version > (current := resource_versions.of_collection(revision)):

@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 #: How long one request may keep the event loop.
 _SLICE_SECONDS = 0.002
-#: A larger custom object may take more than that.
+#: A larger object is rendered in a thread, because a custom one may take longer than `_SLICE_SECONDS`.
 _LARGE_BYTES = 64 * 1024
 
 
@@ -54,7 +54,8 @@ class Renderer:
         if self._form == TABLE and self._include not in ("None", "Metadata", "Object"):
             raise bad_request(f"includeObject is None, Metadata or Object, not {self._include!r}")
         resource = request.resource
-        self._kind, self._api_version = self._form or resource.kind, form_version or resource.api_version
+        self._kind = self._form or resource.kind
+        self._api_version = form_version or resource.api_version
         self._list_kind = f"{self._form}List" if self._form else resource.list_kind
         is_known = protobuf.supports(self._api_version, self._form or resource.built_in_kind)
         if self.media_type == PROTOBUF and not is_known:
@@ -137,6 +138,7 @@ class Renderer:
         return self._object(entry) if self._include == "Object" else b"null"
 
     def _object(self, entry: SerializedObject) -> bytes:
+        # `_object_start` replaces the opening brace of the item.
         return self._object_start + entry.item[1:]
 
     def _metadata(self, entry: SerializedObject) -> bytes:
@@ -151,4 +153,5 @@ def _with_commas(items: Sequence[bytes]) -> list[bytes]:
 
 
 def _start(kind: str, api_version: str) -> bytes:
+    """Return the beginning of a JSON object, up to the comma after its kind and apiVersion."""
     return f'{{"kind":"{kind}","apiVersion":"{api_version}",'.encode()

@@ -29,6 +29,7 @@ _WRITTEN = {
     "finalize": ("spec.finalizers",),
     "ephemeralcontainers": ("spec.ephemeral_containers",),
 }
+#: The fields of a pod's spec that only a subresource may change: the field, its path, and that subresource.
 _RESERVED_POD_FIELDS = (
     ("ephemeral_containers", "spec.ephemeralContainers", "ephemeralcontainers"),
     ("node_name", "spec.nodeName", "binding"),
@@ -51,9 +52,9 @@ def restrict(new: ApiObject, live: ApiObject | None, resource: Resource, subreso
     if subresource:
         return _take(copy.deepcopy(live), new, *_WRITTEN[subresource], "metadata.managed_fields")
     if isinstance(new, core_pb2.Pod) and isinstance(live, core_pb2.Pod):
-        for name, path, way in _RESERVED_POD_FIELDS:
+        for name, path, required_subresource in _RESERVED_POD_FIELDS:
             if getattr(new.spec, name) != getattr(live.spec, name):
-                error = FieldError(path, f"can be set only through the subresource {way}")
+                error = FieldError(path, f"can be set only through the subresource {required_subresource}")
                 raise invalid("", "Pod", live.metadata.name, [error])
     elif isinstance(new, core_pb2.Namespace):
         _take(new, live, "spec.finalizers")

@@ -55,8 +55,8 @@ INITIAL_EVENTS_END = {"k8s.io/initial-events-end": "true"}
 _DEFAULT_SECONDS = (1800, 3600)
 _MAX_SECONDS = 365 * 86400
 _BATCH_EVENTS = 100
-#: These end a watch without an event, and the client's next request gets the status. Kubernetes sends no
-#: event for them either, and kopf exits on one: it would whenever its pod's token expires.
+#: These errors end a watch without an ERROR event, as in Kubernetes. The client's next request gets the
+#: status. The framework kopf exits on such an event, so it would exit whenever its pod's token expires.
 _ENDS_WITHOUT_EVENT = (UnauthenticatedError, ForbiddenError, UnavailableError, TimeoutExpiredError)
 _EVENT_TYPES = {number: name for name, number in api_pb2.WatchEvent.Type.items()}
 
@@ -103,7 +103,10 @@ async def send_events(
     batches: AsyncGenerator[list[Event], None],
     accepted: AbstractContextManager[None] | None = None,
 ) -> web.StreamResponse:
-    """Answer a watch with at least one batch, which may be empty. `accepted` is entered after it."""
+    """Answer a watch with the events of `batches`, which must yield at least one batch, even an empty one.
+
+    The first batch shows that the watch is accepted. The context `accepted` is entered from then on.
+    """
     if renderer.media_type == YAML:
         raise StatusError(406, "NotAcceptable", f"a watch is sent as {JSON} or {PROTOBUF}")
     async with aclosing(batches):
@@ -130,8 +133,8 @@ async def _ending_with_definition(
         return
 
     async def follow() -> None:
-        # If it is gone, the apiserver ends the watch: after the deletions of its objects, which a slow
-        # client could get from no later watch.
+        # If the definition was deleted, the apiserver ends the watch once it has sent the deletions of the
+        # objects. Ending it here could lose those events, and no later watch could deliver them.
         if await definitions.wait_for_change(resource):
             events.end()
 
@@ -173,7 +176,7 @@ async def _over_websocket(request: ApiRequest, media_type: str, forward: _Forwar
             if media_type == JSON:
                 await drain(socket.send_str(event.as_json().decode()))
             else:
-                # A message has its own length.
+                # A WebSocket message has its own length, so the frame's four bytes of length are left out.
                 await drain(socket.send_bytes(event.as_protobuf()[4:]))
 
     async def answer_pings() -> None:
@@ -245,16 +248,18 @@ class _Watch:
 
     async def _initial_events(self) -> AsyncGenerator[list[Event], None]:
         options, request = self._options, self._request
+        # A watch from a resourceVersion begins with the existing objects only if it asks for them.
         if options.version and not options.initial_events:
             return
-        wanted = options.initial_events is not False
+        # With sendInitialEvents=false, a list of one object only fetches the revision to start from.
+        sends_objects = options.initial_events is not False
         added = []
-        async with aclosing(list_pages(request, replace(options, limit=0 if wanted else 1))) as pages:
+        async with aclosing(list_pages(request, replace(options, limit=0 if sends_objects else 1))) as pages:
             async for page in pages:
-                objects = time_sliced(page.objects if wanted else (), self._clock)
+                objects = time_sliced(page.objects if sends_objects else (), self._clock)
                 added += [("ADDED", self._cache.get(request.resource, stored)) async for stored in objects]
         if has_node_leases(request):
-            self._node_leases = node_leases_in(page) if wanted else {}
+            self._node_leases = node_leases_in(page) if sends_objects else {}
         added.sort(key=lambda change: change[1].version)
         for start in range(0, len(added), _BATCH_EVENTS):
             yield await self._events(added[start : start + _BATCH_EVENTS])
@@ -270,9 +275,10 @@ class _Watch:
                 first = await anext(batches, None)
             except CompactedError:
                 is_as_requested = self._version == self._options.version
-                if not is_as_requested or not (
-                    version := await version_if_plain(self._request, self._options)
-                ):
+                if not is_as_requested:
+                    raise
+                version = await version_if_plain(self._request, self._options)
+                if not version:
                     raise
                 self._version = version
             else:
@@ -286,8 +292,11 @@ class _Watch:
                 yield batch
 
     async def _follow(self) -> AsyncGenerator[list[Event], None]:
-        """Yield the events of the apiservers' watch until the time is over. The Leases of nodes change
-        without the store, so their watch begins anew in each period."""
+        """Yield the events of the apiservers' watch until the time is over.
+
+        The Leases of nodes are not stored, so no event announces their changes. A watch of them is restarted
+        in each heartbeat period, and the first response of each restart compares the Leases again.
+        """
         has_periods = has_node_leases(self._request)
         while True:
             async with aclosing(
@@ -350,12 +359,16 @@ class _Watch:
     async def _node_lease_changes(
         self, stored: Sequence[tuple[str, SerializedObject]]
     ) -> list[tuple[str, SerializedObject]]:
-        """Return how the Leases of nodes differ from those that the client has got. Nothing stored changes
-        with them, so their resourceVersions lead no further than the watch has come."""
+        """Return how the Leases of nodes differ from those that the client has got.
+
+        These changes have no revision of their own. They get the last one that the watch has completed, so
+        that a client which resumes from one of them misses nothing.
+        """
         request, before = self._request, self._node_leases
         async for page in list_pages(request, replace(self._options, version=0, exact=False)):
             self._node_leases = node_leases_in(page)
-        now, replaced = self._node_leases, {entry.name for _, entry in stored}
+        now = self._node_leases
+        replaced = {entry.name for _, entry in stored}
         changes = [("DELETED", before[name]) for name in before.keys() - now.keys() - replaced]
         changes += [
             ("MODIFIED" if name in before else "ADDED", lease)

@@ -51,7 +51,8 @@ class Writes:
     async def create(self, request: ApiRequest) -> web.StreamResponse:
         """Handle a POST to a collection."""
         await _next_stage()
-        renderer, options = Renderer(request, self._clock), WriteOptions.of(request)
+        renderer = Renderer(request, self._clock)
+        options = WriteOptions.of(request)
         change = Change(request, await _sent_object(request), options, now=self._clock.wall())
         await _next_stage()
         new = await request.compute(lambda: change.replace(None))
@@ -91,13 +92,12 @@ class Writes:
 
     async def bind(self, request: ApiRequest) -> web.StreamResponse:
         """Handle the POST of a Binding, which assigns a pod to a node."""
-        options, binding = WriteOptions.of(request), await request.document()
+        options = WriteOptions.of(request)
+        binding = await request.document()
         changes.require_type(binding, "Binding", "v1")
         changes.require_name(request, binding)
-        request.resource, request.name = (
-            RESOURCES["v1", "pods"],
-            field_of(binding, "metadata.name", str) or "",
-        )
+        request.resource = RESOURCES["v1", "pods"]
+        request.name = field_of(binding, "metadata.name", str) or ""
         node = field_of(binding, "target.name", str)
         if not node or field_of(binding, "target.kind", str) not in (None, "", "Node"):
             raise invalid(
@@ -177,13 +177,15 @@ class Writes:
         request.warnings += (_warning_text(each, request.kind) for each in answer.warnings)
         (stored,) = answer.objects
         if not stored.HasField("value"):
-            # A repeated answer for a revision that is compacted: it has only that revision.
+            # The commit was retried, and the revision that it wrote has been compacted since. The answer then
+            # has only that revision, so return the object as it was sent.
             return SerializedObject(request.resource, stored.mod_revision, operation.object.value)
         await convert(request, [stored])
         if live and stored.value.value == live.value and not new.metadata.finalizers:
             last = live.message()
             if last.metadata.finalizers:
-                # Removing them deleted the object, and the apiserver answers with its last stored version.
+                # Removing the finalizers deleted the object. The apiserver answers with the last stored
+                # version, which still has them.
                 last.metadata.ClearField("finalizers")
                 return SerializedObject(request.resource, live.revision, last.SerializeToString())
         if options.dry_run:
@@ -216,6 +218,7 @@ def _warning_text(warning: api_pb2.Warning, kind: Kind) -> str:
 
 
 def _binding_obstacle(pod: core_pb2.Pod) -> str:
+    """Return why the pod cannot be bound to a node, or "" if it can."""
     if pod.spec.node_name:
         return f'is already assigned to node "{pod.spec.node_name}"'
     if pod.metadata.HasField("deletion_timestamp"):

@@ -1,7 +1,7 @@
 """The resources of h9s.io/v1 that are not stored: what Kubernetes has no API for.
 
-No role names them. Their handlers call the apiservers as howbectl would for the same user, and each of these
-calls needs its own permission (see `authentication.delegation_of`).
+These resources have no permissions of their own. Their handlers call the apiservers as howbectl would for the
+same user, and each of these calls is authorized by itself (see `authentication.delegation_of`).
 """
 
 from __future__ import annotations

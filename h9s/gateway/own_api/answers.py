@@ -37,7 +37,7 @@ def metadata_filter(
     `own_fields` are left to the caller, and with `own_labels` so is the label selector. Raises StatusError
     for other fields, and InvalidError.
     """
-    is_labelled_so = own_labels or Selector.parse(request.query.get("labelSelector", "")).matches({})
+    matches_labels = own_labels or Selector.parse(request.query.get("labelSelector", "")).matches({})
     fields = FieldSelector.parse(request.query.get("fieldSelector", "")).requirements
     known = (*own_fields, *METADATA_FIELDS)
     for each in fields:
@@ -45,7 +45,7 @@ def metadata_filter(
             hint = f"{request.resource.plural} can be selected by {', '.join(known)}"
             raise bad_request(f"field label not supported: {each.path}; {hint}")
     return lambda item: (
-        is_labelled_so
+        matches_labels
         and all(
             (item["metadata"].get(each.path.removeprefix("metadata."), "") == each.value) == each.equal
             for each in fields
@@ -66,7 +66,8 @@ async def send_items(
     accepted, resource = negotiate(request.http.headers.get("Accept", "")), request.resource
     if accepted.media_type == PROTOBUF:
         raise StatusError(406, "NotAcceptable", f"{resource.kind} has no protobuf encoding: accept JSON")
-    kind, api_version = accepted.form or resource.kind, accepted.form_version or resource.api_version
+    kind = accepted.form or resource.kind
+    api_version = accepted.form_version or resource.api_version
 
     def partial(of: Document) -> Document:
         return {"kind": METADATA, "apiVersion": api_version, "metadata": of}
@@ -85,6 +86,10 @@ async def send_items(
         ]
     else:
         items = [partial(item["metadata"]) for item in items] if accepted.form else items
-        kind, content = (kind, items[0]) if request.name else (f"{kind}List", {**content, "items": items})
+        if request.name:
+            content = items[0]
+        else:
+            kind = f"{kind}List"
+            content = {**content, "items": items}
     body = orjson.dumps({"kind": kind, "apiVersion": api_version, **content})
     return await send_json(request, [body], media_type=accepted.media_type)

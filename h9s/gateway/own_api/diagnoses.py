@@ -24,9 +24,11 @@ _COLUMNS = ("Name", "State", "Cause", "Next Step")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """Get `KIND.NAME`; list all objects of one kind, or without one all that is unwell."""
-    matches, fields = metadata_filter(request, _FIELDS), selected_fields(request, _FIELDS)
-    kind, name = fields.get("kind", ""), fields.get("name", "")
+    """Get the diagnosis `KIND.NAME`, or list those of a kind. Without a kind, list all that is unwell."""
+    matches = metadata_filter(request, _FIELDS)
+    fields = selected_fields(request, _FIELDS)
+    kind = fields.get("kind", "")
+    name = fields.get("name", "")
     if request.name:
         kind, _, name = request.name.partition(".")
         if not (kind and name):
@@ -37,19 +39,21 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     reader = Reader(request.client, revision=point.revision, now=point.time, run=asyncio.to_thread)
     if kind.lower() == "stack" and name and request.namespace:
         stack = Subject(STACK, request.namespace, name)
-        found = [(stack, await reader.ask(of_stack, stack))]
+        diagnosed = [(stack, await reader.ask(of_stack, stack))]
     elif kind.lower() in ("server", "servers") and not request.namespace:
-        found = [each for each in await reader.servers() if name in ("", each[0].name)]
-        if request.name and not found:
+        diagnosed = [each for each in await reader.servers() if name in ("", each[0].name)]
+        if request.name and not diagnosed:
             raise StatusError(404, "NotFound", f'no server is named "{name}"')
     elif kind:
         objects = await _objects(request, kind, name, point.revision)
-        found = list(zip(map(subject_of, objects), await reader.diagnose(objects), strict=True))
+        diagnosed = list(zip(map(subject_of, objects), await reader.diagnose(objects), strict=True))
     else:
-        found = [] if request.namespace else await reader.unwell_servers()
-        found += await reader.unwell(request.namespace)
+        diagnosed = [] if request.namespace else await reader.unwell_servers()
+        diagnosed += await reader.unwell(request.namespace)
         request.warnings += filter(None, [reader.left_out(request.namespace)])
-    documents = (diagnosis_document(subject, each if name else each.abridged()) for subject, each in found)
+    documents = (
+        diagnosis_document(subject, each if name else each.abridged()) for subject, each in diagnosed
+    )
     items = await asyncio.to_thread(lambda: [each for each in documents if request.name or matches(each)])
     return await send_items(request, items, columns=_COLUMNS, rows=_rows)
 

@@ -49,7 +49,9 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
     """Cordon the node, try to evict its pods, and answer with what is left."""
     if request.content_type == PROTOBUF:
         raise request.unsupported_media_type(JSON, YAML)
-    writing, document, client = WriteOptions.of(request), await request.document(), request.client
+    writing = WriteOptions.of(request)
+    document = await request.document()
+    client = request.client
     require_type(document, request.resource.kind, request.resource.api_version)
     spec = field_of(document, "spec", dict) or {}
     if unknown := sorted(spec.keys() - _FIELDS):
@@ -85,17 +87,21 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
 
 
 async def _advance(client: Client, name: str, uids: list[str] | None, options: DrainOptions) -> Document:
-    """Try once to evict each pod that is left, and return the status."""
+    """Try once to evict each pod that is left, and return the status.
+
+    `uids` is None in the first request of a drain. Later requests name the pods that are still to evict.
+    """
     # Pods that came after the first request stay, since one that tolerates the cordon would return forever.
-    members = await drain_steps.pods_on(client, name)
+    node_pods = await drain_steps.pods_on(client, name)
     chosen = drain_steps.choose_pods(
-        name, [it for it in members if uids is None or it.metadata.uid in uids], options
+        name, [it for it in node_pods if uids is None or it.metadata.uid in uids], options
     )
     copies = await drain_steps.check_copies(client, name, options)
     left = list(
         filter(None, await gather_bounded(_evict(client, it, options) for it in chosen.pods_to_evict))
     )
-    warnings, switching = [*filter(None, [copies.warning]), *chosen.warnings], ""
+    warnings = [*filter(None, [copies.warning]), *chosen.warnings]
+    switching = ""
     if not left and (copies.spared or copies.last):
         switching = await drain_steps.claims_switching_over(client, name, options)
         if not switching:

@@ -24,7 +24,7 @@ from h9s.gateway.status import StatusError, status_of
 from h9s.presentation import plans
 
 _ANY_NODE, _REBOOT_ALL = "any-node", "reboot"
-#: A plan is made with every option, and says which of them the action needs.
+#: A drain is planned with every option allowed. The field `atRisk` then says which options it would need.
 _DRAIN = DrainOptions(ignore_daemon_sets=True, delete_empty_dir_data=True, force=True, allow_last_copy=True)
 
 

@@ -29,8 +29,9 @@ from h9s.syntax.durations import human_duration
 
 logger = logging.getLogger(__name__)
 
-#: A replica that needs longer does not answer; nor does one that is this much slower than the first.
+#: A replica that takes longer than this counts as not answering.
 _ANSWER_SECONDS = 3.0
+#: So does a replica that answers this much later than the first one.
 _STRAGGLER_SECONDS = 0.5
 #: Replicas check a user only while there is a leader. This is long enough for an election.
 _CHECK_SECONDS = 2.0
@@ -138,7 +139,7 @@ class Raft:
     async def _authorize_kill(
         self, request: ApiRequest, state: RaftState, name: str, *, dry_run: bool
     ) -> None:
-        # The replica that is killed might not get to write its audit log.
+        # Ask the replica to be killed last, because it might die before it writes the kill to its audit log.
         servers = sorted(state.servers_by_preference(), key=lambda one: state.answers[one].replica_id == name)
         await self._ask_one(
             servers,

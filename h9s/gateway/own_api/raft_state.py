@@ -14,7 +14,7 @@ from h9s.gateway.resources import OWN_VERSION
 #: The mean and the maximum of a latency are those of this many seconds.
 SUMMARY_SECONDS = 10
 _MAX_FAILOVERS = 20
-#: While writes are on their way, the slower follower always lacks a few entries.
+#: A follower that lacks at most this many entries counts as keeping up. Under load it always lacks a few.
 _USUAL_LAG = 100
 _CAUSES = {
     Failover.CONNECTION_LOST: "ConnectionLost",
@@ -67,8 +67,11 @@ class RaftState:
 
     def failovers(self) -> list[Document]:
         """Return the last failovers that any replica remembers, the oldest first."""
-        # A replica that was cut off takes several failovers for one. The new leader knows best when writes
-        # could go on, and the previous one least when it was lost.
+        # Several replicas may report the failover to one term. Sort their accounts so that the best comes
+        # last, and so wins below:
+        # 1. Prefer the latest previous term, since a replica that was cut off sees several failovers as one.
+        # 2. Prefer the new leader's account, since it knows best when writes could go on.
+        # 3. Avoid the previous leader's account, since it knows least about when it was lost.
         accounts = sorted(
             (
                 (answer.replica_id, each)
@@ -115,7 +118,8 @@ def _lag(member: Replica, leader: ClusterStatusResponse) -> int | None:
 
 def _keeps_up(member: Replica, leader: ClusterStatusResponse) -> bool:
     lag = _lag(member, leader)
-    return member.connected and (member.caught_up or (lag is not None and lag <= _USUAL_LAG))
+    has_usual_lag = lag is not None and lag <= _USUAL_LAG
+    return member.connected and (member.caught_up or has_usual_lag)
 
 
 def _replica(

@@ -21,7 +21,8 @@ _COLUMNS = ("Name", "Pod", "Container", "Exit Code", "Ended")
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """List the logs of one namespace without their text, or get `ID.NODE` with it."""
     namespace, fields = request.namespace, selected_fields(request, _FIELDS)
-    since, until = _milliseconds(request, fields, "since"), _milliseconds(request, fields, "until")
+    since = _milliseconds(request, fields, "since")
+    until = _milliseconds(request, fields, "until")
     if request.name:
         log_id, _, node = request.name.partition(".")
         read = await request.client.read_saved_log(
@@ -34,7 +35,8 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
         try:
             await request.client.find_saved_logs(FindSavedLogsRequest())
         except InvalidError as error:
-            # The user has the permission, and tools that list every resource must not fail on this one.
+            # The call only checks the permission. InvalidError means that the user has it, but the namespace
+            # is missing. That is only a warning, so that tools which list every resource do not fail here.
             request.warnings.append(error.message)
         items = []
     else:

@@ -59,14 +59,17 @@ async def _read(request: ApiRequest) -> web.StreamResponse:
 
 
 def _rows(item: Document) -> list[Row]:
-    services, state = item["status"]["services"], item["status"]["diagnosis"]["state"]
+    services = item["status"]["services"]
+    state = item["status"]["diagnosis"]["state"]
     return [Row(item, [item["metadata"]["name"], len(services), sum(it["up"] for it in services), state])]
 
 
 async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamResponse:
     if request.content_type == PROTOBUF:
         raise request.unsupported_media_type(JSON, YAML)
-    dry_run, document, client = WriteOptions.of(request).dry_run, await request.document(), request.client
+    dry_run = WriteOptions.of(request).dry_run
+    document = await request.document()
+    client = request.client
     require_type(document, request.resource.kind, request.resource.api_version)
     stack, action, services, volumes = _spec(request, document)
     if (checksum := field_of(document, "spec.ifChecksum", str) or "") and action != _REMOVE:

@@ -96,7 +96,8 @@ def _series(series: api_pb2.UsageSeries) -> Document:
 
 def _cells(item: Document) -> list[str]:
     parts = item.get("containers", [item])
-    cpu, memory = _sums(parts, "cpuMillis"), _sums(parts, "memoryBytes")
+    cpu = _sums(parts, "cpuMillis")
+    memory = _sums(parts, "memoryBytes")
     if not cpu:
         return [item["metadata"]["name"], *["<unknown>"] * (len(_COLUMNS) - 1)]
     latest = max(cpu)

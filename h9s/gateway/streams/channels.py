@@ -124,7 +124,7 @@ class Multiplexer(ABC):
 
     @abstractmethod
     async def ping(self) -> None:
-        """Write something that means nothing. Raises ConnectionError."""
+        """Send a ping, to find out whether the client is still there. Raises ConnectionError."""
 
     @abstractmethod
     async def _receive(self) -> None:

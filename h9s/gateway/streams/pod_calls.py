@@ -21,7 +21,10 @@ def parse_port(text: str) -> int | None:
 
 
 async def check(dry_run: Awaitable[Duplex[Any, Any]]) -> None:
-    """Raise what the apiserver has against a call, while HTTP can still give it a status code."""
+    """Run the dry run of a call, and raise the apiserver's error if it refuses the call.
+
+    Handlers do this before they upgrade the connection, while the error can still become an HTTP status.
+    """
     call = await dry_run
     try:
         await call.read()

@@ -27,7 +27,7 @@ logger = logging.getLogger(__name__)
 _SPDY_PROTOCOL = "portforward.k8s.io"
 _TUNNEL_PROTOCOL = f"SPDY/3.1+{_SPDY_PROTOCOL}"
 _CHANNEL_PROTOCOLS = ("v4.channel.k8s.io", "v4.base64.channel.k8s.io")
-#: With base64 a channel's number is one ASCII character from "0" on.
+#: Each port takes two channels, and with base64 a channel's number must be one ASCII character from "0" on.
 _MAX_PORTS = 40
 #: How long a pod has to read the rest and close after the client has reset its stream.
 _RESET_SECONDS = 1.0
@@ -55,6 +55,7 @@ async def _serve_channels(request: ApiRequest) -> web.StreamResponse:
     channels = list(connection.channels.values())
 
     async def work() -> None:
+        # The protocol begins each channel with the number of its port.
         for channel in channels:
             await channel.write(ports[channel.number // 2].to_bytes(2, "little"))
         pairs = zip(ports, channels[::2], channels[1::2], strict=True)
@@ -118,7 +119,8 @@ class _SpdyForwarder:
     async def _accept_pair(self) -> tuple[int, Channel, Channel]:
         while True:
             channel, headers = await self._connection.accept()
-            kind, request_id = headers.get("streamtype", ""), headers.get("requestid", "")
+            kind = headers.get("streamtype", "")
+            request_id = headers.get("requestid", "")
             if (port := parse_port(headers.get("port", ""))) is None:
                 raise ProtocolError("a stream needs the header port, with a number from 1 to 65535")
             pair = self._unpaired.setdefault(request_id, {})
@@ -147,7 +149,8 @@ class _SpdyForwarder:
                 await self._connection.end_output(data, errors)
                 await pod.wait_closed()
         except H9sError as error:
-            # The client sees a reset. After a text on the error stream, kubectl would end all connections.
+            # The error is only logged, and the client sees a reset. If it were written to the error stream,
+            # kubectl would end all its connections.
             logger.info("a forwarded connection broke: %s", error.message)
 
 

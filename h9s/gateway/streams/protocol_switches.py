@@ -16,7 +16,7 @@ from h9s.gateway.streams.byte_streams import ProtocolError
 
 #: How long a client may take to read the rest and close. Closing before it does can destroy unread output.
 CLOSE_SECONDS = 300.0
-#: A WebSocket protocol that begins so is a bearer token.
+#: The prefix of a WebSocket protocol name that carries a bearer token.
 TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io."
 #: As in Kubernetes: some clients send a whole file as one message.
 _MAX_MESSAGE_BYTES = 32 * 1024 * 1024
@@ -71,6 +71,7 @@ async def _shielded(write: Awaitable[None]) -> None:
     """Wait for a write without passing a cancellation on to it. All writers of a connection wait for one
     future of aiohttp's, so cancelling one would cancel the others."""
     task = asyncio.ensure_future(write)
+    # Retrieve the task's error, so that asyncio does not log it if the caller was cancelled meanwhile.
     task.add_done_callback(lambda _: task.cancelled() or task.exception())
     await shielded(task)
 

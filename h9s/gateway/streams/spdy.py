@@ -24,7 +24,7 @@ from h9s.gateway.streams.spdy_frames import (
     data_frame,
 )
 
-#: Open at a time. A forwarded connection takes two.
+#: The most streams that may be open at a time. A forwarded connection takes two.
 MAX_STREAMS = 2048
 # Statuses of GOAWAY and RST_STREAM.
 _PROTOCOL_ERROR = 1
@@ -107,6 +107,7 @@ class SpdyConnection(Multiplexer):
 
     async def _open(self, frame: Frame) -> None:
         number = frame.number
+        # A client's streams have odd numbers of 31 bits.
         if number % 2 == 0 or number >> 31 or number in self.channels:
             raise ProtocolError(f"a client cannot open SPDY stream {number}")
         if len(self.channels) >= MAX_STREAMS:

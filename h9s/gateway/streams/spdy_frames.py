@@ -10,11 +10,14 @@ from enum import IntEnum
 
 from h9s.gateway.streams.byte_streams import ProtocolError
 
-#: Of a control frame, and of its headers once they are decompressed. Clients send about 60 bytes.
+#: The size limit of a control frame, and of its headers once they are decompressed. Clients send about 60
+#: bytes.
 MAX_CONTROL_BYTES = 16 * 1024
-#: The most headers in one frame. Clients send a few; thousands of empty ones compress to some bytes, and
-#: take milliseconds.
+#: The most headers in one frame. Clients send a few. Thousands of empty headers would compress to a few
+#: bytes, but take milliseconds to parse.
 MAX_HEADERS = 32
+#: Every frame begins with two words. The first has the stream of a data frame, or the control bit, version
+#: and type of a control frame. The second has 8 bits of flags and 24 bits of length.
 _HEAD = struct.Struct(">II")
 _CONTROL = 1 << 31
 _VERSION = 3
@@ -93,11 +96,13 @@ class FrameParser:
         self._buffer += data
         while len(self._buffer) >= _HEAD.size:
             first, second = _HEAD.unpack_from(self._buffer)
-            length, is_last = second & (_FIN - 1), bool(second & _FIN)
+            length = second & (_FIN - 1)
+            is_last = bool(second & _FIN)
             _check_head(first, length)
             body = bytes(self._buffer[_HEAD.size : _HEAD.size + length])
             if len(body) < length:
                 if body and not first & _CONTROL:
+                    # Yield the data that has arrived, and keep a head that announces only the rest.
                     self._buffer[:] = _HEAD.pack(first, second - len(body))
                     yield Frame(FrameType.DATA, first, data=body)
                 return

@@ -1,4 +1,7 @@
-"""Follows the certificate for the page's name (`api.ingress.page_name`)."""
+"""Follows the certificate for the host name that a cluster may give its web page (`api.ingress.page_name`).
+
+An Ingress has the name, and a Secret has the certificate.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,8 @@ async def _follow(reader: Client, show: Callable[[PageCertificate | None], None]
             return informer
 
         ingresses = await watch(Ingress, PAGE_INGRESS)
-        # Reads of Secrets are audited, and most clusters have no name.
+        # Watch the Secret only once the Ingress exists. Reads of Secrets are audited, and most clusters give
+        # their page no name.
         while ingresses.get(NAMESPACE, PAGE_INGRESS) is None:
             show(None)
             await changed.wait()

@@ -1,6 +1,6 @@
 """Serves the page's files, with the headers that confine what a browser lets them do.
 
-The page makes only text nodes and attribute values of strings. The Content Security Policy forbids inline
+The page uses strings only as text nodes and attribute values. The Content Security Policy forbids inline
 scripts and other origins and, by Trusted Types, every way to parse a string as HTML.
 """
 
@@ -42,8 +42,8 @@ _POLICY = (
     "frame-ancestors 'none'",
     "require-trusted-types-for 'script'",
 )
-#: The terminal emulator is other people's code, and writes style elements. Its document has no origin, so it
-#: cannot read the session's token.
+#: The terminal's frame has its own policy. The emulator is third-party code, and needs inline styles. The
+#: sandbox gives its document no origin, so it cannot read the session's token.
 _TERMINAL = "terminal/frame.html"
 _TERMINAL_POLICY = (
     "sandbox allow-scripts",

@@ -38,7 +38,7 @@ class OpenApi:
 
     def __init__(self) -> None:
         self._v2_parts: dict[bool, WeakKeyDictionary[Resource, Part]] = {}
-        #: With the custom resources that they describe.
+        #: Each cached body comes with the custom resources that it describes, which show if it is outdated.
         self._v2_bodies: dict[bool, tuple[_Resources, StaticBody]] = {}
         self._v3_bodies: dict[str, tuple[_Resources, StaticBody]] = {}
 
@@ -52,14 +52,15 @@ class OpenApi:
             return None
         choose_media_type(http, (JSON,))
         body = await loop.run_in_executor(_MAKER, self._v3, groups, path.removeprefix(V3))
-        # Another hash is that of another release, or of an earlier definition. A redirect could bounce
-        # between two gateways.
+        # A URL with another hash is from another release or an earlier definition. It gets the current
+        # document, but not as immutable. A redirect could bounce between two gateways that disagree.
         return body.response(http, immutable=http.query.get("hash") == body.hash)
 
     def _v2(self, custom: _Resources, as_json: bool) -> StaticBody:
         made = self._v2_bodies.get(as_json)
         if made is None or made[0] != custom:
-            built_in, parts = _built_in_v2(as_json), self._v2_parts.setdefault(as_json, WeakKeyDictionary())
+            built_in = _built_in_v2(as_json)
+            parts = self._v2_parts.setdefault(as_json, WeakKeyDictionary())
             for resource in custom:
                 if resource not in parts:
                     parts[resource] = part_of([resource], as_json=as_json, without=built_in.names)
@@ -73,7 +74,8 @@ class OpenApi:
             return self._index(groups)
         if path in VERSIONS:
             return _built_in_v3(path)
-        resources, made = groups.resources[path], self._v3_bodies.get(path)
+        resources = groups.resources[path]
+        made = self._v3_bodies.get(path)
         if made is None or made[0] != resources:
             made = self._v3_bodies[path] = resources, StaticBody(orjson.dumps(documents.v3(resources)))
         return made[1]

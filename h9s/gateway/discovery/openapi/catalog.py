@@ -1,8 +1,10 @@
 """The types of the API: their names, fields and descriptions.
 
 A type is named as in `api.facts.table`: `apps/v1.Deployment`, `meta.Time`. That table has Kubernetes'
-types in each version; h9s' messages add its own kinds, and how fields are merged. Fields that h9s lacks stay
-in, with a remark, so that a client's validation leaves it to the server to say why it refuses them.
+types in each version. The protobuf messages of h9s add its own kinds, and the rules for merging fields.
+
+Fields that h9s does not support are published too, with a remark. So a client's own validation accepts them,
+and the server gets to explain why it refuses them.
 """
 
 from __future__ import annotations
@@ -46,6 +48,7 @@ _KINDS = {
     "TokenRequest",
     *(each.kind for each in RESOURCES.values()),
 }
+#: Types that have the name of a kind, but are only parts of other objects.
 _NAMED_LIKE_KINDS = ("v1.ResourceClaim", "storage.k8s.io/v1.TokenRequest")
 _TYPE_META = (Field(0, "apiVersion", "", "string"), Field(0, "kind", "", "string"))
 _ABSENT = {f"{each.group}/v1.{each.kind}": f"There are none: {each.reason}." for each in ABSENT_KINDS}
@@ -143,16 +146,18 @@ def _type_description(name: str) -> str:
 
 
 def _field_keywords(owner: str, key: str) -> dict[str, Any]:
-    message, texts, path = _message(owner), data_file("descriptions"), f"{owner}.{key}"
-    text = texts["fields"].get(message.name if message else owner, {}).get(key) or texts["common"].get(
-        key, ""
-    )
+    message = _message(owner)
+    texts = data_file("descriptions")
+    path = f"{owner}.{key}"
+    texts_of_owner = texts["fields"].get(message.name if message else owner, {})
+    text = texts_of_owner.get(key) or texts["common"].get(key, "")
     _, text = data_file("own_types").get(owner, {}).get(key, ("", text))
     remarks = (f"{words}: {table[path]}." for words, table in _REMARKS if path in table)
     keywords: dict[str, Any] = {"description": " ".join([text, *remarks]).strip()}
-    for field in message.fields if message else ():
-        if field.json_name == key:
-            keywords |= merge_rules.field_extensions(field)
+    if message:
+        for field in message.fields:
+            if field.json_name == key:
+                keywords |= merge_rules.field_extensions(field)
     # Clients need the default of a key to tell the items of a list apart.
     if owner in ("ContainerPort", "ServicePort") and key in merge_rules.KEY_DEFAULTS:
         keywords["default"] = merge_rules.KEY_DEFAULTS[key]

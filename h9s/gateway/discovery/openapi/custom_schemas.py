@@ -1,7 +1,7 @@
 """The schema of a custom kind as OpenAPI publishes it. Pure.
 
-v3 has it as it is defined. Old clients check manifests by v2, which cannot say that a value may be null or
-have further fields. There, such values have no type at all, so that only the server judges them.
+OpenAPI v3 publishes the schema as it is defined. Old clients check manifests with v2, which cannot say that a
+value may be null or have further fields. So v2 gives such values no type, and only the server judges them.
 """
 
 from __future__ import annotations
@@ -53,9 +53,8 @@ def _published(schema: Document, head: Document, *, v3: bool) -> Document:
     for key in ("items", "additionalProperties"):
         if isinstance(schema.get(key), dict):
             schema[key] = _published(schema[key], head, v3=v3)
-    if schema.get("x-kubernetes-embedded-resource") and (
-        v3 or ("type" in schema and not schema.get(_PRESERVE))
-    ):
+    is_typed_in_v2 = "type" in schema and not schema.get(_PRESERVE)
+    if schema.get("x-kubernetes-embedded-resource") and (v3 or is_typed_in_v2):
         schema["properties"] = schema.get("properties", {}) | head
         schema["required"] = list(dict.fromkeys([*schema.get("required", ()), "kind", "apiVersion"]))
     return schema
@@ -66,7 +65,7 @@ def _for_v2(schema: Document) -> Document:
     if schema.get("nullable") or schema.get(_PRESERVE) or not schema.get("type"):
         for key in ("type", "items", "properties", "additionalProperties", "required"):
             kept.pop(key, None)
-    # Clients take a null for a missing value.
+    # Clients treat a null as a missing value, so a nullable field must not be required.
     nullable = {name for name, each in kept.get("properties", {}).items() if each and each.get("nullable")}
     required = [name for name in kept.pop("required", ()) if name not in nullable]
     return kept | ({"required": required} if required else {})

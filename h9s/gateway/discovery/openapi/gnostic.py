@@ -1,6 +1,7 @@
 """Encodes an OpenAPI v2 document as the protobuf message `openapi.v2.Document`, which Go clients ask for.
 
-Only what `documents.v2` writes is known; any other key is a KeyError. Pure.
+The encoder of each message is a table from the keys of its JSON to the numbers of its protobuf fields. The
+tables cover only what `documents.v2` writes, and any other key raises KeyError. Pure.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from typing import Any
 import orjson
 
 _Encoder = Callable[[Any], bytes]
+#: The characters that JSON allows as they are, but YAML only in escaped form.
 _NOT_IN_YAML = re.compile("[\x7f-\x9f\u2028\u2029\ufeff\ufffe\uffff]")
 
 
@@ -55,12 +57,14 @@ def _repeated(number: int, content: _Encoder = str.encode) -> _Encoder:
 
 def _named(number: int, content: _Encoder) -> _Encoder:
     """Return the encoder of a JSON object, which becomes repeated pairs of name and value."""
-    name, value = _field(1), _field(2, content)
+    name = _field(1)
+    value = _field(2, content)
     pairs = _repeated(number, lambda pair: name(pair[0]) + value(pair[1]))
     return lambda mapping: pairs(mapping.items())
 
 
 def _message(fields: Mapping[str, _Encoder], *, extensions: int = 0) -> _Encoder:
+    """Return the encoder of a message. `extensions` is the number of its field for `x-` keys, if any."""
     extension = _named(extensions, _yaml)
     return lambda mapping: b"".join(
         extension({key: value}) if extensions and key.startswith("x-") else fields[key](value)

@@ -81,7 +81,7 @@ class _Verb(NamedTuple):
 _VERBS = {
     "get": _Verb("get", "read", {}, "", "{}"),
     "list": _Verb("get", "list", _LIST, "", "{}List"),
-    # Only `changes` has it without a list.
+    # Only the resource `changes` has this operation. For all others, a watch is a parameter of the list.
     "watch": _Verb("get", "watch", _CHANGES, "", "{}"),
     "create": _Verb("post", "create", _WRITE, "{}", "{}"),
     "update": _Verb("put", "replace", _WRITE, "{}", "{}"),
@@ -113,8 +113,8 @@ def operations_of(resource: Resource) -> Iterator[Operation]:
         if verb != "watch" or "list" not in resource.verbs:
             yield _operation(resource, verb, namespaced=resource.namespaced)
     if resource.absence or (resource in OWN_RESOURCES and "create" in resource.verbs):
-        # Only by a PATCH does kubectl learn that the server checks fields. Without one it lists all
-        # CustomResourceDefinitions, which most users may not.
+        # These resources cannot be patched, but kubectl looks at the PATCH operation to learn that the server
+        # validates fields. Without one it lists all CustomResourceDefinitions, which most users may not do.
         yield _operation(resource, "patch", namespaced=resource.namespaced)
     if resource.namespaced and "list" in resource.verbs:
         everywhere = _operation(resource, "list", namespaced=False)
@@ -133,8 +133,10 @@ def _operation(
     path = version_path(resource) + ("/namespaces/{namespace}/" if namespaced else "/") + resource.plural
     name = ("Namespaced" if namespaced else "") + kind
     if below is not None:
-        path, name = f"{path}/{{name}}/{below.name}", name + below.name.capitalize()
-        api_version, kind = below.api_version or api_version, below.kind or kind
+        path = f"{path}/{{name}}/{below.name}"
+        name = name + below.name.capitalize()
+        api_version = below.api_version or api_version
+        kind = below.kind or kind
         if below.name in _STREAMS:
             parameters, takes, returns = _STREAMS[below.name], "", "string"
             if below.kind:

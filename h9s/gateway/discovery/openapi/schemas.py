@@ -7,6 +7,7 @@ from h9s.gateway.custom.resources import CustomResource
 from h9s.gateway.discovery.groups import Document, group_version_kind
 from h9s.gateway.discovery.openapi import catalog, custom_schemas
 
+#: Types whose schemas are written in place, without a definition of their own.
 _UNNAMED: dict[str, Document] = {
     "ExtraValue": {"type": "array", "items": {"type": "string"}},
     "bool": {"type": "boolean"},
@@ -74,7 +75,7 @@ class Schemas:
             return _UNNAMED[short]
         name = self._custom.get(type_name) or catalog.definition_name(type_name)
         if name not in self.definitions:
-            # A type may contain itself.
+            # The placeholder ends the recursion for a type that contains itself.
             self.definitions[name] = {}
             self.definitions[name] = self._leaf(short) if short in _LEAVES else self._object(type_name)
         return {"$ref": f"#/components/schemas/{name}" if self.v3 else f"#/definitions/{name}"}

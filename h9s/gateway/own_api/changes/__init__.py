@@ -1,7 +1,8 @@
 """`changes`: one stream with the objects of many resources, and then their changes in the store's order.
 
-It is a list of each resource at one revision, and one gRPC watch of all of them. Both leave out what the user
-may not see. So any gateway can go on from any revision, and keeps nothing for that.
+The stream lists each resource at one revision, sends a SYNCED line, and then follows one gRPC watch of all of
+them. The apiservers leave out what the user may not see. A gateway keeps no state about a client, so the
+client can resume at any gateway. `options` has the parameters, and `lines` the format.
 """
 
 from __future__ import annotations
@@ -92,12 +93,13 @@ class _Stream:
         #: The client has been sent every change up to this one.
         self._revision = options.after or options.at
         self._forbidden: list[str] = []
+        #: Why no changes can come at present (`_NO_LEADER` or `_NO_APISERVER`), or "".
         self._problem = ""
         self._verdicts = verdicts
         self._watched = [*options.resources.values(), *(options.for_diagnoses if verdicts else ())]
         self._type_urls = {each.stored.type_url for each in self._watched if each.stored}
         self._needs_lists = verdicts is not None or not options.after
-        #: With `after`, the lists are ahead of the first changes.
+        #: The revision of the lists. With `after`, the first changes are older, and diagnoses skip them.
         self._listed_at = 0
 
     async def run(self) -> None:
@@ -145,14 +147,16 @@ class _Stream:
         for resource in options.for_diagnoses:
             if self._verdicts and resource.stored:
                 self._verdicts.add_page(resource.stored, await self._page(resource, revision))
-        self._revision, self._listed_at = self._revision or revision, revision
+        self._revision = self._revision or revision
+        self._listed_at = revision
 
     async def _send_page(self, name: str, resource: Resource, page: api_pb2.ListResponse) -> None:
         if self._verdicts:
             assert resource.stored is not None
             self._verdicts.add_page(resource.stored, page)
         if self._options.after:
-            # The client must not take long lists for a silent gateway.
+            # The client gets no objects, so send an empty line. During long lists it shows that the gateway
+            # is alive.
             await self._response.send([lines.NO_DIAGNOSES] if page.continue_token else [])
             return
         items = [await self._text(resource, each) async for each in time_sliced(page.objects, self._clock)]
@@ -178,13 +182,13 @@ class _Stream:
 
     async def _follow(self) -> NoReturn:
         async with aclosing(self._watch()) as responses:
-            # The lists count only if the watch can go on from them.
+            # SYNCED must not be sent before an apiserver has accepted a watch from the lists' revision.
             first = await anext(responses)
             if self._verdicts and self._options.after:
-                # The client still has the last ones, so changes need not wait for them.
+                # A client that resumes still has its diagnoses, so the changes need not wait for new ones.
                 await self._response.send([lines.NO_DIAGNOSES])
             elif self._verdicts:
-                # Trying pending pods may take long, and can follow.
+                # Trying to schedule the pending pods may take long, so that is left for later.
                 await self._verdicts.send_all(self._clock.wall(), asks_scheduler=False)
             await self._response.send([lines.synced(self._revision, self._clock.wall(), self._forbidden)])
 
@@ -213,6 +217,7 @@ class _Stream:
                     async for response in responses:
                         has_begun = True
                         yield response
+                        # Without a leader, one response is enough to begin. Then wait for a leader again.
                         if not wanted.require_leader:
                             break
             except TimeoutExpiredError as error:

@@ -11,7 +11,8 @@ from h9s.api.kubernetes.times import format_time
 from h9s.diagnosis.verdict import Verdict
 from h9s.gateway.status import StatusError
 
-#: Of the objects in a line, unless it has only one. A browser parses that much without missing a frame.
+#: The size limit for the objects in one line. A larger object gets a line of its own. A browser parses this
+#: much without dropping a frame.
 MAX_LINE_BYTES = 64 * 1024
 _MAX_UIDS = 1000
 _DIAGNOSES = b'{"type":"DIAGNOSES","diagnoses":[%b]}\n'
@@ -82,7 +83,7 @@ def _line(**fields: object) -> bytes:
 
 
 def _runs(texts: Sequence[bytes]) -> Iterator[tuple[int, int]]:
-    """Yield where the texts of each line start and end."""
+    """Divide the texts into lines of `MAX_LINE_BYTES`, and yield the start and end index of each line."""
     start = size = 0
     for index, text in enumerate(texts):
         if size and size + len(text) > MAX_LINE_BYTES:

@@ -39,16 +39,20 @@ class Options:
             raise bad_request(
                 f"{unknown[:100]!r} is no built-in resource that can be watched, such as deployments.apps"
             )
-        after, at = _revision(request, "after"), _revision(request, "at")
+        after = _revision(request, "after")
+        at = _revision(request, "at")
         if after and at:
             raise bad_request("the parameters after and at are given: specify only one of them")
         return cls({name: _BY_NAME[name] for name in names if name}, after, at)
 
     @cached_property
     def for_diagnoses(self) -> list[Resource]:
-        """The settings, if diagnoses of Ingresses need them. The page does not ask for them, since an older
-        gateway would refuse that."""
-        settings, asked = _BY_NAME["clustersettings"], self.resources.values()
+        """The resources that only the diagnoses need: the ClusterSettings, if the stream has Ingresses.
+
+        The web page does not ask for them itself, because an older gateway would refuse the request.
+        """
+        settings = _BY_NAME["clustersettings"]
+        asked = self.resources.values()
         return [settings] if _BY_NAME["ingresses"] in asked and settings not in asked else []
 
     @cached_property

@@ -1,7 +1,8 @@
 """The diagnoses of a stream's objects, each sent when it changes.
 
-They are worked out beside the stream, in short turns of a thread. So neither a change nor another request
-waits for them.
+The stream hands its lists and changes to `Verdicts`, which works through them in *turns*. A turn runs briefly
+in a thread, so neither a change nor another request waits for it. It applies the queued changes to a
+snapshot, diagnoses the objects that they affect, and sends the verdicts that differ from the last ones.
 """
 
 from __future__ import annotations
@@ -35,11 +36,19 @@ from h9s.syntax.names import LAST_APPLIED
 
 logger = logging.getLogger(__name__)
 
-#: In seconds: how long a turn goes on judging, and how often the time advances.
-_TURN_SECONDS, _TICK_SECONDS = 0.05, 1.0
-#: After a turn, a stream rests this many times as long, within these limits in seconds.
-_REST, _SHORTEST_REST, _LONGEST_REST = 3, 0.02, 0.5
-_CHANGES_PER_TURN, _QUERIES_PER_REVIEW = 5000, 400
+#: How long one turn may diagnose objects.
+_TURN_SECONDS = 0.05
+#: How often the snapshot's time advances, for verdicts that depend on the time.
+_TICK_SECONDS = 1.0
+#: After a turn, a stream rests this many times as long as the turn took.
+_REST_FACTOR = 3
+#: The limits of that rest, in seconds.
+_SHORTEST_REST = 0.02
+_LONGEST_REST = 0.5
+#: The most changes that one turn applies.
+_CHANGES_PER_TURN = 5000
+#: The most lists whose permissions one call checks.
+_QUERIES_PER_REVIEW = 400
 
 
 @dataclass
@@ -53,7 +62,7 @@ class Shared:
     """What the streams of a gateway share."""
 
     def __init__(self) -> None:
-        #: Each further busy thread would slow the event loop down more.
+        #: Only one stream takes a turn at a time, because each busy thread slows the event loop down.
         self.turns = asyncio.Lock()
         self._versions = WeakValueDictionary[tuple[str, int, bytes], _Version]()
 
@@ -77,8 +86,9 @@ class Verdicts:
         self._kinds: set[Kind] = set()
         self._changes: deque[tuple[api_pb2.Object, bool]] = deque()
         self._has_changes = asyncio.Event()
-        #: Both by uid.
+        #: The objects of the snapshot, by uid. These references keep them in the weak cache of `Shared`.
         self._held: dict[str, _Version] = {}
+        #: The last verdict that was sent for each object, by uid.
         self._sent: dict[str, Verdict] = {}
         #: The lists that rules have asked for, of which it is not known yet whether the user sees them.
         self._unread: set[Query] = set()
@@ -105,20 +115,21 @@ class Verdicts:
             await self._take_turn()
 
     async def follow(self) -> NoReturn:
-        """Judge the changes, and what the time changes."""
+        """Keep the verdicts current as objects change and time passes."""
         snapshot, next_tick = self._snapshot, 0.0
         snapshot.begin_asking_scheduler()
         while True:
             self._has_changes.clear()
             began, now = self._clock.monotonic(), None
             if began >= next_tick and not snapshot.outdated:
-                next_tick, now = began + _TICK_SECONDS, self._clock.wall()
+                next_tick = began + _TICK_SECONDS
+                now = self._clock.wall()
             try:
                 await self._take_turn(now)
             except (UnavailableError, TimeoutExpiredError) as error:
                 logger.debug("diagnoses wait for an apiserver: %s", error.message)
             await asyncio.sleep(
-                min(max(_REST * (self._clock.monotonic() - began), _SHORTEST_REST), _LONGEST_REST)
+                min(max(_REST_FACTOR * (self._clock.monotonic() - began), _SHORTEST_REST), _LONGEST_REST)
             )
             if not (snapshot.outdated or self._changes):
                 with suppress(TimeoutError):
@@ -133,7 +144,11 @@ class Verdicts:
             await self._review()
 
     def _judge(self, now: float | None) -> list[bytes]:
-        snapshot, changed, waiting = self._snapshot, defaultdict(list), list[Identity]()
+        """Do the work of one turn, and return the lines to send. `now`, if given, advances the time."""
+        snapshot = self._snapshot
+        changed = defaultdict(list)
+        # The objects that cannot be judged before `_review` has checked the user's permissions.
+        awaiting_review: list[Identity] = []
         if now is not None:
             snapshot.advance(now)
         waiting_changes = len(self._changes)
@@ -150,8 +165,10 @@ class Verdicts:
         if waiting_changes > _CHANGES_PER_TURN:
             return []
         end = self._clock.monotonic() + _TURN_SECONDS
-        # The latest first: a change does not wait until all pending pods have been tried again.
-        while snapshot.outdated and len(waiting) < _QUERIES_PER_REVIEW and self._clock.monotonic() < end:
+        # Judge the latest first, so that a change need not wait until all pending pods have been tried again.
+        while (
+            snapshot.outdated and len(awaiting_review) < _QUERIES_PER_REVIEW and self._clock.monotonic() < end
+        ):
             identity, _ = snapshot.outdated.popitem()
             if isinstance(obj := snapshot.objects[identity], Event | ClusterSettings):
                 continue
@@ -161,19 +178,22 @@ class Verdicts:
                 self._unread.update(
                     Query(each.cls, where) for each in error.queries for where in ("", each.namespace)
                 )
-                waiting.append(identity)
+                awaiting_review.append(identity)
                 continue
             uid, verdict = obj.metadata.uid, verdict.abridged()
             if self._sent.get(uid) != verdict:
                 self._sent[uid] = verdict
                 changed[type(obj).__name__, verdict].append(uid)
-        snapshot.outdated.update(dict.fromkeys(waiting))
+        snapshot.outdated.update(dict.fromkeys(awaiting_review))
         return list(lines.diagnoses(changed))
 
     async def _review(self) -> None:
-        """Ask which of the lists that rules have asked for the user may see. The lists leave out forbidden
-        namespaces in silence, but a rule must know whether an object is missing or hidden. The answers hold:
-        the stream ends when permissions change."""
+        """Check the user's permission for the lists that diagnosis rules need.
+
+        The stream's lists leave out forbidden namespaces without saying so, but a rule must know whether an
+        object is missing or only hidden. The answers stay valid, because the stream ends when permissions
+        change.
+        """
         queries = list(islice(self._unread, _QUERIES_PER_REVIEW))
         accesses: list[ResourceAccess] = []
         for each in queries:
@@ -189,7 +209,7 @@ class Verdicts:
 
 
 def _slim(obj: ApiObject) -> ApiObject:
-    """Return a copy without what is large and no rule reads. Only a copy frees the memory."""
+    """Return a copy without the large fields that no rule reads. Clearing them would not free memory."""
     obj.metadata.ClearField("managed_fields")
     obj.metadata.annotations.pop(LAST_APPLIED, None)
     if isinstance(obj, Secret):

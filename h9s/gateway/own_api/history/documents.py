@@ -39,7 +39,8 @@ def change_document(change: ObjectChange, *, with_status: bool) -> Document | No
 
 def reference(message: ApiObject) -> Document:
     """Return the fields that name an object, and the owner that manages it."""
-    kind, owner = kind_of(message), controller_of(message)
+    kind = kind_of(message)
+    owner = controller_of(message)
     fields = {
         "apiVersion": kind.api_version,
         "kind": kind.kind,
@@ -59,10 +60,12 @@ def changed_fields(
     state is missing."""
     if before is None or after is None:
         return {}
-    before, after = _essential(before, with_status), _essential(after, with_status)
+    before = _essential(before, with_status)
+    after = _essential(after, with_status)
     if before == after:
         return {}
-    old, new = _compared(before, with_status), _compared(after, with_status)
+    old = _compared(before, with_status)
+    new = _compared(after, with_status)
     hide_secrets(old, new)
     changes = document_changes(old, new)
     found = {
@@ -88,8 +91,9 @@ def _compared(message: ApiObject, with_status: bool) -> Document:
     if not with_status:
         document.pop("status", None)  # of a custom object
     metadata = document["metadata"]
-    # So that the first label is a field of its own, and this annotation, which has a Secret's values, none.
+    # With empty maps on both sides, the first label or annotation shows as a change of its own key.
     metadata.setdefault("labels", {})
+    # The last applied manifest is left out, because it may contain a Secret's values.
     metadata.setdefault("annotations", {}).pop(LAST_APPLIED, None)
     return document
 
@@ -115,6 +119,7 @@ def fields_text(change: Document) -> str:
     fields = change.get("fields")
     if not fields:
         return ""
-    first, more = fields[0], len(fields) - 1 + change.get("moreFields", 0)
+    first = fields[0]
+    more = len(fields) - 1 + change.get("moreFields", 0)
     shown = FieldChange(first["path"], first.get("before", ABSENT), first.get("after", ABSENT))
     return str(shown).strip() + (f" (and {more} more)" if more else "")

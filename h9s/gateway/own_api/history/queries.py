@@ -22,7 +22,7 @@ from h9s.presentation.history import FREQUENT_KINDS, PointInTime, parse_revision
 OLDEST, LATEST = "oldest", "latest"
 _FIELDS = ("from", "to", "kind", "name", "author", "all", "status")
 _INTERNAL_KINDS = frozenset((kind.group, kind.kind) for kind in KINDS if kind.internal)
-#: The cluster's clock may be ahead of the gateway's.
+#: `latest` is looked up this far in the future, because the cluster's clock may be ahead of the gateway's.
 _ANY_CLOCK_SECONDS = 365 * 86400.0
 
 
@@ -30,7 +30,7 @@ _ANY_CLOCK_SECONDS = 365 * 86400.0
 class Query:
     """The field selector of a list of revisions or diffs."""
 
-    #: Without a kind: all kinds.
+    #: The selected object or collection. A key without a kind means all kinds.
     key: api_pb2.ObjectKey
     namespace: str
     skipped_kinds: frozenset[tuple[str, str]]
@@ -45,8 +45,10 @@ class Query:
     @classmethod
     async def of(cls, request: ApiRequest) -> Query:
         """Read the request's field selector. Raises StatusError, and InvalidError for an unknown kind."""
-        matches, fields = metadata_filter(request, _FIELDS), selected_fields(request, _FIELDS)
-        key, name = api_pb2.ObjectKey(), fields.get("name", "")
+        matches = metadata_filter(request, _FIELDS)
+        fields = selected_fields(request, _FIELDS)
+        key = api_pb2.ObjectKey()
+        name = fields.get("name", "")
         namespace = request.namespace
         skipped = _INTERNAL_KINDS if _flag(fields, "all", False) else _INTERNAL_KINDS | FREQUENT_KINDS
         if "kind" in fields:
@@ -57,8 +59,10 @@ class Query:
             namespace, skipped = key.namespace, frozenset()
         elif name:
             raise bad_request("the field selector name needs kind")
-        start, end = fields.get("from", ""), fields.get("to", "")
-        author, with_status = fields.get("author", ""), _flag(fields, "status", True)
+        start = fields.get("from", "")
+        end = fields.get("to", "")
+        author = fields.get("author", "")
+        with_status = _flag(fields, "status", True)
         return cls(key, namespace, skipped, author, with_status, start, end, matches)
 
     @property

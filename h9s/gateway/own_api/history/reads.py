@@ -22,7 +22,10 @@ from h9s.gateway.own_api.history.queries import LATEST, OLDEST, Query, find_poin
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import bad_request, not_found
 
-_DEFAULT_REVISIONS, _MAX_REVISIONS = 100, 200
+#: How many revisions a page has if the request gives no limit.
+_DEFAULT_REVISIONS = 100
+#: The most revisions on one page.
+_MAX_REVISIONS = 200
 #: How many answers of an apiserver one page of revisions may take, if few of their changes are asked for.
 _MAX_CALLS = 5
 _DAMAGED_TOKEN = "the continue token is damaged: start the list again"
@@ -33,7 +36,8 @@ _CHANGE_COLUMNS = ("Revision", "Time", "Author", "Verb", "Object", "Fields")
 async def serve_history(request: ApiRequest) -> web.StreamResponse:
     """Answer with the revision and time that a name means. The list has `oldest` and `latest`."""
     items: list[Document] = []
-    for name in [request.name] if request.name else [OLDEST, LATEST]:
+    names = [request.name] if request.name else [OLDEST, LATEST]
+    for name in names:
         point = await find_point(request.client, name)
         time = {"time": time_text(point.time)} if point.time else {}
         items.append({"metadata": {"name": name}, "revision": point.revision, **time})
@@ -54,8 +58,9 @@ async def serve_revisions(request: ApiRequest) -> web.StreamResponse:
         return await _send_revision(request, query, wanted)
     client, token = request.client, request.query.get("continue", "")
     if token:
-        wanted.after_revision, wanted.up_to_revision, of_diff = _parse_token(token)
-        if of_diff:
+        wanted.after_revision, wanted.up_to_revision, apiserver_token = _parse_token(token)
+        # Only the token of a list of diffs has this third part.
+        if apiserver_token:
             raise bad_request(_DAMAGED_TOKEN)
     else:
         if query.start not in ("", OLDEST):
@@ -103,7 +108,7 @@ async def _read_revisions(
         wanted.up_to_revision = page.next_revision or page.revisions[-1].revision - 1
         if len(items) == limit:
             break
-        # The gateway leaves out much, so larger steps get further.
+        # The query has filtered out some of these revisions, so ask for more in the next call.
         wanted.limit = min(4 * wanted.limit, _MAX_REVISIONS)
     return items, wanted.up_to_revision
 
@@ -121,7 +126,8 @@ def _revisions(revisions: Sequence[history_pb2.Revision], query: Query) -> list[
 
 async def serve_diffs(request: ApiRequest) -> web.StreamResponse:
     """Answer with a page of the objects that differ between two revisions. The apiserver chooses its size."""
-    query, client = await Query.of(request), request.client
+    query = await Query.of(request)
+    client = request.client
     wanted = history_pb2.DiffRequest(key=query.key, filter=query.filter)
     if token := request.query.get("continue", ""):
         wanted.from_revision, wanted.to_revision, wanted.continue_token = _parse_token(token)

@@ -29,7 +29,9 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
     """Answer with what was done to each object, or with `dryRun` would be."""
     if request.content_type == PROTOBUF:
         raise request.unsupported_media_type(JSON, YAML)
-    options, document, client = WriteOptions.of(request), await request.document(), request.client
+    options = WriteOptions.of(request)
+    document = await request.document()
+    client = request.client
     require_type(document, request.resource.kind, request.resource.api_version)
     spec = field_of(document, "spec", dict) or {}
     _require_known(request, spec, "spec", _SPEC_FIELDS)
@@ -64,7 +66,8 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
 
 
 def _point(request: ApiRequest, document: Document) -> str:
-    revision, time = field_of(document, "spec.toRevision", int), field_of(document, "spec.to", str)
+    revision = field_of(document, "spec.toRevision", int)
+    time = field_of(document, "spec.to", str)
     if (revision is None) == (time is None):
         raise request.invalid("spec", "required: either toRevision or to", FieldCode.REQUIRED)
     if revision is not None and revision < 1:

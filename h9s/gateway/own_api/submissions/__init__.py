@@ -51,7 +51,8 @@ async def serve(
     """Answer with what was done to each object, or with `dryRun` would be."""
     if request.content_type == PROTOBUF:
         raise request.unsupported_media_type(JSON, YAML)
-    options, spec = WriteOptions.of(request), _spec(request, await request.document())
+    options = WriteOptions.of(request)
+    spec = _spec(request, await request.document())
     request.body_may_expand |= _may_expand(spec.text) or _may_expand(spec.original)
     budget = Budget(workers, request.client)
     if spec.mode == "Apply" and await request.compute(lambda: is_compose_file(spec.text)):
@@ -141,6 +142,7 @@ async def _read(budget: Budget, text: str, namespace: str, definitions: Definiti
 
 
 def _may_expand(text: str) -> bool:
+    """Return whether the text may have YAML anchors and aliases, which can stand for much more data."""
     return "&" in text and "*" in text
 
 

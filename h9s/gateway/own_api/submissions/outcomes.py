@@ -17,7 +17,8 @@ from h9s.gateway.own_api.submissions.problems import CONFLICT, ERROR, WARNING, P
 from h9s.gateway.own_api.submissions.reading import Manifest
 from h9s.presentation.field_changes import ABSENT
 
-#: Only of edits. Applies have howbectl's manager, so that both can apply one file in turn.
+#: The field manager of edits. An apply uses howbectl's manager instead, so that the web page and howbectl can
+#: apply the same file in turn without conflicts.
 _EDIT_MANAGER = "h9s-web"
 
 
@@ -29,7 +30,8 @@ class WantedObject(NamedTuple):
     problems: list[Problem]
 
 
-#: Gets None for an object that does not exist. Raises InvalidError.
+#: A function from a manifest and the current object, or None if there is none, to what should be stored. It
+#: raises InvalidError.
 SubmissionMode = Callable[[Manifest, ApiObject | None], WantedObject]
 
 
@@ -76,9 +78,11 @@ def edit(
     if current is None or original.message.metadata.uid not in ("", current.metadata.uid):
         fate = "deleted" if current is None else "deleted and created again"
         return WantedObject(None, [manifest.problem(ERROR, "", f"{manifest.title} was {fate} meanwhile")])
-    # Refuses fields that the schema of a custom kind would prune.
+    # This is called only for its check: it raises for fields that the schema of a custom kind would prune.
     declared_content(manifest.message, manifest.kind)
-    before, mine, theirs = _content(original.message), _content(manifest.message), to_dict(current)
+    before = _content(original.message)
+    mine = _content(manifest.message)
+    theirs = to_dict(current)
     problems = []
     if manifest.kind.has_status:
         if mine.get("status") != before.get("status"):
@@ -101,7 +105,7 @@ def _content(message: ApiObject) -> dict[str, Any]:
 
 
 def _merged(before: Any, mine: Any, theirs: Any, path: str, contested: list[str]) -> Any:
-    """Return a three-way merge. Where both sides differ, `mine` counts, and the path is added to
+    """Return a three-way merge. Where both sides have changed, `mine` wins, and the path is added to
     `contested`."""
     if mine in (before, theirs):
         return theirs

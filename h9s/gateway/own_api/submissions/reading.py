@@ -18,7 +18,7 @@ from h9s.errors import FieldError, InvalidError
 from h9s.gateway.bodies import MAX_BODY_BYTES
 from h9s.gateway.own_api.submissions.problems import ERROR, MAX_PROBLEMS, WARNING, Problem, line_of
 
-#: As many as a transaction has operations.
+#: The most objects in one text, which is the apiserver's limit for the operations of a transaction.
 MAX_OBJECTS = 1000
 
 
@@ -52,8 +52,11 @@ class Manifest:
         return Problem(severity, line_of(self.written, at or path), path.removeprefix("."), message)
 
     def problems(self, severity: str, field_errors: Sequence[FieldError]) -> list[Problem]:
-        """Return a problem for each error. Finding a line may take as long as the text is, so those that are
-        only counted get the last line of the others."""
+        """Return a problem for each error.
+
+        Finding a line may scan the whole text, so it is done only for the first `MAX_PROBLEMS`. Further
+        problems are only counted, and get the last of those lines so that they sort behind them.
+        """
         shown = [self.problem(severity, each.path, each.message) for each in field_errors[:MAX_PROBLEMS]]
         last = max((each.line for each in shown), default=0)
         return shown + [
@@ -86,7 +89,8 @@ class Reading:
 def read(text: str, namespace: str, custom: Sequence[Kind]) -> Reading:
     """Read the objects of a text. `namespace` is for objects that name none. Of equal `custom` kinds, the
     first counts."""
-    reading, unknown = Reading(), list[codec.UnknownKind]()
+    reading = Reading()
+    unknown = list[codec.UnknownKind]()
     try:
         documents = _documents(text.removeprefix("\ufeff"))
     except InvalidError as error:
@@ -132,7 +136,8 @@ def _documents(text: str) -> list[Any]:
     documents = list(yaml_text.documents(text, max_alias_bytes=MAX_BODY_BYTES))
     if not text.lstrip().startswith("{"):
         return documents
-    # JSON is read without its lines. Read as YAML it has them, and nearly always the same values.
+    # The JSON parser gives no line numbers. So parse the text as YAML too, and use that result if its values
+    # are the same, which they nearly always are.
     try:
         with_lines = list(yaml_text.documents(f"--- {text}", max_alias_bytes=MAX_BODY_BYTES))
     except InvalidError:

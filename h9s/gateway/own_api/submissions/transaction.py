@@ -1,4 +1,8 @@
-"""Reads the objects that manifests name, and commits their plans in one transaction."""
+"""Reads the objects that manifests name, and writes their new states in one transaction.
+
+Each manifest becomes a *step*, with the current and the wanted object. If the apiserver refuses a step, that
+step gets a problem, and the others are tried again as a dry run to find their problems too.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ from h9s.gateway.own_api.submissions.problems import ERROR, WARNING, Problem, li
 from h9s.gateway.own_api.submissions.reading import Manifest
 from h9s.gateway.request import ApiRequest
 
-#: What the text is to blame for. Other errors fail the request.
+#: The errors that are reported as problems of the text. Other errors fail the request.
 REFUSALS = (*RACES, AdmissionError, ForbiddenError, InvalidError, RefusedError, TooLargeError)
 #: A commit tells only of its first refused operation, so each one costs another dry run.
 _MAX_REFUSALS = 10
@@ -41,7 +45,7 @@ class _Step:
     manifest: Manifest
     problems: list[Problem]
     current: ApiObject | None = None
-    #: None: it cannot be written.
+    #: The object to store, or None if the manifest cannot be written.
     wanted: ApiObject | None = None
 
     def refuse(self, error: H9sError) -> None:
@@ -62,7 +66,12 @@ class _Step:
     def result(self) -> dict[str, Any]:
         manifest, metadata = self.manifest, self.manifest.message.metadata
         changes = changed_fields(self.current, self.wanted, with_status=False)
-        verb = "created" if self.current is None else "changed" if changes else "unchanged"
+        if self.current is None:
+            verb = "created"
+        elif changes:
+            verb = "changed"
+        else:
+            verb = "unchanged"
         fields = {
             "verb": verb,
             "apiVersion": manifest.kind.api_version,
@@ -75,7 +84,10 @@ class _Step:
 
 
 class Transaction:
-    """One run. Afterwards `results` has the objects that were not refused, in the order of the text."""
+    """The transaction of one Submission.
+
+    After `run`, `results` has the objects that were not refused, in the order of the text.
+    """
 
     def __init__(self, request: ApiRequest, planner: SubmissionMode) -> None:
         self._request, self._client, self._planner = request, request.client, planner
@@ -99,7 +111,8 @@ class Transaction:
         self.problems += (problem for step in steps for problem in step.problems)
 
     async def _plan(self, manifest: Manifest) -> _Step:
-        step, (_, namespace, name) = _Step(manifest, []), manifest.identity
+        step = _Step(manifest, [])
+        _, namespace, name = manifest.identity
         async with self._reads:
             try:
                 step.current = current = await find_object(self._client, manifest.kind, name, namespace)
@@ -116,8 +129,13 @@ class Transaction:
         failed: _Step | None = None
 
         async def read() -> list[ApiObject | None]:
-            if failed is not None and (again := await self._plan(failed.manifest)).current != failed.current:
-                failed.current, failed.wanted, failed.problems = again.current, again.wanted, again.problems
+            # Only the step that failed is planned again, in case another client has changed its object.
+            if failed is not None:
+                again = await self._plan(failed.manifest)
+                if again.current != failed.current:
+                    failed.current = again.current
+                    failed.wanted = again.wanted
+                    failed.problems = again.problems
             return [step.current for step in steps]
 
         async def write(_: object) -> tuple[list[_Step], api_pb2.CommitResponse]:
@@ -143,11 +161,12 @@ class Transaction:
                 failed.refuse(error)
                 failed = None
             else:
-                await self._note(*written)
+                await self._record_answer(*written)
                 return True
         return False
 
-    async def _note(self, work: list[_Step], answer: api_pb2.CommitResponse) -> None:
+    async def _record_answer(self, work: list[_Step], answer: api_pb2.CommitResponse) -> None:
+        """Turn a commit's warnings into problems, and give the steps that update the objects as stored."""
         for warning in answer.warnings:
             manifest, path, message = work[warning.operation].manifest, warning.path, warning.message
             if path == WHOLE_KIND:

@@ -70,7 +70,8 @@ async def _service_destination(request: ApiRequest, name: str, port: str, *, use
         port = names[0]
     endpoints, _ = await client.look_up(services_pb2.Endpoints, name, request.namespace)
     ready = []
-    for subset in endpoints.subsets if endpoints else ():
+    subsets = endpoints.subsets if endpoints else ()
+    for subset in subsets:
         for each in subset.ports:
             if each.name == port:
                 ready += [(address, each.port) for address in subset.addresses]

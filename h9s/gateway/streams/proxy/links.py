@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection
 from dataclasses import dataclass
 
-# Once started, these patterns cannot fail. So they take linear time on any page.
+# Once one of these patterns has begun to match, it cannot fail and backtrack. So any page takes linear time.
 _TAG = re.compile(r"""<!--.*?(?:-->|\Z)|<([a-zA-Z]\w*)((?:[^>"']+|"[^"]*"?|'[^']*'?){0,1000})""", re.DOTALL)
 _ATTRIBUTE = re.compile(r"""([^\s=/]+)(?:\s*=\s*(?:"([^"]*)"?|'([^']*)'?|(\S*)))?""")
 _ORIGIN = re.compile(r"(?:https?:)?//([^/?#]*)", re.IGNORECASE)
@@ -39,12 +39,17 @@ class LinkRewriter:
     def html(self, page: bytes) -> bytes:
         """Return the page with its links rewritten. No byte outside of links changes, whatever the page's
         encoding."""
-        text, parts, copied, position = page.decode("latin-1"), [], 0, 0
+        # Latin-1 maps each byte to one character and back.
+        text = page.decode("latin-1")
+        parts = []
+        copied = position = 0
         while tag := _TAG.search(text, position):
             position = tag.end()
-            if tag[1] is None:
+            is_comment = tag[1] is None
+            if is_comment:
                 continue
             for attribute in _ATTRIBUTE.finditer(text, *tag.span(2)):
+                # Group 1 is the attribute's name. Its value, if any, is the last group that matched.
                 value = attribute.lastindex or 1
                 if value > 1 and attribute[1].lower() in _URL_ATTRIBUTES:
                     parts += [text[copied : attribute.start(value)], self.url(attribute[value])]

@@ -32,7 +32,8 @@ _HOP_BY_HOP = frozenset(
         "upgrade",
     }
 )
-#: Credentials and identities are for the cluster. Only the gateway names a user to another server.
+#: The client's headers that are not passed on. Its credentials are for the cluster alone, and only the
+#: gateway may tell another server who the user is.
 _WITHHELD = ("authorization", "sec-websocket-protocol", "expect")
 _WITHHELD_PREFIXES = ("impersonate-", "x-remote-")
 #: Without allow-same-origin, a document gets an origin of its own, and cannot read the web page's token.
@@ -74,7 +75,7 @@ async def relay(
 
 
 def _is_withheld(name: str) -> bool:
-    # Some servers do not tell `_` from `-`.
+    # Some servers treat `_` like `-`, so `X_Remote_User` must be withheld too.
     name = name.lower().replace("_", "-")
     return name in _WITHHELD or name.startswith(_WITHHELD_PREFIXES)
 
@@ -112,8 +113,9 @@ async def _respond(http: web.BaseRequest, exchange: Exchange, rewrite: Rewrite) 
         await until_first_ends(copy(exchange.stream, client), copy(client, exchange.stream))
         return client.response
     start = await rewrite(headers, exchange)
-    # Behind `kubectl proxy`, a browser is in that origin, where every script has the user's rights anyway,
-    # and dashboards need their storage. A browser cannot send this header when it opens a document.
+    # Sandbox the page, unless the request came through `kubectl proxy`, which sets X-Forwarded-For. In that
+    # proxy's origin every script has the user's rights anyway, and dashboards need the browser's storage.
+    # A browser cannot add this header itself when it opens a document.
     if "X-Forwarded-For" not in http.headers:
         headers.add("Content-Security-Policy", _SANDBOX)
     response = web.StreamResponse(status=head.status_code, headers=headers)
