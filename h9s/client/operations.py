@@ -21,8 +21,8 @@ def create(obj: ApiObject) -> Operation:
 def update(obj: ApiObject, *, mod_revision: int | None = None, uid: str = "") -> Operation:
     """Replace everything but the status.
 
-    If the object has a metadata.resourceVersion, or `mod_revision` or `uid` is given, it must be the current
-    one.
+    The object's metadata.resourceVersion, `mod_revision` and `uid` are preconditions: each of them that is
+    set must match the stored object.
     """
     return Operation(
         verb=Operation.UPDATE, object=to_any(obj), preconditions=_preconditions(mod_revision, uid)
@@ -86,8 +86,10 @@ def check(
     uid: str = "",
     mod_revision: int | None = None,
 ) -> Operation:
-    """Change nothing, but fail the transaction unless the object has this uid and revision (`mod_revision` 0:
-    it does not exist). Pass either the object or its class and name."""
+    """Change nothing, but fail the transaction unless the object has this uid and revision.
+
+    Pass either the object or its class and name. A `mod_revision` of 0 means that the object must not exist.
+    """
     return Operation(
         verb=Operation.CHECK,
         key=key_of(target, name, namespace),

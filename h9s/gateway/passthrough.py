@@ -20,6 +20,7 @@ logger = logging.getLogger(__name__)
 #: The entry of the extension server_name (RFC 6066): type, length, name.
 _SERVER_NAME = b"\0" + len(APISERVER_NAME).to_bytes(2, "big") + APISERVER_NAME.encode()
 _CONNECT_SECONDS = 0.5
+_READ_BYTES = 64 * 1024
 
 
 def is_for_apiserver(client_hello: bytes) -> bool:
@@ -55,6 +56,6 @@ class Passthrough:
 
 async def _copy(source: asyncio.StreamReader, destination: asyncio.StreamWriter) -> None:
     with closing(destination):
-        while (data := await source.read(65536)) and not destination.is_closing():
+        while (data := await source.read(_READ_BYTES)) and not destination.is_closing():
             destination.write(data)
             await destination.drain()

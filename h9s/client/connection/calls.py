@@ -278,7 +278,7 @@ class Calls:
                 if now + pause >= deadline:
                     raise self._timed_out(method, last_error, started)
                 if not_held is not None:
-                    # No replica had the history, and another round would not change that.
+                    # A replica lacks the history, and no other one has answered in this round.
                     self._observe(method, not_held.reason, started)
                     raise not_held
                 await asyncio.sleep(pause)

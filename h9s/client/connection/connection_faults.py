@@ -1,6 +1,7 @@
 """Classifies what gRPC and TLS libraries say about a connection that has failed. Pure.
 
-They have no codes for these causes. So their texts are read once, here, and the error carries the fault.
+These libraries have no error codes for such causes. So only this module reads their message texts, and other
+code looks at the `fault` of the error.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Calls for another user, on the channels of a client."""
+"""Makes calls on behalf of another user, over the channels that a client already has."""
 
 from __future__ import annotations
 

@@ -22,6 +22,7 @@ class Lookout:
 
     def __init__(self) -> None:
         self.has_ended = False
+        #: The time limits of the watches that are waiting for a response. The dict is an ordered set.
         self._limits: dict[asyncio.Timeout, None] = {}
 
     @asynccontextmanager

@@ -48,14 +48,14 @@ class Method(Generic[Q, R]):
 
 
 def _rpc(request: type[Q], response: type[R], *, name: str = "") -> Method[Q, R]:
-    """Return the procedure that the request's proto file declares for it.
+    """Return the procedure that takes this type of request, from the proto file that declares the type.
 
-    `name` chooses if there are several.
+    If several procedures take the same type, `name` says which one is meant.
     """
     services = request.DESCRIPTOR.file.services_by_name.values()
     declared = (each for service in services for each in service.methods if name in ("", each.name))
-    (found,) = (each for each in declared if each.input_type == request.DESCRIPTOR)
-    return Method(f"/{found.containing_service.full_name}/{found.name}", request, response)
+    (procedure,) = (each for each in declared if each.input_type == request.DESCRIPTOR)
+    return Method(f"/{procedure.containing_service.full_name}/{procedure.name}", request, response)
 
 
 GET = _rpc(api_pb2.GetRequest, api_pb2.GetResponse)
@@ -150,7 +150,7 @@ class Duplex(Protocol[Q_contra, R_co]):
     """A stream in both directions. One task may write while another reads."""
 
     async def write(self, request: Q_contra) -> None:
-        """Send one message; returns when the transport takes the next. Raises H9sError."""
+        """Send one message, and return when the transport is ready for the next. Raises H9sError."""
         ...
 
     async def done_writing(self) -> None:

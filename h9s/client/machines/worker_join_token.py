@@ -1,4 +1,7 @@
-"""The join token that `howbectl worker join` prints. Those that people choose are in `join_tokens`. Pure."""
+"""The join token that `howbectl worker join` prints. Pure.
+
+The tokens that people choose themselves are in `join_tokens`.
+"""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ _OPTIONAL = {
     "shortNames": list,
     "categories": list,
 }
-#: The longest hash that is passed on. Even percent-encoded, it fits into URLs that clients and proxies accept.
+#: The longest hash that is passed on. Even percent-encoded, it fits in URLs that clients and proxies accept.
 _MAX_HASH_LENGTH = 256
 
 

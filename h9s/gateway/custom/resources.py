@@ -13,8 +13,10 @@ from h9s.syntax.caches import cached_property
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class CustomResource(Resource):
-    """One version of a custom kind, as one state of its definition describes it. A changed definition has
-    other resources, so what is cached by resource cannot be stale."""
+    """One version of a custom kind, as one state of its definition describes it.
+
+    Each change of the definition creates new instances. So a cache whose keys are resources is never stale.
+    """
 
     definition: CustomResourceDefinition
     served: CustomResourceDefinitionVersion

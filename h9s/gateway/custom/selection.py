@@ -27,8 +27,11 @@ class ServedSelector:
         return self.fields.matches(in_version(self.resource.definition, obj, self.resource.api_version))
 
     def select_event(self, event: api_pb2.WatchEvent) -> bool:
-        """Return whether the client gets the event, which has its `previous` object. A change that enters or
-        leaves the selection becomes an addition or a deletion, in place."""
+        """Return whether the client gets the event. A modification must come with its `previous` object.
+
+        If the change moves the object into or out of the selection, the event is rewritten in place as an
+        addition or a deletion.
+        """
         is_in = self.is_selected(event.object)
         if event.type == api_pb2.WatchEvent.MODIFIED and is_in != self.is_selected(event.previous):
             event.type = api_pb2.WatchEvent.ADDED if is_in else api_pb2.WatchEvent.DELETED
@@ -47,4 +50,5 @@ def split_selector(resource: CustomResource, text: str) -> tuple[str, ServedSele
         stored, served = field_selection.split_selector(resource.stored, selector)
     except InvalidError as error:
         raise bad_request(error.message) from error
-    return str(stored), ServedSelector(resource, served) if served else None
+    after_conversion = ServedSelector(resource, served) if served else None
+    return str(stored), after_conversion

@@ -11,6 +11,7 @@ from isal import isal_zlib
 from h9s.gateway.negotiation import JSON, accepts_gzip, ranked
 from h9s.gateway.status import StatusError
 
+#: Adding 16 to the window size makes zlib use the gzip format.
 _GZIP = 16 + isal_zlib.MAX_WBITS
 
 

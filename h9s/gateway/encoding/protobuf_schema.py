@@ -30,19 +30,25 @@ def identifier(name: str) -> str:
 
 
 def _file_name(message_name: str) -> str:
-    """Return the name of the protobuf file that defines the message. Messages that contain each other must be
-    in one file. Every other one has its own."""
+    """Return the name of the protobuf file that defines the message.
+
+    The messages of JSON schemas contain each other, so they must share a file. Every other message has a
+    file of its own.
+    """
     return JSON_SCHEMA if message_name.startswith(JSON_SCHEMA) else message_name
 
 
 @cache
 def _file(name: str) -> FileDescriptor:
     file = FileDescriptorProto(name=name, syntax="proto2")
-    members = [each for each in types() if _file_name(each) == name] if name == JSON_SCHEMA else [name]
+    members = [name]
+    if name == JSON_SCHEMA:
+        members = [each for each in types() if _file_name(each) == name]
     for member in members:
         _describe(file.message_type.add(name=identifier(member)), fields_of(member))
     used = {field.type for member in members for field in fields_of(member) if field.type not in SCALARS}
-    file.dependency.extend(_file(each).name for each in sorted(set(map(_file_name, used)) - {name}))
+    other_files = {_file_name(each) for each in used} - {name}
+    file.dependency.extend(_file(each).name for each in sorted(other_files))
     _POOL.AddSerializedFile(file.SerializeToString())
     described: FileDescriptor = _POOL.FindFileByName(name)
     return described
@@ -54,10 +60,12 @@ def _describe(message: DescriptorProto, fields: list[Field]) -> None:
         value = message.field.add(name=identifier(field.name), number=field.number, label=label)
         if field.shape == MAP:
             entry = message.nested_type.add(name=f"Entry{field.number}")
-            value.type, value.type_name = FieldDescriptorProto.TYPE_MESSAGE, f".{message.name}.{entry.name}"
+            value.type = FieldDescriptorProto.TYPE_MESSAGE
+            value.type_name = f".{message.name}.{entry.name}"
             entry.field.add(name="key", number=1, type=SCALAR_TYPES["string"])
             value = entry.field.add(name="value", number=2)
         if field.type in SCALARS:
             value.type = SCALAR_TYPES[field.type]
         else:
-            value.type, value.type_name = FieldDescriptorProto.TYPE_MESSAGE, f".{identifier(field.type)}"
+            value.type = FieldDescriptorProto.TYPE_MESSAGE
+            value.type_name = f".{identifier(field.type)}"

@@ -12,7 +12,8 @@ from h9s.gateway.request import ApiRequest
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """Answer with the decision for the backup that the request names."""
-    client, name = request.client, request.name
+    client = request.client
+    name = request.name
     backup = await client.get(ClusterBackup, name)
     target, _ = await client.look_up(BackupTarget, backup.spec.target_name)
     removal = removal_of(backup, target, (await client.list(ClusterBackup)).items)

@@ -12,7 +12,7 @@ from h9s.gateway.request import ApiRequest
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """List the sections of the document. No credential leaves the gateway."""
+    """List the sections of the cluster's settings. No credential leaves the gateway."""
     await load_modules("h9s.client.cluster.settings")
     from h9s.client.cluster.settings import read_settings
     from h9s.settings.document import sections

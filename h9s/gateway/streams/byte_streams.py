@@ -31,7 +31,7 @@ async def discard(source: ByteStream) -> None:
 
 @asynccontextmanager
 async def running(*work: Coroutine[Any, Any, T]) -> AsyncIterator[list[asyncio.Task[T]]]:
-    """Run tasks that end with the `with` block. The block has to ask them for their errors."""
+    """Run tasks until the `with` block ends, and cancel them then. The block must check them for errors."""
     tasks = [asyncio.create_task(each) for each in work]
     try:
         yield tasks

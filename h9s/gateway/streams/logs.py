@@ -53,12 +53,15 @@ class _Log:
         self._limit = limit
 
     async def copy_to(self, write: Callable[[bytes], Awaitable[None]]) -> None:
-        response, left = self._first, self._limit
+        response = self._first
+        left = self._limit
         while response is not None:
             if data := response.data[:left]:
                 await write(data)
-            if left is not None and (left := left - len(data)) == 0:
-                return
+            if left is not None:
+                left -= len(data)
+                if left == 0:
+                    return
             response = await anext(self._rest, None)
 
 
@@ -116,7 +119,7 @@ def _invalid(request: ApiRequest, field: str, message: str) -> StatusError:
 
 
 async def _waits_for_node(request: ApiRequest) -> bool:
-    """Return whether the container exists and has no node yet. To Kubernetes its log is then empty."""
+    """Return whether the container exists and its pod has no node yet. Kubernetes then sends an empty log."""
     pod = await request.client.get(core_pb2.Pod, request.name, request.namespace)
     container = request.query.get("container")
     exists = container in pods.container_names(pod) if container else len(pod.spec.containers) == 1

@@ -29,6 +29,7 @@ _STREAMS = ("stdin", "stdout", "stderr", "error", "resize")
 _OPEN_SECONDS = 30.0
 #: How long the start waits for the terminal's size. Not every client sends one.
 _SIZE_SECONDS = 0.25
+#: How much input is buffered in search of the end of one terminal size.
 _MAX_SIZE_BYTES = 1024
 
 _Call = Duplex[api_pb2.ExecRequest, api_pb2.ExecResponse]
@@ -55,7 +56,8 @@ async def _serve_websocket(http: web.BaseRequest, command: _RemoteCommand) -> we
 
     async def work() -> None:
         # An empty message tells the client that the connection is ready.
-        await (channels.get("stdout") or channels.get("stderr") or channels["error"]).write(b"")
+        first_output = channels.get("stdout") or channels.get("stderr") or channels["error"]
+        await first_output.write(b"")
         await command.run(channels, socket.protocol)
 
     # Before version 5, closing is a client's only way to end its input.
@@ -91,7 +93,7 @@ async def _accept_streams(connection: SpdyConnection, expected: set[str]) -> dic
 
 
 class _RemoteCommand:
-    """What a request asks for, whatever carries its streams."""
+    """The exec or attach that a request asks for. It is the same over WebSocket and over SPDY."""
 
     def __init__(self, request: ApiRequest) -> None:
         self._request = request
@@ -101,7 +103,7 @@ class _RemoteCommand:
         self.streams.add("error")
         if request.flag("tty"):
             # A terminal has one output.
-            self.streams = self.streams - {"stderr"} | {"resize"}
+            self.streams = (self.streams - {"stderr"}) | {"resize"}
 
     async def start(self, *, dry_run: bool = False, size: api_pb2.TerminalSize | None = None) -> _Call:
         request = self._request
@@ -121,7 +123,7 @@ class _RemoteCommand:
         return await request.client.exec(start)
 
     async def run(self, channels: dict[str, Channel], protocol: str) -> None:
-        """Copy input and output until the program ends; then say how on the error channel."""
+        """Copy input and output until the program ends. Then report its outcome on the error channel."""
         for name in channels.keys() - {"stdin", "resize"}:
             channels[name].end_input()
         sizes = _TerminalSizes(channels.get("resize"))

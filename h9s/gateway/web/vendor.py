@@ -13,7 +13,7 @@ FILES: dict[str, tuple[str, str]] = {
 
 
 def locate(name: str) -> Path:
-    """Return where one of `FILES` is installed. Raises FileNotFoundError if its distribution is not."""
+    """Return where one of `FILES` is installed. Raises FileNotFoundError if its distribution is missing."""
     distribution, path = FILES[name]
     try:
         return Path(str(metadata.distribution(distribution).locate_file(path)))

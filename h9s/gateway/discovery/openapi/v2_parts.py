@@ -21,11 +21,15 @@ class Part(NamedTuple):
 
 
 def part_of(resources: Iterable[Resource], *, as_json: bool, without: frozenset[str] = frozenset()) -> Part:
-    """Return what describes these resources, but for the definitions that another part has."""
+    """Return the part that describes these resources.
+
+    `without` names the definitions to leave out, because another part has them.
+    """
     document = documents.v2(resources)
     paths = document["paths"]
     definitions = {name: schema for name, schema in document["definitions"].items() if name not in without}
     if as_json:
+        # The slices drop the outer braces, so that `join` can put the members of several parts together.
         return Part(orjson.dumps(paths)[1:-1], orjson.dumps(definitions)[1:-1], frozenset(definitions))
     return Part(gnostic.encode_paths(paths), gnostic.encode_definitions(definitions), frozenset(definitions))
 

@@ -19,7 +19,8 @@ class Budget:
     """Runs the jobs of one request. Each user has one job at a time, and users take turns."""
 
     def __init__(self, workers: Workers, client: Client) -> None:
-        self._workers, self._client = workers, client
+        self._workers = workers
+        self._client = client
         self._queue = ""
 
     async def run(self, function: Callable[[*Arguments], R], *arguments: *Arguments) -> R:

@@ -14,7 +14,7 @@ ERROR = "Error"
 CONFLICT = "Conflict"
 WARNING = "Warning"
 
-#: How many an answer shows, by line.
+#: The most problems that an answer shows.
 MAX_PROBLEMS = 100
 _MAX_LENGTH = 1000
 _ITEM = re.compile(r"\[([^]]*)]")
@@ -57,13 +57,18 @@ def line_of(document: Any, path: str) -> int:
 
     Items of lists may be named as `ports[0]`, `containers[web]` or `containers[name="web"]`.
     """
-    line, value, rest = getattr(document, "line", 0), document, path.removeprefix(".")
+    line = getattr(document, "line", 0)
+    value = document
+    rest = path.removeprefix(".")
     while rest:
         if isinstance(value, MarkedDict) and (step := _key_at(value, rest)):
             key, rest = step
-            line, value = value.marks[key].line if key in value.marks else line, value[key]
+            if key in value.marks:
+                line = value.marks[key].line
+            value = value[key]
         elif isinstance(value, list) and (item := _ITEM.match(rest)):
-            value, rest = _item(value, item[1]), rest[item.end() :]
+            value = _item(value, item[1])
+            rest = rest[item.end() :]
             line = getattr(value, "line", line)
         else:
             break
@@ -72,7 +77,10 @@ def line_of(document: Any, path: str) -> int:
 
 
 def _key_at(mapping: dict[str, Any], path: str) -> tuple[str, str] | None:
-    """Return the key that a path begins with, and the rest. Keys such as those of labels have dots."""
+    """Return the key that a path begins with, and the rest of the path.
+
+    The path cannot simply be split at dots, because keys such as those of labels contain dots.
+    """
     for key in sorted(mapping, key=len, reverse=True):
         for spelling in (f"[{key}]", key):
             if spelling and path.startswith(spelling):
@@ -83,11 +91,14 @@ def _key_at(mapping: dict[str, Any], path: str) -> tuple[str, str] | None:
 
 
 def _item(items: list[Any], selector: str) -> Any:
+    """Return the item that the text between a path's brackets names, or None."""
     if re.fullmatch(r"[0-9]{1,9}", selector):
         return items[int(selector)] if int(selector) < len(items) else None
     name, is_keyed, wanted = selector.partition(",")[0].partition("=")
     if not is_keyed:
-        name, wanted = "name", json.dumps(selector)
-    return next(
-        (each for each in items if isinstance(each, dict) and json.dumps(each.get(name)) == wanted), None
-    )
+        name = "name"
+        wanted = json.dumps(selector)
+    for item in items:
+        if isinstance(item, dict) and json.dumps(item.get(name)) == wanted:
+            return item
+    return None

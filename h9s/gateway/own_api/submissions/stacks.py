@@ -22,8 +22,10 @@ from h9s.stacks.members import Stack, plain_name
 from h9s.stacks.proxies import read_surroundings
 from h9s.stacks.writing import StackWriter
 
+#: Splits a message such as "standard input:12: ..." into the line number, if any, and the rest.
 _PLACE = re.compile(r"standard input(?::([0-9]+))?:? ?(.*)", re.DOTALL)
-#: More than one commit can hold, since a deploy writes only the objects that change.
+#: The largest total size of a stack's objects. It exceeds what one commit can hold, because a deploy writes
+#: only the objects that change.
 _MAX_OBJECT_BYTES = 2 * 2**20
 _VERBS = {Action.CREATE: "created", Action.UPDATE: "changed", Action.PRUNE: "deleted"}
 
@@ -89,16 +91,18 @@ def _convert(project: Project, stack: Stack, deployed: Deployed) -> Conversion:
 
 
 def _problem(severity: str, message: str, prefix: str = "") -> Problem:
-    found = _PLACE.fullmatch(message)
-    return (
-        Problem(severity, int(found[1] or 0), "", prefix + found[2])
-        if found
-        else Problem(severity, 0, "", prefix + message)
-    )
+    place = _PLACE.fullmatch(message)
+    if place is None:
+        return Problem(severity, 0, "", prefix + message)
+    line, text = place.groups()
+    return Problem(severity, int(line or 0), "", prefix + text)
 
 
 def _result(step: Step) -> dict[str, Any]:
-    kind, metadata = kind_of(step.message), step.message.metadata
+    kind = kind_of(step.message)
+    metadata = step.message.metadata
     verb = _VERBS.get(step.action, "unchanged")
-    found = {"verb": verb, "apiVersion": kind.api_version, "kind": kind.kind, "name": metadata.name}
-    return found | ({"namespace": metadata.namespace} if metadata.namespace else {})
+    result = {"verb": verb, "apiVersion": kind.api_version, "kind": kind.kind, "name": metadata.name}
+    if metadata.namespace:
+        result["namespace"] = metadata.namespace
+    return result

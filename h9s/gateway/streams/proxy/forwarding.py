@@ -55,6 +55,7 @@ def _request_head(http: web.BaseRequest, prefix: str, path: str, address: str) -
 
 
 async def _rewrite(links: LinkRewriter, headers: CIMultiDict[str], exchange: Exchange) -> bytes:
+    """Rewrite the links in a response, and return the part of its body that was read for that."""
     if "Location" in headers:
         headers["Location"] = links.url(headers["Location"])
     is_html = headers.get("Content-Type", "").partition(";")[0].strip().lower() == "text/html"

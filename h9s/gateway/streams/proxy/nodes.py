@@ -1,4 +1,4 @@
-"""nodes/proxy: those paths of a kubelet for which a howbelet has an answer. It is asked over gRPC."""
+"""nodes/proxy: the paths of a kubelet that a howbelet can answer. The answers are fetched over gRPC."""
 
 from __future__ import annotations
 
@@ -36,8 +36,9 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     """Answer a request for one of the howbelet's paths. No other port of a node can be reached."""
     _, name, port = split_name(request)
     node = await request.client.get(core_pb2.Node, name)
-    own = node.status.daemon_endpoints.kubelet_endpoint.port
-    if port and port not in map(str, (scrape_ports.KUBELET_PORT, own, scrape_ports.port_of(node) or own)):
+    status_port = node.status.daemon_endpoints.kubelet_endpoint.port
+    howbelet_ports = (scrape_ports.KUBELET_PORT, status_port, scrape_ports.port_of(node) or status_port)
+    if port and port not in map(str, howbelet_ports):
         raise unavailable(f'the proxy reaches only the howbelet of node "{name}", not port {port}')
     path = request.rest.strip("/")
     if path not in _PATHS:
