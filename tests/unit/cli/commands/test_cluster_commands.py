@@ -8,6 +8,7 @@ import pytest
 import yaml
 from google.protobuf.message import Message
 
+from cluster.slowness import scaled
 from h9s._pb import cluster_pb2, core_pb2
 from h9s.api.kinds import KINDS
 from h9s.cli.cluster_status import ClusterView
@@ -21,7 +22,6 @@ from tests.builders.pods import reported_pod
 from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl, remember_members
 from tests.unit.cli.fake_cluster import FakeCluster, interrupt
-from tests.waiting import scaled
 
 
 def test_status_lists_all_replicas(cluster: FakeCluster, howbectl: Howbectl) -> None:

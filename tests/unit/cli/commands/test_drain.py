@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 from google.protobuf.message import Message
 
+from cluster.slowness import scaled
 from h9s._pb import api_pb2, core_pb2
 from h9s.client.nodes.drain_selection import DrainOptions, select_pods
 from h9s.errors import ForbiddenError, TooManyDisruptionsError
@@ -14,7 +15,6 @@ from tests.builders.pods import reported_pod
 from tests.builders.replicated_volumes import current_record
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster
-from tests.waiting import scaled
 
 
 def owned(name: str, kind: str = "ReplicaSet", *, on: str = "n1") -> core_pb2.Pod:
