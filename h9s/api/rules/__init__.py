@@ -1,13 +1,14 @@
 """The rules of the built-in kinds: their defaults, and what makes an object valid.
 
-A kind's description (`kinds/descriptions.py`) names its module in this package. There, a decorator marks each
-of its functions, whose first annotation says which kinds it is for:
+A kind's description (`kinds/descriptions.py`) names its module in this package. In that module, a decorator
+marks each rule: `rules.defaults`, `rules.spec`, `rules.status` or `rules.update`. The annotation of the
+rule's first parameter says which kinds the rule is for:
 
     @rules.spec
     def runtime_class_errors(runtime: pod_classes_pb2.RuntimeClass) -> FieldErrors: ...
 
-All four are optional. `h9s.api.defaults` and `h9s.api.validation` call them before every commit, so they
-must be fast. The other modules here have the parts that several kinds share.
+All four rules are optional. `h9s.api.defaults` and `h9s.api.validation` call them before every commit, so
+they must be fast. The other modules here have the parts that several kinds share.
 """
 
 from __future__ import annotations
@@ -46,7 +47,11 @@ def _update(_new: Any, _old: Any) -> list[FieldError]:
     return []
 
 
-defaults, spec, status, update = _defaults.register, _spec.register, _status.register, _update.register
+# These are the decorators that mark a rule.
+defaults = _defaults.register
+spec = _spec.register
+status = _status.register
+update = _update.register
 
 
 class Rules(NamedTuple):
@@ -60,7 +65,10 @@ class Rules(NamedTuple):
 
 
 def find_rules(cls: type) -> Rules:
-    """Return the rules for the objects of a class. Imports only their module, which keeps howbectl quick."""
+    """Return the rules for the objects of a class.
+
+    Only the module of these rules is imported, so that howbectl starts quickly.
+    """
     for kind in KINDS:
         if kind.message is cls and kind.rules:
             import_module(f"{__name__}.{kind.rules}")
@@ -73,7 +81,7 @@ rules_of: Callable[[type], Rules] = cache(find_rules)
 
 
 def set_missing(message: Message, **values: int | bool) -> None:
-    """Set those of these optional fields that are not set, not even to 0 or false."""
+    """Set each of these optional fields that is not set yet. A field that is set to 0 or false stays so."""
     for name, value in values.items():
         if not message.HasField(name):
             setattr(message, name, value)

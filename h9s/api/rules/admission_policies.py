@@ -24,7 +24,7 @@ def _policy_defaults(policy: pb.ValidatingAdmissionPolicy | pb.MutatingAdmission
     spec = policy.spec
     spec.failure_policy = spec.failure_policy or "Fail"
     if spec.HasField("match_constraints"):
-        _match_resources(spec.match_constraints)
+        _match_defaults(spec.match_constraints)
 
 
 @rules.spec
@@ -41,9 +41,8 @@ def validating_policy_errors(policy: pb.ValidatingAdmissionPolicy) -> FieldError
     errors += check.unique("spec.auditAnnotations", "key", (one.key for one in spec.audit_annotations))
     for index, annotation in enumerate(spec.audit_annotations):
         path = f"spec.auditAnnotations[{index}]"
-        errors += check.required(f"{path}.key", annotation.key) or check.error(
-            f"{path}.key", names.label_key_problem(f"{policy.metadata.name or 'policy'}/{annotation.key}")
-        )
+        full_key = f"{policy.metadata.name or 'policy'}/{annotation.key}"
+        errors += check.required(f"{path}.key", annotation.key) or check.qualified(f"{path}.key", full_key)
         errors += check.required(f"{path}.valueExpression", annotation.value_expression.strip())
         if len(annotation.value_expression.encode()) > MAX_VALUE_EXPRESSION_BYTES:
             errors += check.error(
@@ -61,7 +60,7 @@ def _policy_status_errors(_policy: pb.ValidatingAdmissionPolicy) -> FieldErrors:
 @rules.spec
 def mutating_policy_errors(policy: pb.MutatingAdmissionPolicy) -> FieldErrors:
     spec = policy.spec
-    errors = _policy_errors(spec) + _no_deletions(spec.match_constraints, "spec.matchConstraints")
+    errors = _policy_errors(spec) + _delete_operation_errors(spec.match_constraints, "spec.matchConstraints")
     errors += check.enum("spec.reinvocationPolicy", spec.reinvocation_policy, ("Never", "IfNeeded"))
     errors += check.required("spec.mutations", spec.mutations)
     return errors + check.each("spec.mutations", spec.mutations, _mutation_errors)
@@ -72,12 +71,13 @@ def _binding_defaults(
     binding: pb.ValidatingAdmissionPolicyBinding | pb.MutatingAdmissionPolicyBinding,
 ) -> None:
     if binding.spec.HasField("match_resources"):
-        _match_resources(binding.spec.match_resources)
+        _match_defaults(binding.spec.match_resources)
 
 
 @rules.spec
 def validating_binding_errors(binding: pb.ValidatingAdmissionPolicyBinding) -> FieldErrors:
-    path, actions = "spec.validationActions", binding.spec.validation_actions
+    path = "spec.validationActions"
+    actions = binding.spec.validation_actions
     errors = _binding_errors(binding.spec) + check.required(path, actions)
     errors += check.enums(path, actions, ("Deny", "Warn", "Audit"))
     if len(set(actions)) < len(actions):
@@ -91,10 +91,12 @@ def validating_binding_errors(binding: pb.ValidatingAdmissionPolicyBinding) -> F
 
 @rules.spec
 def mutating_binding_errors(binding: pb.MutatingAdmissionPolicyBinding) -> FieldErrors:
-    return _binding_errors(binding.spec) + _no_deletions(binding.spec.match_resources, "spec.matchResources")
+    return _binding_errors(binding.spec) + _delete_operation_errors(
+        binding.spec.match_resources, "spec.matchResources"
+    )
 
 
-def _match_resources(match: pb.MatchResources) -> None:
+def _match_defaults(match: pb.MatchResources) -> None:
     match.match_policy = match.match_policy or "Equivalent"
     match.namespace_selector.SetInParent()
     match.object_selector.SetInParent()
@@ -106,10 +108,11 @@ def _policy_errors(spec: pb.ValidatingAdmissionPolicySpec | pb.MutatingAdmission
     errors = check.enum("spec.failurePolicy", spec.failure_policy, ("Fail", "Ignore"))
     if spec.HasField("param_kind"):
         errors += _param_kind_errors(spec.param_kind, "spec.paramKind")
-    errors += check.required("spec.matchConstraints", spec.HasField("match_constraints")) or [
-        *check.required("spec.matchConstraints.resourceRules", spec.match_constraints.resource_rules),
-        *_match_errors(spec.match_constraints, "spec.matchConstraints"),
-    ]
+    if spec.HasField("match_constraints"):
+        errors += check.required("spec.matchConstraints.resourceRules", spec.match_constraints.resource_rules)
+        errors += _match_errors(spec.match_constraints, "spec.matchConstraints")
+    else:
+        errors += check.error("spec.matchConstraints", check.REQUIRED, FieldCode.REQUIRED)
     errors += match_condition_errors(spec.match_conditions, "spec.matchConditions")
     errors += check.unique("spec.variables", "name", (variable.name for variable in spec.variables))
     for index, variable in enumerate(spec.variables):
@@ -124,14 +127,11 @@ def _policy_errors(spec: pb.ValidatingAdmissionPolicySpec | pb.MutatingAdmission
 
 def _param_kind_errors(kind: pb.ParamKind, path: str) -> FieldErrors:
     group, _, version = kind.api_version.rpartition("/")
-    errors = check.required(f"{path}.apiVersion", version) or [
-        *check.subdomain(f"{path}.apiVersion", group),
-        *check.error(f"{path}.apiVersion", names.dns_label_problem(version)),
-    ]
-    return errors + (
-        check.required(f"{path}.kind", kind.kind)
-        or check.error(f"{path}.kind", names.dns_label_problem(kind.kind.lower()))
-    )
+    errors = check.required(f"{path}.apiVersion", version)
+    if version:
+        errors += check.subdomain(f"{path}.apiVersion", group)
+        errors += check.dns_label(f"{path}.apiVersion", version)
+    return errors + check.dns_label(f"{path}.kind", kind.kind.lower())
 
 
 def _validation_errors(validation: pb.Validation, path: str) -> FieldErrors:
@@ -190,11 +190,11 @@ def _match_errors(match: pb.MatchResources, path: str) -> FieldErrors:
     errors = check.enum(f"{path}.matchPolicy", match.match_policy, ("Exact", "Equivalent"))
     errors += check.label_selector(match.namespace_selector, f"{path}.namespaceSelector")
     errors += check.label_selector(match.object_selector, f"{path}.objectSelector")
-    for field, listed in (
+    for field, resource_rules in (
         ("resourceRules", match.resource_rules),
         ("excludeResourceRules", match.exclude_resource_rules),
     ):
-        for index, rule in enumerate(listed):
+        for index, rule in enumerate(resource_rules):
             place = f"{path}.{field}[{index}]"
             errors += rule_errors(rule, place)
             errors += check.recent(check.unique(f"{place}.resourceNames", "", rule.resource_names))
@@ -203,7 +203,8 @@ def _match_errors(match: pb.MatchResources, path: str) -> FieldErrors:
     return errors
 
 
-def _no_deletions(match: pb.MatchResources, path: str) -> FieldErrors:
+def _delete_operation_errors(match: pb.MatchResources, path: str) -> FieldErrors:
+    """Refuse rules that match DELETE, which a mutating policy cannot act on."""
     errors: FieldErrors = []
     for index, rule in enumerate(match.resource_rules):
         if "DELETE" in rule.operations:

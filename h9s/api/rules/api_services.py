@@ -8,14 +8,18 @@ from h9s.api.kinds import is_custom_group
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 
-#: The one group of h9s' own that can be replaced: nothing of it is stored, and h9s does not depend on it.
+#: This is the only built-in group that an APIService may replace. None of its objects are stored, and h9s
+#: does not depend on it.
 _METRICS_GROUP = "metrics.k8s.io"
+_HTTPS_PORT = 443
+_MAX_GROUP_PRIORITY = 20_000
+_MAX_VERSION_PRIORITY = 1000
 
 
 @rules.defaults
 def _api_service_defaults(service: APIService) -> None:
     if service.spec.HasField("service") and not service.spec.service.HasField("port"):
-        service.spec.service.port = 443
+        service.spec.service.port = _HTTPS_PORT
 
 
 @rules.spec
@@ -24,8 +28,8 @@ def api_service_errors(service: APIService) -> FieldErrors:
     spec = service.spec
     errors = check.dns_label("spec.version", spec.version)
     errors += check.subdomain("spec.group", spec.group)
-    errors += check.between("spec.groupPriorityMinimum", spec.group_priority_minimum, 1, 20_000)
-    errors += check.between("spec.versionPriority", spec.version_priority, 1, 1000)
+    errors += check.between("spec.groupPriorityMinimum", spec.group_priority_minimum, 1, _MAX_GROUP_PRIORITY)
+    errors += check.between("spec.versionPriority", spec.version_priority, 1, _MAX_VERSION_PRIORITY)
     if service.metadata.name != f"{spec.version}.{spec.group}":
         errors += check.error("metadata.name", 'must be spec.version+"."+spec.group')
     if spec.HasField("service"):

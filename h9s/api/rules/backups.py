@@ -9,6 +9,9 @@ from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.syntax import cron_schedules, names
 
+#: By default, a backup is made every day at 03:00.
+_DEFAULT_SCHEDULE = "0 3 * * *"
+_MAX_TRIAL_DAYS = 3650
 _DEFAULTS = {
     "keep_daily": 7,
     "keep_weekly": 4,
@@ -17,6 +20,7 @@ _DEFAULTS = {
     "freeze_seconds": 30,
     "timeout_seconds": 120,
 }
+#: An update may change only these fields of each kind's spec.
 _CHANGEABLE = {
     BackupTarget: (*_DEFAULTS, "schedule", "time_zone", "upload_limit", "append_only"),
     ClusterBackup: ("trial", "remove"),
@@ -26,7 +30,7 @@ _CHANGEABLE = {
 
 @rules.defaults
 def target_defaults(target: BackupTarget) -> None:
-    target.spec.schedule = target.spec.schedule or "0 3 * * *"
+    target.spec.schedule = target.spec.schedule or _DEFAULT_SCHEDULE
     for name, value in _DEFAULTS.items():
         if not check.has(target.spec, name):
             setattr(target.spec, name, value)
@@ -40,7 +44,7 @@ def target_errors(target: BackupTarget) -> FieldErrors:
         errors += check.parses("spec.schedule", spec.schedule, cron_schedules.parse)
     errors += check.parses("spec.timeZone", spec.time_zone, cron_schedules.zone_of)
     errors += check.not_negative(spec, "spec", "keep_daily", "keep_weekly", "keep_monthly")
-    errors += check.between("spec.trialDays", spec.trial_days, 0, 3650)
+    errors += check.between("spec.trialDays", spec.trial_days, 0, _MAX_TRIAL_DAYS)
     errors += check.amount("spec.uploadLimit", spec.upload_limit or "0")
     errors += check.at_least("spec.freezeSeconds", spec.freeze_seconds, 1)
     return errors + check.at_least("spec.timeoutSeconds", spec.timeout_seconds, 1)
@@ -65,8 +69,8 @@ def restore_errors(restore: BackupRestore) -> FieldErrors:
             errors += check.error("spec.copyTo", "must be another namespace")
     if spec.reach and (spec.claim_name or not spec.copy_to):
         errors += check.error("spec.reach", "is only for the copy of a namespace or a stack")
-    for index, each in enumerate(spec.reach):
-        if not backups.address_block(each) and names.dns_label_problem(each):
+    for index, destination in enumerate(spec.reach):
+        if not backups.address_block(destination) and names.dns_label_problem(destination):
             errors += check.error(
                 f"spec.reach[{index}]", "must be a namespace, an IPv4 address or block, or all"
             )

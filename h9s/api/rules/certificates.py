@@ -1,5 +1,7 @@
-"""Rules for CertificateSigningRequests. `apiserver.admission.certificate_requests` has those that depend on
-the subresource."""
+"""Rules for CertificateSigningRequests.
+
+The rules that depend on the subresource are in `apiserver.admission.certificate_requests`.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +24,7 @@ _USAGES = (
     *("ipsec end system", "ipsec tunnel", "ipsec user", "key agreement", "key encipherment", "microsoft sgc"),
     *("netscape sgc", "ocsp signing", "s/mime", "server auth", "signing", "timestamping"),
 )
-#: A domain, a slash, and a namespace and a name with a dot between them.
+#: The longest name has the form DOMAIN/NAMESPACE.NAME, whose parts have 253, 63 and 253 characters.
 _MAX_SIGNER_LENGTH = 571
 _MAX_PEM_BYTES = 64 * 1024
 
@@ -31,9 +33,10 @@ _MAX_PEM_BYTES = 64 * 1024
 def request_errors(request: CertificateSigningRequest) -> FieldErrors:
     """Return the errors in a request's spec."""
     spec = request.spec
-    errors = _too_long("spec.request", spec.request) or check.parses(
-        "spec.request", spec.request.decode(errors="replace"), lambda text: pki.read_csr(text.encode())
-    )
+    errors = _size_errors("spec.request", spec.request)
+    if not errors:
+        pem = spec.request.decode(errors="replace")
+        errors += check.parses("spec.request", pem, lambda text: pki.read_csr(text.encode()))
     errors += _signer_errors("spec.signerName", spec.signer_name)
     errors += check.required("spec.usages", spec.usages)
     errors += check.at_most("spec.usages", spec.usages, len(_USAGES)) or _usage_errors(list(spec.usages))
@@ -53,18 +56,16 @@ def request_status_errors(request: CertificateSigningRequest) -> FieldErrors:
     if all(conditions.get(status.conditions, each) for each in (APPROVED, DENIED)):
         errors += check.error("status.conditions", "a request cannot be both Approved and Denied")
     if status.certificate:
-        errors += _too_long("status.certificate", status.certificate) or _certificate_errors(
+        errors += _size_errors("status.certificate", status.certificate) or _certificate_errors(
             status.certificate
         )
     return errors
 
 
-def _too_long(path: str, pem: bytes) -> FieldErrors:
-    return (
-        check.error(path, f"too long: at most {_MAX_PEM_BYTES} bytes", FieldCode.TOO_LONG)
-        if len(pem) > _MAX_PEM_BYTES
-        else []
-    )
+def _size_errors(path: str, pem: bytes) -> FieldErrors:
+    if len(pem) <= _MAX_PEM_BYTES:
+        return []
+    return check.error(path, f"too long: at most {_MAX_PEM_BYTES} bytes", FieldCode.TOO_LONG)
 
 
 def _usage_errors(usages: list[str]) -> FieldErrors:

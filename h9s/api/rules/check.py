@@ -1,4 +1,8 @@
-"""Checks of single fields, which the rules of all kinds use. Each returns errors with the field's path."""
+"""Checks of single fields, which the rules of all kinds use.
+
+Each check returns a list of errors with the field's path, which is empty if the field is valid. So
+`first(...) or second(...)` makes the second check only if the first has passed.
+"""
 
 from __future__ import annotations
 
@@ -26,8 +30,14 @@ class RecentError(FieldError):
 
 
 def recent(errors: FieldErrors) -> FieldErrors:
-    """Mark the errors of a new rule, so that it spares what is stored and what controllers make from that."""
-    return [RecentError(found.path, found.message, found.code) for found in errors] if errors else errors
+    """Mark errors as those of a rule that released versions of h9s did not have.
+
+    Such an error does not refuse an update if the stored object has it too. It never refuses a write by one
+    of h9s' own programs, because they make their objects from stored ones.
+    """
+    if not errors:
+        return errors
+    return [RecentError(old.path, old.message, old.code) for old in errors]
 
 
 def error(path: str, message: str, code: FieldCode = FieldCode.INVALID) -> FieldErrors:
@@ -37,7 +47,10 @@ def error(path: str, message: str, code: FieldCode = FieldCode.INVALID) -> Field
 
 def each(path: str, items: Iterable[T], check: Callable[[T, str], FieldErrors]) -> FieldErrors:
     """Return the errors of all items of a list. `check` gets an item and its path."""
-    return [found for index, item in enumerate(items) for found in check(item, f"{path}[{index}]")]
+    errors: FieldErrors = []
+    for index, item in enumerate(items):
+        errors += check(item, f"{path}[{index}]")
+    return errors
 
 
 def parses(path: str, text: str, parse: Callable[[str], object]) -> FieldErrors:
@@ -85,12 +98,9 @@ def at_least(path: str, value: int, minimum: int) -> FieldErrors:
     """Check that the value is not less than `minimum`."""
     if value >= minimum:
         return []
-    return error(
-        path,
-        "must be greater than or equal to 0"
-        if minimum == 0
-        else f"must be greater than or equal to {minimum}, not {value}",
-    )
+    if minimum == 0:
+        return error(path, "must be greater than or equal to 0")
+    return error(path, f"must be greater than or equal to {minimum}, not {value}")
 
 
 def at_most(path: str, items: Sized, limit: int) -> FieldErrors:
@@ -100,11 +110,9 @@ def at_most(path: str, items: Sized, limit: int) -> FieldErrors:
 
 def between(path: str, value: int, low: int, high: int) -> FieldErrors:
     """Check that the value is between `low` and `high`, inclusive."""
-    return (
-        []
-        if low <= value <= high
-        else error(path, f"must be between {low} and {high}, inclusive, not {value}")
-    )
+    if low <= value <= high:
+        return []
+    return error(path, f"must be between {low} and {high}, inclusive, not {value}")
 
 
 def not_negative(message: Message, path: str, *fields: str) -> FieldErrors:
@@ -189,8 +197,10 @@ def path_segment(path: str, name: str) -> FieldErrors:
 
 def domain_path(path: str, text: str) -> FieldErrors:
     """Check that the text is empty, or can be the name of a controller, such as `example.com/jobs`."""
+    if not text:
+        return []
     domain, _, rest = text.partition("/")
-    if not text or (rest and " " not in rest and not names.dns_subdomain_problem(domain)):
+    if rest and " " not in rest and not names.dns_subdomain_problem(domain):
         return []
     return error(path, f"{text!r} must be a domain and a path, such as example.com/controller")
 
@@ -270,11 +280,12 @@ def no_backsteps(path: str, text: str) -> FieldErrors:
 
 def labels(labels: Mapping[str, str], path: str) -> FieldErrors:
     """Check the keys and values of labels."""
-    return [
-        FieldError(f"{path}[{key}]", message)
-        for key, value in labels.items()
-        if (message := names.label_key_problem(key) or names.label_value_problem(value))
-    ]
+    errors: FieldErrors = []
+    for key, value in labels.items():
+        problem = names.label_key_problem(key) or names.label_value_problem(value)
+        if problem:
+            errors.append(FieldError(f"{path}[{key}]", problem))
+    return errors
 
 
 def label_selector(selector: meta_pb2.LabelSelector, path: str) -> FieldErrors:

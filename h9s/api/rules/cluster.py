@@ -11,13 +11,13 @@ from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import quantity_errors
 from h9s.api.rules.metadata import condition_errors
 from h9s.api.rules.scheduling import taint_errors
-from h9s.errors import FieldCode, FieldError
+from h9s.errors import FieldCode
 from h9s.syntax import names
 from h9s.syntax.quantity import make_canonical
 
 _NAMESPACE_FINALIZER = "kubernetes"
 _NAMESPACE_NAME_LABEL = "kubernetes.io/metadata.name"
-_MAX_EVENT_WORD = 128
+_MAX_EVENT_FIELD_LENGTH = 128
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
@@ -36,11 +36,10 @@ def _namespace_defaults(namespace: core_pb2.Namespace) -> None:
 
 @rules.spec
 def _namespace_spec_errors(namespace: core_pb2.Namespace) -> FieldErrors:
-    return [
-        FieldError(f"spec.finalizers[{index}]", message)
-        for index, finalizer in enumerate(namespace.spec.finalizers)
-        if (message := names.label_key_problem(finalizer))
-    ]
+    errors: FieldErrors = []
+    for index, finalizer in enumerate(namespace.spec.finalizers):
+        errors += check.error(f"spec.finalizers[{index}]", names.label_key_problem(finalizer))
+    return errors
 
 
 @rules.status
@@ -51,7 +50,8 @@ def _namespace_status_errors(namespace: core_pb2.Namespace) -> FieldErrors:
 
 @rules.defaults
 def _node_defaults(node: core_pb2.Node) -> None:
-    spec, status = node.spec, node.status
+    spec = node.spec
+    status = node.status
     if spec.pod_cidr and not spec.pod_cidrs:
         spec.pod_cidrs.append(spec.pod_cidr)
     if status.capacity:
@@ -94,7 +94,7 @@ def _event_errors(event: core_pb2.Event) -> FieldErrors:
     if namespace and namespace != event.metadata.namespace:
         message = f"{namespace!r} is not the event's own, {event.metadata.namespace!r}"
         errors += check.error("involvedObject.namespace", message)
-    # As in Kubernetes, events of the older form may have types of their own.
+    # Only events of the newer form have an eventTime. As in Kubernetes, the others may have any type.
     if event.HasField("event_time"):
         errors += check.enum("type", event.type, ("", "Normal", "Warning"))
         errors += check.recent(_report_errors(event))
@@ -110,8 +110,8 @@ def _report_errors(event: core_pb2.Event) -> FieldErrors:
         ("reason", event.reason),
     ):
         errors += check.required(field, text)
-        if len(text) > _MAX_EVENT_WORD:
-            errors += check.error(field, f"must have at most {_MAX_EVENT_WORD} characters")
+        if len(text) > _MAX_EVENT_FIELD_LENGTH:
+            errors += check.error(field, f"must have at most {_MAX_EVENT_FIELD_LENGTH} characters")
     return errors
 
 

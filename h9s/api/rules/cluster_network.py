@@ -12,7 +12,7 @@ from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.syntax import names
 
-#: Mutable fields. Nodes, Services and pods already have addresses from the others.
+#: Only these fields may change. Nodes, Services and pods already have addresses that follow from the others.
 _CHANGEABLE = ("node_port_range", "load_balancer_addresses", "upstream_dns", "transport", "trusted_networks")
 #: Valid prefix lengths of the service range: from a million addresses to thirty.
 _SERVICE_PREFIXES = (12, 27)
@@ -29,8 +29,8 @@ def cluster_network_errors(network: network_pb2.ClusterNetwork) -> FieldErrors:
     if network.metadata.name != cluster_network.NAME:
         message = f"there is one ClusterNetwork, {cluster_network.NAME!r}"
         errors += check.error("metadata.name", message)
-    pods = _block(spec.pod_cidr, "spec.podCIDR", errors)
-    services = _block(spec.service_cidr, "spec.serviceCIDR", errors)
+    pods = _parse_block(spec.pod_cidr, "spec.podCIDR", errors)
+    services = _parse_block(spec.service_cidr, "spec.serviceCIDR", errors)
     if pods is not None:
         shortest = pods.prefixlen
         errors += check.between(
@@ -56,7 +56,7 @@ def cluster_network_errors(network: network_pb2.ClusterNetwork) -> FieldErrors:
         message = f"{spec.transport!r} is none of {', '.join(cluster_network.TRANSPORTS)}"
         errors += check.error("spec.transport", message)
     for index, text in enumerate(spec.trusted_networks):
-        _block(text, f"spec.trustedNetworks[{index}]", errors)
+        _parse_block(text, f"spec.trustedNetworks[{index}]", errors)
     return errors
 
 
@@ -68,7 +68,8 @@ def cluster_network_update_errors(
     return check.unchanged(new.spec, old.spec, "spec", but=_CHANGEABLE)
 
 
-def _block(text: str, path: str, errors: FieldErrors) -> IPv4Network | None:
+def _parse_block(text: str, path: str, errors: FieldErrors) -> IPv4Network | None:
+    """Return the IPv4 range in the text. If the text is invalid, add an error to `errors` and return None."""
     try:
         return IPv4Network(text)
     except ValueError as error:
@@ -94,16 +95,19 @@ def _service_errors(spec: network_pb2.ClusterNetworkSpec, services: IPv4Network)
 
 
 def _pool_errors(spec: network_pb2.ClusterNetworkSpec, taken: dict[str, IPv4Network | None]) -> FieldErrors:
+    """Check that the ranges for load balancers overlap neither with each other nor with those in `taken`."""
     errors: FieldErrors = []
     seen: list[tuple[str, IPv4Network]] = [(name, block) for name, block in taken.items() if block]
     for index, text in enumerate(spec.load_balancer_addresses):
         path = f"spec.loadBalancerAddresses[{index}]"
         try:
-            found = list(cluster_network.blocks(cluster_network.address_range(text)))
+            blocks = list(cluster_network.blocks(cluster_network.address_range(text)))
         except ValueError as error:
             errors += check.error(path, str(error))
             continue
-        met = next((name for name, block in seen for other in found if block.overlaps(other)), "")
-        errors += check.error(path, f"{text} overlaps with {met}" if met else "")
-        seen += [(text, block) for block in found]
+        for name, earlier in seen:
+            if any(earlier.overlaps(block) for block in blocks):
+                errors += check.error(path, f"{text} overlaps with {name}")
+                break
+        seen += [(text, block) for block in blocks]
     return errors

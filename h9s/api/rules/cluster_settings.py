@@ -14,6 +14,9 @@ from h9s.errors import InvalidError
 from h9s.syntax import cron_schedules, ingress_options
 from h9s.syntax.addresses import is_ip
 
+_MIN_WINDOW_MINUTES = 5
+_MAX_WINDOW_MINUTES = 24 * 60
+
 
 @rules.spec
 def cluster_settings_errors(settings: ClusterSettings) -> FieldErrors:
@@ -27,24 +30,29 @@ def cluster_settings_errors(settings: ClusterSettings) -> FieldErrors:
 
 @rules.status
 def cluster_settings_status_errors(settings: ClusterSettings) -> FieldErrors:
-    """Return the errors in the labels of former nodes, which new Nodes get as they are."""
+    """Return the errors in the labels of former nodes. These labels are copied to new Nodes unchanged."""
     nodes = settings.status.former_nodes
-    return check.each("status.formerNodes", nodes, lambda it, path: check.labels(it.labels, f"{path}.labels"))
+    return check.each(
+        "status.formerNodes", nodes, lambda node, path: check.labels(node.labels, f"{path}.labels")
+    )
 
 
 def _window_errors(window: RebootWindow, path: str) -> FieldErrors:
-    errors = [*check.parses(f"{path}.timeZone", window.time_zone, cron_schedules.zone_of)]
+    errors = check.parses(f"{path}.timeZone", window.time_zone, cron_schedules.zone_of)
     if window.schedule:
         errors += check.parses(f"{path}.schedule", window.schedule, _require_fixed_times)
     if window.HasField("minutes"):
-        errors += check.between(f"{path}.minutes", window.minutes, 5, 24 * 60)
+        errors += check.between(f"{path}.minutes", window.minutes, _MIN_WINDOW_MINUTES, _MAX_WINDOW_MINUTES)
     return errors
 
 
 def _require_fixed_times(text: str) -> None:
-    fields = cron_schedules.parse(text).fields
-    if not fields or (not text.strip().startswith("@") and not text.split()[0].isdecimal()):
-        raise InvalidError("a window must open at one fixed minute, such as `0 4 * * sun`")
+    if cron_schedules.parse(text).fields:
+        is_shorthand = text.strip().startswith("@")
+        minute = text.split()[0]
+        if is_shorthand or minute.isdecimal():
+            return
+    raise InvalidError("a window must open at one fixed minute, such as `0 4 * * sun`")
 
 
 def _defaults_errors(defaults: MachineDefaults, path: str) -> FieldErrors:
@@ -58,17 +66,18 @@ def _defaults_errors(defaults: MachineDefaults, path: str) -> FieldErrors:
     errors: FieldErrors = []
     for name, text, parse in texts:
         if text:
-            errors += _errors(f"{path}.{name}", text, parse)
+            errors += _parse_errors(f"{path}.{name}", text, parse)
     for index, name in enumerate(defaults.ingress_classes):
         errors += check.reference(f"{path}.ingressClasses[{index}]", name)
     for index, text in enumerate(defaults.trusted_proxies):
-        errors += _errors(f"{path}.trustedProxies[{index}]", text, ingress_options.parse_ranges)
+        errors += _parse_errors(f"{path}.trustedProxies[{index}]", text, ingress_options.parse_ranges)
     if (defaults.acme_server or defaults.acme_ca) and not defaults.acme_email:
         errors += check.error(f"{path}.acmeEmail", "is required if acmeServer or acmeCa is set")
     return errors
 
 
-def _errors(path: str, text: str, parse: Callable[[str], object]) -> FieldErrors:
+def _parse_errors(path: str, text: str, parse: Callable[[str], object]) -> FieldErrors:
+    """Check that `parse` accepts the text without raising ValueError."""
     try:
         parse(text)
     except ValueError as error:

@@ -70,18 +70,17 @@ def _secret_defaults(secret: config_pb2.Secret) -> None:
 @rules.spec
 def secret_errors(secret: config_pb2.Secret) -> FieldErrors:
     errors = _key_errors(secret.data, "data") + _key_errors(secret.string_data, "stringData")
-    given = {*secret.data, *secret.string_data}
+    keys = {*secret.data, *secret.string_data}
     for key in _KEYS_OF_TYPE.get(secret.type, ()):
-        if key not in given:
+        if key not in keys:
             errors += check.error(f"data[{key}]", f"required with type {secret.type}", FieldCode.REQUIRED)
         elif key in _JSON_KEYS:
             errors += _json_errors(key, secret)
-    if secret.type == tokens.SECRET_TYPE and not secret.metadata.annotations.get(
-        tokens.ACCOUNT_NAME_ANNOTATION
-    ):
+    account_name = secret.metadata.annotations.get(tokens.ACCOUNT_NAME_ANNOTATION)
+    if secret.type == tokens.SECRET_TYPE and not account_name:
         place = f"metadata.annotations[{tokens.ACCOUNT_NAME_ANNOTATION}]"
         errors += check.error(place, f"required with type {secret.type}", FieldCode.REQUIRED)
-    if secret.type == "kubernetes.io/basic-auth" and not given & {"username", "password"}:
+    if secret.type == "kubernetes.io/basic-auth" and keys.isdisjoint(("username", "password")):
         errors += check.error(
             "data[username]", f"required with type {secret.type}, unless password is set", FieldCode.REQUIRED
         )
@@ -101,11 +100,9 @@ def secret_update_errors(new: config_pb2.Secret, old: config_pb2.Secret) -> Fiel
     """Refuse a change of a Secret's type, and all changes of an immutable Secret."""
     if old.immutable:
         return check.unchanged(new, old, "", but=("metadata",))
-    return (
-        check.error("type", f"cannot be changed (it is {old.type!r})", FieldCode.IMMUTABLE)
-        if new.type != old.type
-        else []
-    )
+    if new.type != old.type:
+        return check.error("type", f"cannot be changed (it is {old.type!r})", FieldCode.IMMUTABLE)
+    return []
 
 
 def _key_errors(data: Mapping[str, object], path: str) -> FieldErrors:
@@ -138,7 +135,8 @@ def resource_quota_errors(quota: config_pb2.ResourceQuota) -> FieldErrors:
         place = f"spec.scopeSelector.matchExpressions[{index}]"
         errors += check.enum(f"{place}.scopeName", term.scope_name, SCOPES)
         errors += check.enum(f"{place}.operator", term.operator, ("In", "NotIn", "Exists", "DoesNotExist"))
-        if (term.operator in ("In", "NotIn")) != bool(term.values):
+        needs_values = term.operator in ("In", "NotIn")
+        if needs_values != bool(term.values):
             message = "required with In and NotIn, and only with these"
             errors += check.error(f"{place}.values", message, FieldCode.REQUIRED)
         if term.scope_name not in _SCOPES_WITH_VALUES and term.operator != "Exists":
@@ -213,10 +211,12 @@ def limit_range_errors(limit_range: config_pb2.LimitRange) -> FieldErrors:
     for index, item in enumerate(limit_range.spec.limits):
         place = f"spec.limits[{index}]"
         errors += check.enum(f"{place}.type", item.type, _LIMIT_TYPES)
-        found: FieldErrors = []
+        amount_errors: FieldErrors = []
         for name, values in _limits_of(item):
-            found += check.amounts(f"{place}.{name}", values)
-        errors += found or _order_errors(item, place) or check.recent(_senseless_limits(item, place))
+            amount_errors += check.amounts(f"{place}.{name}", values)
+        errors += (
+            amount_errors or _order_errors(item, place) or check.recent(_pointless_limit_errors(item, place))
+        )
         if item.type == "Pod":
             for name, values in (("default", item.default), ("defaultRequest", item.default_request)):
                 if values:
@@ -224,15 +224,17 @@ def limit_range_errors(limit_range: config_pb2.LimitRange) -> FieldErrors:
     return errors
 
 
-def _senseless_limits(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors:
+def _pointless_limit_errors(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors:
+    """Refuse an item that limits nothing, names an unknown resource, or has a ratio that is out of reach."""
     if item.type == "PersistentVolumeClaim":
         is_limited = "storage" in item.min or "storage" in item.max
         return [] if is_limited else check.error(path, "required: storage in min or max", FieldCode.REQUIRED)
-    errors = [
-        each for name, values in _limits_of(item) for each in resource_name_errors(f"{path}.{name}", values)
-    ]
+    errors: FieldErrors = []
+    for name, values in _limits_of(item):
+        errors += resource_name_errors(f"{path}.{name}", values)
     for name, ratio in item.max_limit_request_ratio.items():
-        least, most = item.min.get(name), item.max.get(name)
+        least = item.min.get(name)
+        most = item.max.get(name)
         if least and most and quantity.parse(ratio) * quantity.parse(least) > quantity.parse(most):
             errors += check.error(f"{path}.maxLimitRequestRatio[{name}]", "is more than max divided by min")
     return errors
@@ -241,7 +243,7 @@ def _senseless_limits(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors
 def _limits_of(item: config_pb2.LimitRangeItem) -> tuple[tuple[str, Mapping[str, str]], ...]:
     """Return the item's quantities, each with the name of its field.
 
-    The first four are in ascending order.
+    The first four fields come in the order in which their quantities must ascend. `_order_errors` needs that.
     """
     return (
         ("min", item.min),
@@ -258,10 +260,10 @@ def _order_errors(item: config_pb2.LimitRangeItem, path: str) -> FieldErrors:
     errors: FieldErrors = []
     ordered = _limits_of(item)[:4]
     for index, (name, values) in enumerate(ordered):
-        for above, others in ordered[index + 1 :]:
-            for resource in set(values) & set(others):
-                if quantity.parse(values[resource]) > quantity.parse(others[resource]):
-                    message = f"{values[resource]} is more than {above}, {others[resource]}"
+        for higher_name, higher_values in ordered[index + 1 :]:
+            for resource in set(values) & set(higher_values):
+                if quantity.parse(values[resource]) > quantity.parse(higher_values[resource]):
+                    message = f"{values[resource]} is more than {higher_name}, {higher_values[resource]}"
                     errors += check.error(f"{path}.{name}[{resource}]", message)
     for resource, ratio in item.max_limit_request_ratio.items():
         if quantity.parse(ratio) < 1:

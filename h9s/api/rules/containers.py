@@ -68,16 +68,17 @@ def init_container_errors(container: core_pb2.Container, path: str) -> FieldErro
     """
     if container.restart_policy == "Always":
         return []
-    return [
-        FieldError(f"{path}.{place}", "may only be set for init containers with restartPolicy Always")
-        for name, place in (
-            ("lifecycle", "lifecycle"),
-            ("liveness_probe", "livenessProbe"),
-            ("readiness_probe", "readinessProbe"),
-            ("startup_probe", "startupProbe"),
-        )
-        if check.has(container, name)
-    ]
+    errors: FieldErrors = []
+    for name, json_name in (
+        ("lifecycle", "lifecycle"),
+        ("liveness_probe", "livenessProbe"),
+        ("readiness_probe", "readinessProbe"),
+        ("startup_probe", "startupProbe"),
+    ):
+        if check.has(container, name):
+            message = "may only be set for init containers with restartPolicy Always"
+            errors += check.error(f"{path}.{json_name}", message)
+    return errors
 
 
 def _restart_errors(container: core_pb2.Container, path: str) -> FieldErrors:
@@ -102,18 +103,18 @@ def _restart_errors(container: core_pb2.Container, path: str) -> FieldErrors:
 def _port_errors(ports: Iterable[core_pb2.ContainerPort], path: str) -> FieldErrors:
     errors: FieldErrors = []
     seen_names: set[str] = set()
-    for index, each in enumerate(ports):
+    for index, port in enumerate(ports):
         place = f"{path}[{index}]"
-        errors += check.port(f"{place}.containerPort", each.container_port)
-        if each.host_port:
-            errors += check.port(f"{place}.hostPort", each.host_port)
-        errors += check.ip_address(f"{place}.hostIP", each.host_ip)
-        errors += check.enum(f"{place}.protocol", each.protocol, PROTOCOLS)
-        if each.name:
-            errors += check.error(f"{place}.name", names.port_name_problem(each.name))
-            if each.name in seen_names:
-                errors += check.error(f"{place}.name", f"duplicate value: {each.name!r}", FieldCode.DUPLICATE)
-            seen_names.add(each.name)
+        errors += check.port(f"{place}.containerPort", port.container_port)
+        if port.host_port:
+            errors += check.port(f"{place}.hostPort", port.host_port)
+        errors += check.ip_address(f"{place}.hostIP", port.host_ip)
+        errors += check.enum(f"{place}.protocol", port.protocol, PROTOCOLS)
+        if port.name:
+            errors += check.error(f"{place}.name", names.port_name_problem(port.name))
+            if port.name in seen_names:
+                errors += check.error(f"{place}.name", f"duplicate value: {port.name!r}", FieldCode.DUPLICATE)
+            seen_names.add(port.name)
     return errors
 
 
@@ -126,16 +127,16 @@ def host_port_errors(
     container's ports.
     """
     errors: FieldErrors = []
-    for index, each in enumerate(container.ports):
-        if not each.host_port:
+    for index, port in enumerate(container.ports):
+        if not port.host_port:
             continue
         place = f"{path}.ports[{index}].hostPort"
-        identity = (each.host_port, each.protocol, each.host_ip)
+        identity = (port.host_port, port.protocol, port.host_ip)
         if identity in seen:
-            message = f"duplicate value in this pod: {each.host_port}/{each.protocol}"
+            message = f"duplicate value in this pod: {port.host_port}/{port.protocol}"
             errors += check.error(place, message, FieldCode.DUPLICATE)
         seen.add(identity)
-        if host_network and each.host_port != each.container_port:
+        if host_network and port.host_port != port.container_port:
             errors += check.error(place, "must be the containerPort in the host's network")
     return errors
 
@@ -148,7 +149,8 @@ def _env_errors(variable: core_pb2.EnvVar, path: str) -> FieldErrors:
         return errors
     if variable.value:
         errors += check.error(f"{path}.valueFrom", "may not be set together with a value")
-    source, place = variable.value_from, f"{path}.valueFrom"
+    source = variable.value_from
+    place = f"{path}.valueFrom"
     errors += check.exactly_one(source, place, *_SOURCES)
     if source.HasField("field_ref"):
         errors += _field_ref_errors(source.field_ref, f"{place}.fieldRef")
@@ -162,10 +164,9 @@ def _env_errors(variable: core_pb2.EnvVar, path: str) -> FieldErrors:
     if source.HasField("resource_field_ref"):
         below = f"{place}.resourceFieldRef"
         errors += check.enum(f"{below}.resource", source.resource_field_ref.resource, RESOURCE_FIELDS)
-        if divisor := source.resource_field_ref.divisor:
-            errors += check.amount(f"{below}.divisor", divisor) or divisor_errors(
-                source.resource_field_ref, below
-            )
+        selector = source.resource_field_ref
+        if selector.divisor:
+            errors += check.amount(f"{below}.divisor", selector.divisor) or divisor_errors(selector, below)
     return errors
 
 
@@ -183,23 +184,28 @@ def _key_ref_errors(name: str, key: str, path: str) -> FieldErrors:
         errors += check.recent(
             check.error(f"{path}.key", f"must have at most {names.MAX_SUBDOMAIN} characters")
         )
-    message = "" if _KEY.fullmatch(key) else f"{key!r} is not a key: letters, digits, '-', '_' and '.'"
-    return errors + (check.required(f"{path}.key", key) or check.error(f"{path}.key", message))
+    if not key:
+        errors += check.required(f"{path}.key", key)
+    elif not _KEY.fullmatch(key):
+        errors += check.error(f"{path}.key", f"{key!r} is not a key: letters, digits, '-', '_' and '.'")
+    return errors
 
 
 def _env_from_errors(source: core_pb2.EnvFromSource, path: str) -> FieldErrors:
     errors = check.exactly_one(source, path, "config_map_ref", "secret_ref")
     if source.prefix:
         errors += check.error(f"{path}.prefix", names.env_name_problem(source.prefix))
-    for name, place in (("config_map_ref", "configMapRef"), ("secret_ref", "secretRef")):
+    for name, json_name in (("config_map_ref", "configMapRef"), ("secret_ref", "secretRef")):
         if check.has(source, name):
-            below, referred = f"{path}.{place}.name", getattr(source, name).name
-            errors += check.required(below, referred) + check.recent(check.subdomain(below, referred))
+            below = f"{path}.{json_name}.name"
+            object_name = getattr(source, name).name
+            errors += check.required(below, object_name) + check.recent(check.subdomain(below, object_name))
     return errors
 
 
 def _resource_errors(resources: core_pb2.ResourceRequirements, path: str) -> FieldErrors:
-    limits, requests = resources.limits, resources.requests
+    limits = resources.limits
+    requests = resources.requests
     errors = quantity_errors(limits, f"{path}.limits", CONTAINER_RESOURCES)
     errors += quantity_errors(requests, f"{path}.requests", CONTAINER_RESOURCES, but=limits)
     if errors:
@@ -258,15 +264,16 @@ def quantity_errors(
 ) -> FieldErrors:
     """Check that each quantity in a map of resources is at least 0.
 
-    If `known` is given, other resources must have a domain. Quantities that are equal in `but`, the source of
-    defaults, are validated there.
+    If `known` is given, every other resource must be huge pages or have a domain. `but` is the map that this
+    one gets its defaults from. An entry that is the same in `but` is skipped, so that it is reported once.
     """
     errors: FieldErrors = []
     for name, text in amounts.items():
         if but is not None and but.get(name) == text:
             continue
         message = names.label_key_problem(name)
-        if known and name not in known and "/" not in name and not name.startswith(_HUGE_PAGES):
+        is_known = name in known or "/" in name or name.startswith(_HUGE_PAGES)
+        if known and not is_known:
             message = f"unknown resource: h9s knows {', '.join(known)}, and those with a domain"
             message += _resource_advice(name, known)
         errors += check.error(f"{path}[{name}]", message) or check.amount(f"{path}[{name}]", text)

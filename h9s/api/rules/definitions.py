@@ -1,5 +1,7 @@
-"""Rules for CustomResourceDefinitions. Their schemas take long to check: see
-`custom_resources.schema_validation`."""
+"""Rules for CustomResourceDefinitions.
+
+Their schemas take long to check, so `custom_resources.schema_validation` checks them separately.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from h9s.api.rules.webhooks import client_config_errors, review_version_errors
 from h9s.errors import FieldCode
 from h9s.syntax.patterns import possessive
 
-#: A group of the Kubernetes project needs it.
+#: A definition needs this annotation if its group belongs to the Kubernetes project.
 APPROVAL = "api-approved.kubernetes.io"
 #: The limit for versions, short names, categories, and the columns of a version.
 MAX_ITEMS = 32
@@ -36,7 +38,8 @@ def spec_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldErr
     """Return the errors in everything but the status and the content of schemas."""
     spec = definition.spec
     errors = _group_errors(definition) + _names_errors(spec.names)
-    if definition.metadata.name != (name := f"{spec.names.plural}.{spec.group}"):
+    name = f"{spec.names.plural}.{spec.group}"
+    if definition.metadata.name != name:
         errors += check.error("metadata.name", f'must be spec.names.plural+"."+spec.group: {name!r}')
     errors += check.enum("spec.scope", spec.scope, ("Cluster", "Namespaced"))
     if spec.preserve_unknown_fields:
@@ -56,17 +59,16 @@ def update_errors(
     new: extensions_pb2.CustomResourceDefinition, old: extensions_pb2.CustomResourceDefinition
 ) -> FieldErrors:
     """Refuse changes of the fields that the keys and the paths of stored objects are made of."""
-    return [
-        each
-        for path, value, before in (
-            ("spec.group", new.spec.group, old.spec.group),
-            ("spec.scope", new.spec.scope, old.spec.scope),
-            ("spec.names.kind", new.spec.names.kind, old.spec.names.kind),
-            ("spec.names.plural", new.spec.names.plural, old.spec.names.plural),
-        )
-        if value != before
-        for each in check.error(path, f"cannot be changed (it is {before!r})", FieldCode.IMMUTABLE)
-    ]
+    errors: FieldErrors = []
+    for path, value, before in (
+        ("spec.group", new.spec.group, old.spec.group),
+        ("spec.scope", new.spec.scope, old.spec.scope),
+        ("spec.names.kind", new.spec.names.kind, old.spec.names.kind),
+        ("spec.names.plural", new.spec.names.plural, old.spec.names.plural),
+    ):
+        if value != before:
+            errors += check.error(path, f"cannot be changed (it is {before!r})", FieldCode.IMMUTABLE)
+    return errors
 
 
 @rules.status
@@ -91,7 +93,8 @@ def status_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldE
 
 
 def _group_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldErrors:
-    group, path = definition.spec.group, "spec.group"
+    group = definition.spec.group
+    path = "spec.group"
     if errors := check.reference(path, group):
         return errors
     if "." not in group:
@@ -112,12 +115,11 @@ def _group_errors(definition: extensions_pb2.CustomResourceDefinition) -> FieldE
 
 def _names_errors(names: extensions_pb2.CustomResourceDefinitionNames) -> FieldErrors:
     path = "spec.names"
-    errors = _name_errors(f"{path}.plural", names.plural) + _name_errors(
-        f"{path}.kind", names.kind, mixed=True
-    )
+    errors = _name_errors(f"{path}.plural", names.plural)
+    errors += _name_errors(f"{path}.kind", names.kind, mixed_case=True)
     if names.kind:
         errors += _name_errors(f"{path}.singular", names.singular)
-        errors += _name_errors(f"{path}.listKind", names.list_kind, mixed=True)
+        errors += _name_errors(f"{path}.listKind", names.list_kind, mixed_case=True)
         if names.kind == names.list_kind:
             errors += check.error(f"{path}.listKind", "kind and listKind may not be the same")
     for field, values in (("shortNames", names.short_names), ("categories", names.categories)):
@@ -127,18 +129,22 @@ def _names_errors(names: extensions_pb2.CustomResourceDefinitionNames) -> FieldE
     return errors
 
 
-def _name_errors(path: str, name: str, *, mixed: bool = False) -> FieldErrors:
-    if name.isascii() and _NAME.fullmatch(name.lower() if mixed else name):
+def _name_errors(path: str, name: str, *, mixed_case: bool = False) -> FieldErrors:
+    if name.isascii() and _NAME.fullmatch(name.lower() if mixed_case else name):
         return []
-    return check.required(path, name) or check.error(
+    if not name:
+        return check.required(path, name)
+    letters = "letters" if mixed_case else "lower-case letters"
+    return check.error(
         path,
-        f"{name!r} is not a valid name: {'letters' if mixed else 'lower-case letters'}, digits and '-',"
+        f"{name!r} is not a valid name: {letters}, digits and '-',"
         " starting with a letter and ending with a letter or digit, at most 63 characters",
     )
 
 
 def _conversion_errors(conversion: extensions_pb2.CustomResourceConversion) -> FieldErrors:
-    path, webhook = "spec.conversion.webhook", conversion.webhook
+    path = "spec.conversion.webhook"
+    webhook = conversion.webhook
     if conversion.strategy == "Webhook":
         errors = client_config_errors(webhook.client_config, f"{path}.clientConfig")
         return errors + review_version_errors(
@@ -154,43 +160,46 @@ def _version_errors(version: extensions_pb2.CustomResourceDefinitionVersion, pat
     errors = _name_errors(f"{path}.name", version.name)
     errors += check.required(f"{path}.schema.openAPIV3Schema", version.schema.HasField("open_api_v3_schema"))
     if version.HasField("deprecation_warning"):
-        warning, where = version.deprecation_warning, f"{path}.deprecationWarning"
+        warning = version.deprecation_warning
+        place = f"{path}.deprecationWarning"
         if not version.deprecated:
-            errors += check.error(where, "can only be set for deprecated versions")
+            errors += check.error(place, "can only be set for deprecated versions")
         elif not (0 < len(warning) <= _MAX_WARNING and warning.isprintable()):
-            errors += check.error(where, f"must be 1 to {_MAX_WARNING} printable characters")
+            errors += check.error(place, f"must be 1 to {_MAX_WARNING} printable characters")
     if version.subresources.HasField("scale"):
-        scale, where = version.subresources.scale, f"{path}.subresources.scale"
-        errors += _field_path_errors(f"{where}.specReplicasPath", scale.spec_replicas_path, ".spec")
-        errors += _field_path_errors(f"{where}.statusReplicasPath", scale.status_replicas_path, ".status")
+        scale = version.subresources.scale
+        place = f"{path}.subresources.scale"
+        errors += _field_path_errors(f"{place}.specReplicasPath", scale.spec_replicas_path, ".spec")
+        errors += _field_path_errors(f"{place}.statusReplicasPath", scale.status_replicas_path, ".status")
         if selector := scale.label_selector_path:
-            errors += _field_path_errors(f"{where}.labelSelectorPath", selector, ".spec", ".status")
-    columns, where = version.additional_printer_columns, f"{path}.additionalPrinterColumns"
-    errors += _too_many(where, len(columns))
-    errors += check.each(where, columns[:MAX_ITEMS], _column_errors)
-    where = f"{path}.selectableFields"
-    errors += _too_many(where, len(version.selectable_fields), MAX_SELECTABLE_FIELDS)
+            errors += _field_path_errors(f"{place}.labelSelectorPath", selector, ".spec", ".status")
+    columns = version.additional_printer_columns
+    place = f"{path}.additionalPrinterColumns"
+    errors += _too_many(place, len(columns))
+    errors += check.each(place, columns[:MAX_ITEMS], _column_errors)
+    place = f"{path}.selectableFields"
+    errors += _too_many(place, len(version.selectable_fields), MAX_SELECTABLE_FIELDS)
     selectable = [field.json_path for field in version.selectable_fields[:MAX_SELECTABLE_FIELDS]]
     for index, json_path in enumerate(selectable):
-        errors += _field_path_errors(f"{where}[{index}].jsonPath", json_path)
-    return errors + check.unique(where, "jsonPath", selectable)
+        errors += _field_path_errors(f"{place}[{index}].jsonPath", json_path)
+    return errors + check.unique(place, "jsonPath", selectable)
 
 
 def _column_errors(column: extensions_pb2.CustomResourceColumnDefinition, path: str) -> FieldErrors:
-    errors = check.required(f"{path}.name", column.name) + check.enum(
-        f"{path}.type", column.type, _COLUMN_TYPES
-    )
+    errors = check.required(f"{path}.name", column.name)
+    errors += check.enum(f"{path}.type", column.type, _COLUMN_TYPES)
     errors += check.enum(f"{path}.format", column.format, _COLUMN_FORMATS)
     if not column.name.isprintable():
         errors += check.error(f"{path}.name", "must have only printable characters")
-    json_path, where = column.json_path, f"{path}.jsonPath"
+    json_path = column.json_path
+    place = f"{path}.jsonPath"
     if not json_path.startswith("."):
-        errors += check.required(where, json_path) or check.error(
-            where, "must be a simple json path starting with ."
+        errors += check.required(place, json_path) or check.error(
+            place, "must be a simple json path starting with ."
         )
-    # Each `..` multiplies the time for a row.
+    # Each `..` searches a whole subtree, so a second one multiplies the time that a table's row takes.
     elif len(json_path) > MAX_PATH or json_path.count("..") > 1:
-        errors += check.error(where, f"may have at most {MAX_PATH} characters, and `..` once")
+        errors += check.error(place, f"may have at most {MAX_PATH} characters, and `..` once")
     return errors
 
 

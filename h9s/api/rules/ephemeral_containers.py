@@ -1,4 +1,4 @@
-"""Rules for ephemeral containers: an update adds them to a pod, and they stay as they are."""
+"""Rules for ephemeral containers. Only an update can add one to a pod, and it cannot be changed later."""
 
 from __future__ import annotations
 
@@ -7,11 +7,12 @@ from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.api.rules.containers import container_errors
 from h9s.api.workloads.pods import as_container
-from h9s.errors import FieldCode
+from h9s.errors import FieldCode, FieldError
 
 _PATH = "spec.ephemeralContainers"
 _NOT_ALLOWED = "must not be set for an ephemeral container"
-#: They would change what the pod needs of its node, when it is ready, or make the container run again.
+#: These fields would change what the pod needs of its node or when the pod is ready, or they would make the
+#: container run again.
 _FORBIDDEN_FIELDS = frozenset(
     {
         "lifecycle",
@@ -53,9 +54,8 @@ def update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
     volumes = {volume.name for volume in new.volumes}
     for index, container in enumerate(new.ephemeral_containers):
         path = f"{_PATH}[{index}]"
-        errors += container_errors(as_container(container), path, volumes) + _forbidden_fields(
-            container, path
-        )
+        errors += container_errors(as_container(container), path, volumes)
+        errors += _forbidden_field_errors(container, path)
         if container.name in taken:
             errors += check.error(f"{path}.name", f"duplicate value: {container.name!r}", FieldCode.DUPLICATE)
         taken.add(container.name)
@@ -65,12 +65,16 @@ def update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
     return errors
 
 
-def _forbidden_fields(container: core_pb2.EphemeralContainer, path: str) -> FieldErrors:
-    found = [field.json_name for field, _ in container.ListFields() if field.json_name in _FORBIDDEN_FIELDS]
-    # Go clients always send `resources: {}`.
+def _forbidden_field_errors(container: core_pb2.EphemeralContainer, path: str) -> FieldErrors:
+    forbidden = [
+        field.json_name for field, _ in container.ListFields() if field.json_name in _FORBIDDEN_FIELDS
+    ]
+    # Go clients always send `resources: {}`, so an empty value is accepted.
     if container.resources.ByteSize():
-        found.append("resources")
+        forbidden.append("resources")
     for index, mount in enumerate(container.volume_mounts):
-        if mount.sub_path or mount.sub_path_expr:
-            found.append(f"volumeMounts[{index}].{'subPath' if mount.sub_path else 'subPathExpr'}")
-    return [each for name in found for each in check.error(f"{path}.{name}", _NOT_ALLOWED)]
+        if mount.sub_path:
+            forbidden.append(f"volumeMounts[{index}].subPath")
+        elif mount.sub_path_expr:
+            forbidden.append(f"volumeMounts[{index}].subPathExpr")
+    return [FieldError(f"{path}.{name}", _NOT_ALLOWED) for name in forbidden]

@@ -1,4 +1,7 @@
-"""Rules for ImagePins and StandbyImageSets. Nodes make engine requests of their fields."""
+"""Rules for ImagePins and StandbyImageSets.
+
+Nodes put these fields into their requests to the container engine, so the fields are checked strictly.
+"""
 
 from __future__ import annotations
 
@@ -39,12 +42,12 @@ def report_errors(images: image_pins_pb2.StandbyImageSet) -> FieldErrors:
 def _image_errors(entry: image_pins_pb2.PinnedImage, path: str) -> FieldErrors:
     errors = check.error(f"{path}.image", "" if is_reference(entry.image) else "must name an image")
     errors += check.enum(f"{path}.pullPolicy", entry.pull_policy, PULL_POLICIES)
-    errors += check.if_set(_digest, f"{path}.digest", entry.digest)
+    errors += check.if_set(_digest_errors, f"{path}.digest", entry.digest)
     errors += check.required(f"{path}.platforms", entry.platforms)
     return errors + check.each(
-        f"{path}.platforms", entry.platforms, lambda each, place: _digest(f"{place}.id", each.id)
+        f"{path}.platforms", entry.platforms, lambda each, place: _digest_errors(f"{place}.id", each.id)
     )
 
 
-def _digest(path: str, text: str) -> FieldErrors:
+def _digest_errors(path: str, text: str) -> FieldErrors:
     return check.error(path, "" if DIGEST.fullmatch(text) else "must be sha256: and 64 hex digits")

@@ -7,6 +7,10 @@ from h9s.api import rules
 from h9s.api.machines.maintenance import DRILL, REBOOT, TIMEOUT_SECONDS
 from h9s.api.rules import check
 
+_DEFAULT_CUT_SECONDS = 60
+_CUT_SECONDS_RANGE = (20, 300)
+_TIMEOUT_SECONDS_RANGE = (30, 86400)
+#: Each of these fields of the spec applies to one action only.
 _FIELDS_OF = {
     DRILL: ("cutSeconds",),
     REBOOT: ("ifRequired", "deleteEmptyDirData", "force", "ignoreUnready", "notAfter"),
@@ -18,7 +22,7 @@ def maintenance_defaults(maintenance: Maintenance) -> None:
     """Set the time limit, and the length of a drill."""
     maintenance.spec.timeout_seconds = maintenance.spec.timeout_seconds or TIMEOUT_SECONDS
     if maintenance.spec.action == DRILL:
-        maintenance.spec.cut_seconds = maintenance.spec.cut_seconds or 60
+        maintenance.spec.cut_seconds = maintenance.spec.cut_seconds or _DEFAULT_CUT_SECONDS
 
 
 @rules.spec
@@ -27,17 +31,17 @@ def maintenance_errors(maintenance: Maintenance) -> check.FieldErrors:
     spec = maintenance.spec
     errors = [
         *check.enum("spec.action", spec.action, (REBOOT, DRILL)),
-        *check.between("spec.timeoutSeconds", spec.timeout_seconds, 30, 86400),
+        *check.between("spec.timeoutSeconds", spec.timeout_seconds, *_TIMEOUT_SECONDS_RANGE),
         *check.each("spec.machines", spec.machines, lambda name, path: check.reference(path, name)),
     ]
     if spec.action == DRILL:
-        errors += check.between("spec.cutSeconds", spec.cut_seconds, 20, 300)
+        errors += check.between("spec.cutSeconds", spec.cut_seconds, *_CUT_SECONDS_RANGE)
         if len(spec.machines) != 1:
             errors += check.error("spec.machines", "a drill cuts off exactly one machine")
-    other = REBOOT if spec.action == DRILL else DRILL
+    other_action = REBOOT if spec.action == DRILL else DRILL
     for field, _ in spec.ListFields():
-        if field.json_name in _FIELDS_OF[other]:
-            errors += check.error(f"spec.{field.json_name}", f"is only for the action {other}")
+        if field.json_name in _FIELDS_OF[other_action]:
+            errors += check.error(f"spec.{field.json_name}", f"is only for the action {other_action}")
     return errors
 
 

@@ -27,14 +27,15 @@ def metadata_errors(metadata: meta_pb2.ObjectMeta, kind: Kind) -> FieldErrors:
         errors = check.error("metadata.name", name_problem(kind, metadata.name))
     else:
         errors = check.error("metadata.name", "required (or generateName)", FieldCode.REQUIRED)
-    if metadata.generate_name and (message := name_problem(kind, metadata.generate_name.rstrip("-") or "-")):
-        errors += check.error("metadata.generateName", message)
+    if metadata.generate_name:
+        # A suffix is added to this prefix, so it may end with dashes.
+        prefix = metadata.generate_name.rstrip("-") or "-"
+        errors += check.error("metadata.generateName", name_problem(kind, prefix))
     namespace = metadata.namespace
-    if not kind.namespaced:
-        if namespace:
-            errors += check.error("metadata.namespace", f"must not be set: {kind.kind} is not namespaced")
-    else:
+    if kind.namespaced:
         errors += check.dns_label("metadata.namespace", namespace)
+    elif namespace:
+        errors += check.error("metadata.namespace", f"must not be set: {kind.kind} is not namespaced")
     errors += label_and_annotation_errors(metadata, "metadata")
     errors += owner_errors(metadata)
     for index, finalizer in enumerate(metadata.finalizers):
@@ -49,7 +50,8 @@ def name_problem(kind: Kind, name: str) -> str:
 
 def label_and_annotation_errors(metadata: meta_pb2.ObjectMeta, path: str) -> FieldErrors:
     """Return the errors in labels and annotations. `path` is that of the metadata."""
-    labels, annotations = metadata.labels, metadata.annotations
+    labels = metadata.labels
+    annotations = metadata.annotations
     errors = check.labels(labels, f"{path}.labels") if labels else []
     if not annotations:
         return errors
@@ -59,8 +61,8 @@ def label_and_annotation_errors(metadata: meta_pb2.ObjectMeta, path: str) -> Fie
         if key != LAST_APPLIED:
             size += len(key) + len(value)
         # As in Kubernetes, the prefix may have upper case letters, unlike that of labels.
-        if message := names.label_key_problem(key) and names.label_key_problem(key.lower()):
-            errors += check.error(f"{path}.annotations[{key}]", message)
+        if names.label_key_problem(key):
+            errors += check.error(f"{path}.annotations[{key}]", names.label_key_problem(key.lower()))
     if size > MAX_ANNOTATIONS_BYTES:
         message = f"{size} characters in total; at most {MAX_ANNOTATIONS_BYTES}"
         errors += check.error(f"{path}.annotations", message)
@@ -81,7 +83,8 @@ def owner_errors(metadata: meta_pb2.ObjectMeta) -> FieldErrors:
         ):
             if not value:
                 errors += check.error(f"{path}.{field}", check.REQUIRED, FieldCode.REQUIRED)
-        controllers += owner.controller
+        if owner.controller:
+            controllers += 1
     if controllers > 1:
         errors += check.error("metadata.ownerReferences", "only one owner can be the controller")
     return errors
@@ -95,7 +98,8 @@ def metadata_update_errors(new: meta_pb2.ObjectMeta, old: meta_pb2.ObjectMeta) -
         ("namespace", new.namespace, old.namespace),
         ("uid", new.uid, old.uid),
     ):
-        if value != before and (value or field == "name"):
+        is_omitted = not value and field != "name"
+        if value != before and not is_omitted:
             errors += check.error(
                 f"metadata.{field}", f"cannot be changed (it is {before!r})", FieldCode.IMMUTABLE
             )

@@ -18,7 +18,7 @@ _CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 @rules.defaults
 def _endpoints_defaults(endpoints: services_pb2.Endpoints) -> None:
     for subset in endpoints.subsets:
-        _speak_tcp(subset.ports)
+        _default_to_tcp(subset.ports)
 
 
 @rules.spec
@@ -44,7 +44,7 @@ def endpoints_errors(endpoints: services_pb2.Endpoints) -> FieldErrors:
 
 @rules.defaults
 def _endpoint_slice_defaults(endpoint_slice: services_pb2.EndpointSlice) -> None:
-    _speak_tcp(endpoint_slice.ports)
+    _default_to_tcp(endpoint_slice.ports)
 
 
 @rules.spec
@@ -65,7 +65,7 @@ def endpoint_slice_errors(slice_: services_pb2.EndpointSlice) -> FieldErrors:
 def _endpoint_address_errors(path: str, text: str) -> FieldErrors:
     """Check an endpoint's address.
 
-    Unlike in Kubernetes it may be loopback, which pods that are plain processes have.
+    Unlike in Kubernetes, it may be a loopback address, because pods that run as plain processes have those.
     """
     if errors := check.ip_address(path, text):
         return errors
@@ -82,7 +82,7 @@ def _endpoint_name_errors(
     return check.recent(errors + check.subdomain(f"{path}.nodeName", endpoint.node_name))
 
 
-def _speak_tcp(ports: Iterable[services_pb2.EndpointPort | services_pb2.EndpointSlicePort]) -> None:
+def _default_to_tcp(ports: Iterable[services_pb2.EndpointPort | services_pb2.EndpointSlicePort]) -> None:
     for port in ports:
         port.protocol = port.protocol or "TCP"
 
@@ -90,10 +90,12 @@ def _speak_tcp(ports: Iterable[services_pb2.EndpointPort | services_pb2.Endpoint
 def _slice_address_errors(path: str, address: str, address_type: str) -> FieldErrors:
     if address_type == "FQDN":
         return check.subdomain(path, address)
-    is_other = address_type == ("IPv4" if ":" in address else "IPv6")
-    return _endpoint_address_errors(path, address) or check.error(
-        path, f"{address!r} is not of {address_type}" if is_other else ""
-    )
+    if errors := _endpoint_address_errors(path, address):
+        return errors
+    other_type = "IPv4" if ":" in address else "IPv6"
+    if address_type == other_type:
+        return check.error(path, f"{address!r} is not of {address_type}")
+    return []
 
 
 @rules.update
@@ -101,25 +103,25 @@ def endpoint_slice_update_errors(
     new: services_pb2.EndpointSlice, old: services_pb2.EndpointSlice
 ) -> FieldErrors:
     """Refuse a change of the address type."""
-    return (
-        check.error("addressType", "cannot be changed", FieldCode.IMMUTABLE)
-        if new.address_type != old.address_type
-        else []
-    )
+    if new.address_type == old.address_type:
+        return []
+    return check.error("addressType", "cannot be changed", FieldCode.IMMUTABLE)
 
 
 def _endpoint_port_errors(
     ports: Sequence[services_pb2.EndpointPort | services_pb2.EndpointSlicePort], path: str
 ) -> FieldErrors:
-    errors = check.recent(check.unique(path, "name", [each.name or "(none)" for each in ports]))
-    for index, each in enumerate(ports):
+    # `unique` skips empty values, but two ports without a name are duplicates too.
+    errors = check.recent(check.unique(path, "name", [port.name or "(none)" for port in ports]))
+    for index, port in enumerate(ports):
         errors += check.recent(
-            check.if_set(check.dns_label, f"{path}[{index}].name", each.name)
-            + check.if_set(check.qualified, f"{path}[{index}].appProtocol", each.app_protocol)
+            check.if_set(check.dns_label, f"{path}[{index}].name", port.name)
+            + check.if_set(check.qualified, f"{path}[{index}].appProtocol", port.app_protocol)
         )
-        if each.port or isinstance(each, services_pb2.EndpointPort):
-            errors += check.port(f"{path}[{index}].port", each.port)
-        errors += check.enum(f"{path}[{index}].protocol", each.protocol, PROTOCOLS)
+        # The number is required in Endpoints, and optional in an EndpointSlice.
+        if port.port or isinstance(port, services_pb2.EndpointPort):
+            errors += check.port(f"{path}[{index}].port", port.port)
+        errors += check.enum(f"{path}[{index}].protocol", port.protocol, PROTOCOLS)
     return errors
 
 
@@ -146,7 +148,8 @@ def ingress_errors(ingress: networking_pb2.Ingress) -> FieldErrors:
     for index, tls in enumerate(spec.tls):
         place = f"spec.tls[{index}].hosts"
         errors += check.each(place, tls.hosts, _host_errors)
-        errors += check.recent(check.error(place, "a host cannot be empty" if "" in tls.hosts else ""))
+        if "" in tls.hosts:
+            errors += check.recent(check.error(place, "a host cannot be empty"))
         errors += check.subdomain(f"spec.tls[{index}].secretName", tls.secret_name)
     return errors
 
@@ -160,7 +163,7 @@ def _host_errors(host: str, path: str) -> FieldErrors:
 def _path_errors(path: networking_pb2.HTTPIngressPath, place: str) -> FieldErrors:
     types = ("Exact", "Prefix", "ImplementationSpecific")
     errors = check.enum(f"{place}.pathType", path.path_type, types)
-    if path.path_type in types[:2]:
+    if path.path_type in ("Exact", "Prefix"):
         if not path.path.startswith("/"):
             errors += check.error(f"{place}.path", f"{path.path!r} must begin with '/'")
         elif any(part in path.path for part in ("//", "/./", "/../", "%2f", "%2F")):
@@ -180,7 +183,8 @@ def _backend_errors(backend: networking_pb2.IngressBackend, path: str) -> FieldE
     errors = check.exactly_one(backend, path, "service", "resource")
     if not backend.HasField("service"):
         return errors
-    service, place = backend.service, f"{path}.service"
+    service = backend.service
+    place = f"{path}.service"
     errors += check.required(f"{place}.name", service.name)
     errors += check.recent(check.if_set(check.dns_label, f"{place}.name", service.name))
     if service.port.name:
@@ -238,20 +242,20 @@ def network_policy_errors(policy: networking_pb2.NetworkPolicy) -> FieldErrors:
     return errors
 
 
-def _policy_port_errors(each: networking_pb2.NetworkPolicyPort, path: str) -> FieldErrors:
-    errors = check.enum(f"{path}.protocol", each.protocol, PROTOCOLS)
-    if each.HasField("port"):
-        errors += check.port_or_name(f"{path}.port", each.port)
-    if each.HasField("end_port") and not each.port.int_value:
+def _policy_port_errors(entry: networking_pb2.NetworkPolicyPort, path: str) -> FieldErrors:
+    errors = check.enum(f"{path}.protocol", entry.protocol, PROTOCOLS)
+    if entry.HasField("port"):
+        errors += check.port_or_name(f"{path}.port", entry.port)
+    if entry.HasField("end_port") and not entry.port.int_value:
         errors += check.error(f"{path}.endPort", "can be used only with a port number")
-    elif each.HasField("end_port"):
-        errors += check.between(f"{path}.endPort", each.end_port, each.port.int_value, 65535)
+    elif entry.HasField("end_port"):
+        errors += check.between(f"{path}.endPort", entry.end_port, entry.port.int_value, check.MAX_PORT)
     return errors
 
 
 def _peer_errors(peer: networking_pb2.NetworkPolicyPeer, path: str) -> FieldErrors:
-    selects = peer.HasField("pod_selector") or peer.HasField("namespace_selector")
-    if peer.HasField("ip_block") == selects:
+    has_selector = peer.HasField("pod_selector") or peer.HasField("namespace_selector")
+    if peer.HasField("ip_block") == has_selector:
         return check.error(path, "required: selectors or an ipBlock, not both", FieldCode.REQUIRED)
     errors = check.label_selector(peer.pod_selector, f"{path}.podSelector")
     errors += check.label_selector(peer.namespace_selector, f"{path}.namespaceSelector")
@@ -266,11 +270,12 @@ def _block_errors(block: networking_pb2.IPBlock, path: str) -> FieldErrors:
         below = f"{path}.except[{index}]"
         if unreadable := check.cidr(below, text):
             errors += unreadable
-        elif not errors and not _is_part(text, block.cidr):
+        elif not errors and not _is_proper_subnet(text, block.cidr):
             errors += check.error(below, f"{text} is not inside {block.cidr}")
     return errors
 
 
-def _is_part(text: str, whole: str) -> bool:
-    part, of = ipaddress.ip_network(text, strict=False), ipaddress.ip_network(whole, strict=False)
-    return part.version == of.version and part != of and part.subnet_of(of)  # type: ignore[arg-type]
+def _is_proper_subnet(text: str, whole: str) -> bool:
+    inner = ipaddress.ip_network(text, strict=False)
+    outer = ipaddress.ip_network(whole, strict=False)
+    return inner.version == outer.version and inner != outer and inner.subnet_of(outer)  # type: ignore[arg-type]

@@ -33,8 +33,10 @@ HOST_PATH_TYPES = (
 )
 #: A host name, an IPv4 address, or an IPv6 address with or without brackets.
 _SERVER = re.compile(r"\w[\w.-]*|\[?[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*(%[\w.-]+)?\]?", re.ASCII | re.IGNORECASE)
-#: Fields with the location of a volume: they are immutable.
-_SOURCE = ("host_path", "local", "nfs", "volume_mode")
+#: These fields say where a volume is and how it is attached, so they are immutable.
+_SOURCE_FIELDS = ("host_path", "local", "nfs", "volume_mode")
+_MIN_REPLACE_AFTER_SECONDS = 10
+_MIN_RESYNC_BYTES_PER_SECOND = 1024 * 1024
 
 
 @rules.defaults
@@ -82,7 +84,7 @@ def _storage_errors(text: str, path: str) -> FieldErrors:
     try:
         return [] if quantity.parse(text) else check.error(place, "must be more than 0")
     except InvalidError:
-        # `amounts` has already reported it.
+        # `check.amounts` reports the invalid quantity.
         return []
 
 
@@ -103,16 +105,21 @@ def claim_update_errors(
     expected = volumes_pb2.PersistentVolumeClaimSpec()
     expected.CopyFrom(old.spec)
     restored = new.metadata.annotations.get(RESTORED_VOLUME)
-    # An older controller would give a folder's claim an empty volume, which pods would mount in its place.
-    is_open = not old.spec.volume_name and not (host_folders.is_tie(old) and host_folders.is_adopted(new))
-    if is_open or (restored and restored == new.spec.volume_name):
+    is_restored = bool(restored) and restored == new.spec.volume_name
+    # An older controller would bind the unbound claim of a host folder to an empty volume, and pods would
+    # mount that volume instead of the folder. So such a binding is refused.
+    may_bind = not old.spec.volume_name
+    if may_bind and host_folders.is_tie(old) and host_folders.is_adopted(new):
+        may_bind = False
+    if may_bind or is_restored:
         expected.volume_name = new.spec.volume_name
     if not old.spec.HasField("storage_class_name") and new.spec.HasField("storage_class_name"):
         expected.storage_class_name = new.spec.storage_class_name
     # An older version of h9s stored no volumeMode.
     expected.volume_mode = expected.volume_mode or new.spec.volume_mode
     errors = check.unchanged(new.spec, expected, "spec", but=("resources", "volume_attributes_class_name"))
-    wanted, before = (spec.resources.requests.get("storage") for spec in (new.spec, old.spec))
+    wanted = new.spec.resources.requests.get("storage")
+    before = old.spec.resources.requests.get("storage")
     try:
         if before and conditions.get(old.status.conditions, replication.CONDITION) is not None:
             # A request for more than a replicated volume could get may be taken back.
@@ -120,7 +127,7 @@ def claim_update_errors(
         if wanted and before and quantity.parse(wanted) < quantity.parse(before):
             errors += check.error("spec.resources.requests[storage]", f"cannot be less than it was, {before}")
     except InvalidError:
-        # The rules for the new spec report it.
+        # The rules for the new spec report the invalid quantity.
         return errors
     return errors
 
@@ -189,11 +196,13 @@ def volume_object_update_errors(
 ) -> FieldErrors:
     """Refuse changes of a volume's location.
 
-    But the nodes of a replicated volume follow its copies, and the node of a host folder follows its claim.
+    The node affinity of two sorts of volumes may change: that of a replicated volume follows its copies, and
+    that of a host folder follows its claim.
     """
     can_move = replication.is_replicated(old) or host_folders.is_folder(old)
-    has_fixed_nodes = old.spec.HasField("node_affinity") and not can_move
-    fixed = [*_SOURCE, *(["node_affinity"] if has_fixed_nodes else [])]
+    fixed = list(_SOURCE_FIELDS)
+    if old.spec.HasField("node_affinity") and not can_move:
+        fixed.append("node_affinity")
     changed = [name for name in fixed if getattr(new.spec, name) != getattr(old.spec, name)]
     fields = new.spec.DESCRIPTOR.fields_by_name
     return [
@@ -222,9 +231,8 @@ def storage_class_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors
         errors += check.recent(check.unique(f"allowedTopologies[{index}].matchLabelExpressions", "key", keys))
         for number, label in enumerate(term.match_label_expressions):
             place = f"allowedTopologies[{index}].matchLabelExpressions[{number}]"
-            errors += check.required(f"{place}.key", label.key) + check.required(
-                f"{place}.values", label.values
-            )
+            errors += check.required(f"{place}.key", label.key)
+            errors += check.required(f"{place}.values", label.values)
             errors += check.recent(check.if_set(check.qualified, f"{place}.key", label.key))
             errors += check.recent(check.unique(f"{place}.values", "", label.values))
     if storage_class.provisioner in LOCAL_PATH_PROVISIONERS and storage_class.parameters:
@@ -237,16 +245,26 @@ def _replication_errors(storage_class: volumes_pb2.StorageClass) -> FieldErrors:
     errors: FieldErrors = []
     if storage_class.provisioner == replication.PROVISIONER and storage_class.parameters:
         errors += check.error("parameters", "this provisioner has none: it creates two copies with ext4")
-    for key, read, least, example in (
-        (replication.REPLACE_AFTER, replication.replace_after, 10, "a duration of at least 10s"),
-        (replication.RESYNC_RATE, replication.resync_rate, 1 << 20, "bytes per second, at least 1Mi"),
+    for key, read, least, requirement in (
+        (
+            replication.REPLACE_AFTER,
+            replication.replace_after,
+            _MIN_REPLACE_AFTER_SECONDS,
+            "a duration of at least 10s",
+        ),
+        (
+            replication.RESYNC_RATE,
+            replication.resync_rate,
+            _MIN_RESYNC_BYTES_PER_SECOND,
+            "bytes per second, at least 1Mi",
+        ),
     ):
         try:
             is_valid = read(storage_class) >= least
         except (InvalidError, ValueError):
             is_valid = False
         if not is_valid:
-            errors += check.error(f"metadata.annotations[{key}]", f"must be {example}")
+            errors += check.error(f"metadata.annotations[{key}]", f"must be {requirement}")
     return errors
 
 

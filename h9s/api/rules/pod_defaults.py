@@ -13,15 +13,18 @@ from h9s.syntax.quantity import make_canonical
 DEFAULT_GRACE_PERIOD_SECONDS = 30
 #: The default mode of files in volumes: rw-r--r--.
 _FILE_MODE = 0o644
-_TOKEN_SECONDS = 3600
+_DEFAULT_TOKEN_SECONDS = 3600
 
 
 @bounded_cache(4096)
 def default_pull_policy(image: str) -> str:
     """Return Always for the tag `latest` or no tag, and IfNotPresent for any other tag or a digest."""
-    name, at, _ = image.partition("@")
+    name = image.partition("@")[0]
     tag = name.rpartition("/")[2].partition(":")[2]
-    return "Always" if tag == "latest" or not (tag or at) else "IfNotPresent"
+    has_digest = "@" in image
+    if tag == "latest":
+        return "Always"
+    return "IfNotPresent" if tag or has_digest else "Always"
 
 
 def pod_spec_defaults(spec: core_pb2.PodSpec) -> None:
@@ -41,14 +44,14 @@ def pod_spec_defaults(spec: core_pb2.PodSpec) -> None:
         make_canonical(spec.resources.limits)
         make_canonical(spec.resources.requests)
     for container in spec.containers:
-        _container(container)
+        _container_defaults(container)
     for container in spec.init_containers:
-        _container(container)
+        _container_defaults(container)
     for ephemeral in spec.ephemeral_containers:
-        _container(ephemeral)
+        _container_defaults(ephemeral)
     for volume in spec.volumes:
         if not token_volume.is_unchanged(volume):
-            _volume(volume)
+            _volume_defaults(volume)
 
 
 def pod_status_defaults(pod: core_pb2.Pod) -> None:
@@ -91,7 +94,7 @@ def request_what_is_limited(spec: core_pb2.PodSpec) -> None:
                         resources.requests[name] = limit
 
 
-def _container(container: core_pb2.Container | core_pb2.EphemeralContainer) -> None:
+def _container_defaults(container: core_pb2.Container | core_pb2.EphemeralContainer) -> None:
     if not container.image_pull_policy:
         container.image_pull_policy = default_pull_policy(container.image)
     if not container.termination_message_path:
@@ -103,44 +106,45 @@ def _container(container: core_pb2.Container | core_pb2.EphemeralContainer) -> N
             port.protocol = "TCP"
     for variable in container.env:
         if variable.HasField("value_from") and variable.value_from.HasField("field_ref"):
-            _field_ref(variable.value_from.field_ref)
+            _field_ref_defaults(variable.value_from.field_ref)
     if container.HasField("resources"):
         make_canonical(container.resources.limits)
         make_canonical(container.resources.requests)
     if container.HasField("liveness_probe"):
-        _probe(container.liveness_probe)
+        _probe_defaults(container.liveness_probe)
     if container.HasField("readiness_probe"):
-        _probe(container.readiness_probe)
+        _probe_defaults(container.readiness_probe)
     if container.HasField("startup_probe"):
-        _probe(container.startup_probe)
+        _probe_defaults(container.startup_probe)
     if container.HasField("lifecycle"):
         lifecycle = container.lifecycle
-        for name in ("post_start", "pre_stop"):
-            if lifecycle.HasField(name) and (handler := getattr(lifecycle, name)).HasField("http_get"):
-                _http_get(handler.http_get)
+        for handler in (lifecycle.post_start, lifecycle.pre_stop):
+            if handler.HasField("http_get"):
+                _http_get_defaults(handler.http_get)
 
 
-def _field_ref(reference: meta_pb2.ObjectFieldSelector) -> None:
+def _field_ref_defaults(reference: meta_pb2.ObjectFieldSelector) -> None:
     if not reference.api_version:
         reference.api_version = "v1"
 
 
-def _probe(probe: probes_pb2.Probe) -> None:
+def _probe_defaults(probe: probes_pb2.Probe) -> None:
     # 0 means that the field is not set.
     probe.timeout_seconds = probe.timeout_seconds or 1
     probe.period_seconds = probe.period_seconds or 10
     probe.success_threshold = probe.success_threshold or 1
     probe.failure_threshold = probe.failure_threshold or 3
     if probe.HasField("http_get"):
-        _http_get(probe.http_get)
+        _http_get_defaults(probe.http_get)
 
 
-def _http_get(action: probes_pb2.HTTPGetAction) -> None:
+def _http_get_defaults(action: probes_pb2.HTTPGetAction) -> None:
     action.path = action.path or "/"
     action.scheme = action.scheme or "HTTP"
 
 
-def _volume(volume: volumes_pb2.Volume) -> None:
+def _volume_defaults(volume: volumes_pb2.Volume) -> None:
+    # Apart from its name, a valid volume has only one field, which is its source.
     source = next((field.name for field, _ in volume.ListFields() if field.name != "name"), "")
     match source:
         case "":
@@ -151,24 +155,25 @@ def _volume(volume: volumes_pb2.Volume) -> None:
             set_missing(volume.downward_api, default_mode=_FILE_MODE)
             for file in volume.downward_api.items:
                 if file.HasField("field_ref"):
-                    _field_ref(file.field_ref)
+                    _field_ref_defaults(file.field_ref)
         case "projected":
-            _projected(volume.projected)
+            _projected_defaults(volume.projected)
         case "ephemeral":
             claim_spec_defaults(volume.ephemeral.volume_claim_template.spec)
         case "empty_dir":
             limit = volume.empty_dir.size_limit
             if limit:
+                # `make_canonical` takes a protobuf map, so the limit is put into one.
                 amounts = core_pb2.ResourceRequirements(limits={"size": limit}).limits
                 make_canonical(amounts)
                 volume.empty_dir.size_limit = amounts["size"]
 
 
-def _projected(projected: volumes_pb2.ProjectedVolumeSource) -> None:
+def _projected_defaults(projected: volumes_pb2.ProjectedVolumeSource) -> None:
     set_missing(projected, default_mode=_FILE_MODE)
     for source in projected.sources:
         if source.HasField("service_account_token"):
-            set_missing(source.service_account_token, expiration_seconds=_TOKEN_SECONDS)
+            set_missing(source.service_account_token, expiration_seconds=_DEFAULT_TOKEN_SECONDS)
         for file in source.downward_api.items:
             if file.HasField("field_ref"):
-                _field_ref(file.field_ref)
+                _field_ref_defaults(file.field_ref)

@@ -16,12 +16,14 @@ _HUGE_PAGES = "hugepages-"
 def set_defaults(spec: core_pb2.PodSpec) -> None:
     """Complete the resources of a pod, in place.
 
-    A pod with limits requests what its containers do, or else its limit. The containers have their defaults.
+    If the pod has limits, a missing request becomes what its containers request together, or else the pod's
+    limit. Call this after the defaults of the containers have been set.
     """
     if not pods.has_own_resources(spec) or _has_invalid_amounts(spec):
         return
     own = spec.resources
-    requests, limits = pods.containers_requests(spec), pods.containers_limits(spec)
+    requests = pods.containers_requests(spec)
+    limits = pods.containers_limits(spec)
     for name, amount in limits.items():
         if name.startswith(_HUGE_PAGES) and name not in own.limits and name not in own.requests:
             own.limits[name] = quantity.format_amount(name, amount)
@@ -36,7 +38,7 @@ def set_defaults(spec: core_pb2.PodSpec) -> None:
 
 def spec_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
     """Return the errors in the pod's own resources, and in its containers' resize policies."""
-    errors = _own_errors(spec, path) if pods.has_own_resources(spec) else []
+    errors = _pod_level_errors(spec, path) if pods.has_own_resources(spec) else []
     for field, containers in (("initContainers", spec.init_containers), ("containers", spec.containers)):
         for index, container in enumerate(containers):
             if container.resize_policy:
@@ -76,8 +78,9 @@ def _policy_errors(container: core_pb2.Container, spec: core_pb2.PodSpec, path: 
     return errors
 
 
-def _own_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
-    own, place = spec.resources, f"{path}.resources"
+def _pod_level_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
+    own = spec.resources
+    place = f"{path}.resources"
     if spec.os.name == "windows":
         return check.error(place, "may not be set for a Windows pod")
     errors: FieldErrors = []
@@ -99,7 +102,9 @@ def _request_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
     errors: FieldErrors = []
     together = pods.containers_requests(spec)
     for name, text in spec.resources.requests.items():
-        place, request, limit = f"{path}[{name}]", quantity.parse(text), spec.resources.limits.get(name)
+        place = f"{path}[{name}]"
+        request = quantity.parse(text)
+        limit = spec.resources.limits.get(name)
         if limit is not None and request > quantity.parse(limit):
             errors += check.error(place, f"{text} is more than the limit, {limit}")
         elif name.startswith(_HUGE_PAGES) and (limit is None or request != quantity.parse(limit)):
@@ -126,9 +131,9 @@ def _is_supported(name: str) -> bool:
 
 
 def _has_invalid_amounts(spec: core_pb2.PodSpec) -> bool:
-    """Return whether invalid quantities keep the resources from being added up.
+    """Return whether a container has an invalid quantity, so that the resources cannot be added up.
 
-    The rules for containers report those.
+    The rules for containers report such quantities.
     """
     return any(
         check.amounts("", each.resources.requests) or check.amounts("", each.resources.limits)
@@ -139,22 +144,24 @@ def _has_invalid_amounts(spec: core_pb2.PodSpec) -> bool:
 def resize_errors(new: core_pb2.Pod, old: core_pb2.Pod) -> FieldErrors:
     """Return why the containers of `old` cannot get the resources of `new`.
 
-    What was invalid before may stay so.
+    Errors that the old pod has too are left out.
     """
     errors_of = rules_of(core_pb2.Pod).spec
-    known = errors_of(old)
-    return _obstacles(new, old) or [error for error in errors_of(new) if error not in known]
+    old_errors = errors_of(old)
+    return _forbidden_resize_errors(new, old) or [
+        error for error in errors_of(new) if error not in old_errors
+    ]
 
 
-def _obstacles(new: core_pb2.Pod, old: core_pb2.Pod) -> FieldErrors:
+def _forbidden_resize_errors(new: core_pb2.Pod, old: core_pb2.Pod) -> FieldErrors:
     if pods.has_own_resources(old.spec):
         return check.error("spec.resources", "pods with pod-level resources cannot be resized")
     if old.spec.os.name == "windows":
         return check.error("spec.os.name", "Windows pods cannot be resized")
-    if any(
-        each.state.HasField("running") and not each.HasField("resources") for each in resize.statuses(old)
-    ):
-        return check.error("spec", f"node {old.spec.node_name!r} has no support for resize: upgrade it")
+    for status in resize.statuses(old):
+        # A node that supports resize reports the resources of each running container.
+        if status.state.HasField("running") and not status.HasField("resources"):
+            return check.error("spec", f"node {old.spec.node_name!r} has no support for resize: upgrade it")
     errors: FieldErrors = []
     for field, after, before in (
         ("initContainers", new.spec.init_containers, old.spec.init_containers),
@@ -174,9 +181,12 @@ def _obstacles(new: core_pb2.Pod, old: core_pb2.Pod) -> FieldErrors:
                 errors += check.error(f"{path}.resources", "of init containers, only sidecars can be resized")
             elif not _has_invalid_amounts(new.spec):
                 errors += _change_errors(container.resources, former.resources, f"{path}.resources")
-    if not _has_invalid_amounts(new.spec) and (qos := pods.qos_class(new)) != pods.qos_class(old):
-        message = f"a resize cannot change the pod's QoS class, from {pods.qos_class(old)} to {qos}"
-        errors += check.error("spec", message)
+    if not _has_invalid_amounts(new.spec):
+        new_class = pods.qos_class(new)
+        old_class = pods.qos_class(old)
+        if new_class != old_class:
+            message = f"a resize cannot change the pod's QoS class, from {old_class} to {new_class}"
+            errors += check.error("spec", message)
     return errors
 
 
@@ -186,7 +196,9 @@ def _change_errors(
     errors: FieldErrors = []
     for part, after, before in (("limits", new.limits, old.limits), ("requests", new.requests, old.requests)):
         for name in sorted({*after, *before}):
-            place, text, former = f"{path}.{part}[{name}]", after.get(name), before.get(name)
+            place = f"{path}.{part}[{name}]"
+            text = after.get(name)
+            former = before.get(name)
             if text is None:
                 errors += check.error(place, "cannot be removed")
             elif former is not None and quantity.parse(text) == quantity.parse(former):

@@ -20,7 +20,7 @@ _PROJECTIONS = tuple(field.name for field in volumes_pb2.VolumeProjection.DESCRI
 _MAX_MODE = 0o777
 _MAX_DIRECTORY_MODE = 0o7777
 _MAX_ID = 2**31 - 1
-_TOKEN_SECONDS = (600, 2**32)
+_TOKEN_SECONDS_RANGE = (600, 2**32)
 _CPU_UNITS = ("1m", "1")
 _BYTE_UNITS = ("1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei")
 #: Valid values of `resourceFieldRef.resource`.
@@ -49,23 +49,24 @@ def _source_errors(volume: volumes_pb2.Volume, path: str) -> FieldErrors:
     if volume.HasField("empty_dir"):
         return _empty_dir_errors(volume.empty_dir, f"{path}.emptyDir")
     if volume.HasField("config_map"):
-        source, place = volume.config_map, f"{path}.configMap"
+        source = volume.config_map
+        place = f"{path}.configMap"
         return (
             check.required(f"{place}.name", source.name)
-            + check.each(f"{place}.items", source.items, _key_file)
-            + _owner(source, place)
+            + check.each(f"{place}.items", source.items, _key_file_errors)
+            + _default_mode_and_user_errors(source, place)
         )
     if volume.HasField("secret"):
         place = f"{path}.secret"
         return (
             check.required(f"{place}.secretName", volume.secret.secret_name)
-            + check.each(f"{place}.items", volume.secret.items, _key_file)
-            + _owner(volume.secret, place)
+            + check.each(f"{place}.items", volume.secret.items, _key_file_errors)
+            + _default_mode_and_user_errors(volume.secret, place)
         )
     if volume.HasField("downward_api"):
         place = f"{path}.downwardAPI"
-        errors = _owner(volume.downward_api, place)
-        return errors + _downward_files(volume.downward_api.items, f"{place}.items")
+        errors = _default_mode_and_user_errors(volume.downward_api, place)
+        return errors + _downward_file_errors(volume.downward_api.items, f"{place}.items")
     if volume.HasField("projected"):
         return _projected_errors(volume.projected, f"{path}.projected")
     if volume.HasField("persistent_volume_claim"):
@@ -85,7 +86,9 @@ def host_path_errors(source: volumes_pb2.HostPathVolumeSource, path: str) -> Fie
 def _share_errors(volume: volumes_pb2.Volume, path: str) -> FieldErrors:
     if volume.csi.driver != smb.DRIVER:
         return check.error(f"{path}.driver", f"must be {smb.DRIVER}: h9s runs no other CSI driver")
-    share, place = smb.share_of(volume), f"{path}.volumeAttributes"
+    share = smb.share_of(volume)
+    place = f"{path}.volumeAttributes"
+    # Every attribute counts as unknown at first. The known ones then get checks of their own.
     problems = dict.fromkeys(sorted(volume.csi.volume_attributes), f"is none of {', '.join(smb.ATTRIBUTES)}")
     problems[smb.SOURCE] = smb.source_problem(share.source)
     problems[smb.OPTIONS] = smb.options_problem(dict(enumerate(share.options, 1)))
@@ -105,27 +108,31 @@ def _empty_dir_errors(source: volumes_pb2.EmptyDirVolumeSource, path: str) -> Fi
 
 
 def _projected_errors(projected: volumes_pb2.ProjectedVolumeSource, path: str) -> FieldErrors:
-    errors = _owner(projected, path)
+    errors = _default_mode_and_user_errors(projected, path)
     for index, source in enumerate(projected.sources):
         place = f"{path}.sources[{index}]"
         if source.ByteSize():
             errors += check.exactly_one(source, place, *_PROJECTIONS)
         if source.HasField("config_map"):
             errors += check.required(f"{place}.configMap.name", source.config_map.name)
-            errors += check.each(f"{place}.configMap.items", source.config_map.items, _key_file)
+            errors += check.each(f"{place}.configMap.items", source.config_map.items, _key_file_errors)
         if source.HasField("secret"):
             errors += check.required(f"{place}.secret.name", source.secret.name)
-            errors += check.each(f"{place}.secret.items", source.secret.items, _key_file)
+            errors += check.each(f"{place}.secret.items", source.secret.items, _key_file_errors)
         if source.HasField("downward_api"):
-            errors += _downward_files(source.downward_api.items, f"{place}.downwardAPI.items")
+            errors += _downward_file_errors(source.downward_api.items, f"{place}.downwardAPI.items")
         if source.HasField("service_account_token"):
-            token, below = source.service_account_token, f"{place}.serviceAccountToken"
+            token = source.service_account_token
+            below = f"{place}.serviceAccountToken"
             errors += check.relative_path(f"{below}.path", token.path)
-            errors += check.between(f"{below}.expirationSeconds", token.expiration_seconds, *_TOKEN_SECONDS)
+            errors += check.between(
+                f"{below}.expirationSeconds", token.expiration_seconds, *_TOKEN_SECONDS_RANGE
+            )
             errors += check.between(f"{below}.user", token.user, 0, _MAX_ID)
     counted = Counter(file for source in projected.sources for file in item_paths(source))
-    for file in (file for file, count in counted.items() if count > 1):
-        errors += check.recent(check.error(path, f"several files have the path {file!r}"))
+    for file, count in counted.items():
+        if count > 1:
+            errors += check.recent(check.error(path, f"several files have the path {file!r}"))
     return errors
 
 
@@ -136,52 +143,54 @@ def item_paths(source: volumes_pb2.Volume | volumes_pb2.VolumeProjection) -> lis
 
 
 def divisor_errors(reference: meta_pb2.ResourceFieldSelector, path: str) -> FieldErrors:
-    """Check that the divisor is a unit of its resource. Kubernetes writes 0 for none."""
+    """Check that the divisor is a unit of its resource. Kubernetes writes 0 if there is no divisor."""
     units = _CPU_UNITS if reference.resource.endswith(".cpu") else _BYTE_UNITS
-    place, divisor = f"{path}.divisor", reference.divisor or "0"
+    place = f"{path}.divisor"
+    divisor = reference.divisor or "0"
     errors = check.amount(place, divisor)
     if not errors and quantity.parse(divisor) not in (0, *map(quantity.parse, units)):
         errors = check.enum(place, divisor, units)
     return check.recent(errors)
 
 
-def _key_file(item: volumes_pb2.KeyToPath, path: str) -> FieldErrors:
-    return check.required(f"{path}.key", item.key) + _file(item, path)
+def _key_file_errors(item: volumes_pb2.KeyToPath, path: str) -> FieldErrors:
+    return check.required(f"{path}.key", item.key) + _file_errors(item, path)
 
 
-def _file(file: volumes_pb2.KeyToPath | volumes_pb2.DownwardAPIVolumeFile, path: str) -> FieldErrors:
-    errors = check.relative_path(f"{path}.path", file.path) + _mode(f"{path}.mode", file.mode)
+def _file_errors(file: volumes_pb2.KeyToPath | volumes_pb2.DownwardAPIVolumeFile, path: str) -> FieldErrors:
+    errors = check.relative_path(f"{path}.path", file.path) + _mode_errors(f"{path}.mode", file.mode)
     return errors + check.between(f"{path}.user", file.user, 0, _MAX_ID)
 
 
-def _owner(
+def _default_mode_and_user_errors(
     source: volumes_pb2.ConfigMapVolumeSource
     | volumes_pb2.SecretVolumeSource
     | volumes_pb2.DownwardAPIVolumeSource
     | volumes_pb2.ProjectedVolumeSource,
     path: str,
 ) -> FieldErrors:
-    errors = _mode(f"{path}.defaultMode", source.default_mode)
+    errors = _mode_errors(f"{path}.defaultMode", source.default_mode)
     return errors + check.between(f"{path}.defaultUser", source.default_user, 0, _MAX_ID)
 
 
-def _mode(path: str, mode: int) -> FieldErrors:
+def _mode_errors(path: str, mode: int) -> FieldErrors:
     if 0 <= mode <= _MAX_MODE:
         return []
     return check.error(path, f"{mode} must be a file mode between 0 and 0777 octal, {_MAX_MODE} decimal")
 
 
-def _downward_files(files: Sequence[volumes_pb2.DownwardAPIVolumeFile], path: str) -> FieldErrors:
+def _downward_file_errors(files: Sequence[volumes_pb2.DownwardAPIVolumeFile], path: str) -> FieldErrors:
     errors = check.unique(path, "path", [file.path for file in files])
     for index, file in enumerate(files):
         place = f"{path}[{index}]"
-        errors += _file(file, place)
+        errors += _file_errors(file, place)
         errors += check.exactly_one(file, place, "field_ref", "resource_field_ref")
         if file.HasField("field_ref") and not pods.is_file_field_path(file.field_ref.field_path):
             field_path = file.field_ref.field_path
             errors += check.none_of(f"{place}.fieldRef.fieldPath", field_path, pods.FILE_FIELD_PATHS)
         if file.HasField("resource_field_ref"):
-            reference, below = file.resource_field_ref, f"{place}.resourceFieldRef"
+            reference = file.resource_field_ref
+            below = f"{place}.resourceFieldRef"
             errors += check.required(f"{below}.containerName", reference.container_name)
             errors += check.enum(f"{below}.resource", reference.resource, RESOURCE_FIELDS)
             errors += divisor_errors(reference, below)
@@ -196,7 +205,7 @@ def mount_errors(container: core_pb2.Container, path: str, volumes: Collection[s
     errors = check.unique(f"{path}.volumeMounts", "mountPath", [mount.mount_path for mount in mounts])
     for index, mount in enumerate(mounts):
         place = f"{path}.volumeMounts[{index}]"
-        errors += _volume_name(f"{place}.name", mount.name, volumes)
+        errors += _volume_name_errors(f"{place}.name", mount.name, volumes)
         errors += check.required(f"{place}.mountPath", mount.mount_path)
         if mount.sub_path and mount.sub_path_expr:
             errors += check.error(f"{place}.subPathExpr", "may not be set together with subPath")
@@ -209,16 +218,16 @@ def mount_errors(container: core_pb2.Container, path: str, volumes: Collection[s
             errors += check.error(f"{place}.mountPropagation", message)
         recursive = ("", "Disabled", "IfPossible", "Enabled")
         errors += check.enum(f"{place}.recursiveReadOnly", mount.recursive_read_only, recursive)
-        if mount.recursive_read_only in recursive[2:] and not mount.read_only:
+        if mount.recursive_read_only in ("IfPossible", "Enabled") and not mount.read_only:
             errors += check.error(f"{place}.recursiveReadOnly", "can be used only with readOnly: true")
     for index, device in enumerate(container.volume_devices):
         place = f"{path}.volumeDevices[{index}]"
-        errors += _volume_name(f"{place}.name", device.name, volumes)
+        errors += _volume_name_errors(f"{place}.name", device.name, volumes)
         errors += check.required(f"{place}.devicePath", device.device_path)
     return errors
 
 
-def _volume_name(path: str, name: str, volumes: Collection[str]) -> FieldErrors:
+def _volume_name_errors(path: str, name: str, volumes: Collection[str]) -> FieldErrors:
     if not name or name in volumes:
         return check.required(path, name)
     return check.error(path, f"the pod has no volume {name!r}")

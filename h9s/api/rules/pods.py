@@ -39,7 +39,7 @@ from h9s.syntax.caches import bounded_cache
 DNS_POLICIES = ("ClusterFirst", "ClusterFirstWithHostNet", "Default", "None")
 _MAX_NAMESERVERS = 3
 _MAX_SEARCHES = 32
-_MAX_SECONDS = 2**31 - 1
+_MAX_DEADLINE_SECONDS = 2**31 - 1
 
 
 @rules.defaults
@@ -81,8 +81,9 @@ def _pod_spec_errors(pod: core_pb2.Pod) -> FieldErrors:
     spec = core_pb2.PodSpec()
     spec.CopyFrom(pod.spec)
     errors = check.subdomain("spec.nodeName", spec.node_name)
-    # Only an update can add them: see `_pod_update_errors`.
+    # Only an update can add ephemeral containers, so they are checked there: see `_pod_update_errors`.
     spec.ClearField("ephemeral_containers")
+    # One rule asks whether the pod has a node, so a placeholder stands in for the name.
     if spec.node_name:
         spec.node_name = "any"
     return [*errors, *_errors_of_pod_spec(spec.SerializeToString(deterministic=True))]
@@ -127,7 +128,7 @@ def pod_spec_errors(spec: core_pb2.PodSpec, path: str, *, claims: Collection[str
     errors = check.enum(f"{path}.restartPolicy", spec.restart_policy, RESTART_POLICIES)
     if spec.HasField("active_deadline_seconds"):
         deadline = spec.active_deadline_seconds
-        errors += check.between(f"{path}.activeDeadlineSeconds", deadline, 1, _MAX_SECONDS)
+        errors += check.between(f"{path}.activeDeadlineSeconds", deadline, 1, _MAX_DEADLINE_SECONDS)
     if spec.node_selector:
         errors += check.labels(spec.node_selector, f"{path}.nodeSelector")
     if spec.hostname:
@@ -245,13 +246,14 @@ def _machine_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
 def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> FieldErrors:
     """Refuse changes of a pod's spec, except those that Kubernetes allows.
 
-    These are container images, the node of an unscheduled pod, an earlier activeDeadlineSeconds, additional
-    tolerations and the seconds of all, a narrower choice of nodes for a gated pod, and the removal of
-    scheduling gates. Ephemeral containers have rules of their own.
+    An update may change container images, bind an unscheduled pod to a node, make activeDeadlineSeconds
+    earlier, add tolerations, change the tolerationSeconds of any toleration, narrow a gated pod's choice of
+    nodes, and remove scheduling gates. Ephemeral containers have rules of their own.
     """
     if new == old:
         return []
     errors: FieldErrors = []
+    # `expected` is the old spec with the allowed changes. Any other difference is an error.
     expected = core_pb2.PodSpec()
     expected.CopyFrom(old)
     if not old.dns_policy:
@@ -274,6 +276,7 @@ def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Fiel
     _allow_earlier_deadline(expected, new)
     _allow_added_tolerations(expected, new)
     if old.scheduling_gates:
+        # Entries may be added to the node selector, but the old ones must keep their values.
         expected.node_selector.update({**new.node_selector, **old.node_selector})
         _allow_narrower_affinity(expected, new)
     _allow_removed_gates(expected, new)
@@ -289,25 +292,26 @@ def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Fiel
 
 
 def _allow_earlier_deadline(expected: core_pb2.PodSpec, new: core_pb2.PodSpec) -> None:
-    if new.HasField("active_deadline_seconds") and (
-        not expected.HasField("active_deadline_seconds")
-        or new.active_deadline_seconds < expected.active_deadline_seconds
-    ):
+    if not new.HasField("active_deadline_seconds"):
+        return
+    had_deadline = expected.HasField("active_deadline_seconds")
+    if not had_deadline or new.active_deadline_seconds < expected.active_deadline_seconds:
         expected.active_deadline_seconds = new.active_deadline_seconds
 
 
 def _allow_added_tolerations(expected: core_pb2.PodSpec, new: core_pb2.PodSpec) -> None:
-    kept, needed = (
-        {(each.key, each.operator, each.value, each.effect) for each in spec.tolerations}
-        for spec in (new, expected)
-    )
-    if needed <= kept:
+    if _tolerations_without_seconds(expected) <= _tolerations_without_seconds(new):
         del expected.tolerations[:]
         expected.tolerations.extend(new.tolerations)
 
 
+def _tolerations_without_seconds(spec: core_pb2.PodSpec) -> set[tuple[str, str, str, str]]:
+    return {(each.key, each.operator, each.value, each.effect) for each in spec.tolerations}
+
+
 def _allow_narrower_affinity(expected: core_pb2.PodSpec, new: core_pb2.PodSpec) -> None:
-    after, before = new.affinity.node_affinity, expected.affinity.node_affinity
+    after = new.affinity.node_affinity
+    before = expected.affinity.node_affinity
     if after != before and narrows(after, before):
         before.CopyFrom(after)
 

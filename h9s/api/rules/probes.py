@@ -13,19 +13,20 @@ _SIGNALS = {
     *(f"SIGRTMIN+{n}" for n in range(1, 16)),
     *(f"SIGRTMAX-{n}" for n in range(1, 15)),
 }
-_HEADER_PARTS = frozenset("!#$%&'*+-.^_`|~")
+#: The name of an HTTP header may have these characters, besides letters and digits.
+_HEADER_PUNCTUATION = frozenset("!#$%&'*+-.^_`|~")
 
 
 def probe_and_hook_errors(container: core_pb2.Container, path: str) -> FieldErrors:
     """Return the errors in a container's probes and hooks."""
     errors: FieldErrors = []
     if container.HasField("liveness_probe"):
-        errors += _probe(container.liveness_probe, f"{path}.livenessProbe", succeeds_once=True)
+        errors += _probe_errors(container.liveness_probe, f"{path}.livenessProbe", succeeds_once=True)
     if container.HasField("startup_probe"):
-        errors += _probe(container.startup_probe, f"{path}.startupProbe", succeeds_once=True)
+        errors += _probe_errors(container.startup_probe, f"{path}.startupProbe", succeeds_once=True)
     if container.HasField("readiness_probe"):
         probe = container.readiness_probe
-        errors += _probe(probe, f"{path}.readinessProbe", succeeds_once=False)
+        errors += _probe_errors(probe, f"{path}.readinessProbe", succeeds_once=False)
         if probe.HasField("termination_grace_period_seconds"):
             message = "must not be set for readiness probes: they do not stop containers"
             errors += check.error(f"{path}.readinessProbe.terminationGracePeriodSeconds", message)
@@ -33,7 +34,7 @@ def probe_and_hook_errors(container: core_pb2.Container, path: str) -> FieldErro
         lifecycle = container.lifecycle
         for name, place in (("post_start", "postStart"), ("pre_stop", "preStop")):
             if check.has(lifecycle, name):
-                errors += _handler(getattr(lifecycle, name), f"{path}.lifecycle.{place}")
+                errors += _handler_errors(getattr(lifecycle, name), f"{path}.lifecycle.{place}")
         if lifecycle.stop_signal and lifecycle.stop_signal not in _SIGNALS:
             message = f"{lifecycle.stop_signal!r} is not a signal such as SIGTERM"
             errors += check.error(f"{path}.lifecycle.stopSignal", message)
@@ -53,9 +54,9 @@ def sleep_errors(container: core_pb2.Container, path: str, grace_seconds: int) -
     return check.recent(errors)
 
 
-def _probe(probe: probes_pb2.Probe, path: str, *, succeeds_once: bool) -> FieldErrors:
+def _probe_errors(probe: probes_pb2.Probe, path: str, *, succeeds_once: bool) -> FieldErrors:
     errors = check.exactly_one(probe, path, "exec", "http_get", "tcp_socket", "grpc")
-    errors += _actions(probe, path)
+    errors += _action_errors(probe, path)
     if probe.HasField("grpc"):
         errors += check.port(f"{path}.grpc.port", probe.grpc.port)
     errors += check.not_negative(
@@ -75,13 +76,13 @@ def _probe(probe: probes_pb2.Probe, path: str, *, succeeds_once: bool) -> FieldE
     return errors
 
 
-def _handler(handler: probes_pb2.LifecycleHandler, path: str) -> FieldErrors:
+def _handler_errors(handler: probes_pb2.LifecycleHandler, path: str) -> FieldErrors:
     errors = check.exactly_one(handler, path, "exec", "http_get", "tcp_socket", "sleep")
-    errors += _actions(handler, path)
+    errors += _action_errors(handler, path)
     return errors + check.not_negative(handler.sleep, f"{path}.sleep", "seconds")
 
 
-def _actions(handler: probes_pb2.Probe | probes_pb2.LifecycleHandler, path: str) -> FieldErrors:
+def _action_errors(handler: probes_pb2.Probe | probes_pb2.LifecycleHandler, path: str) -> FieldErrors:
     if handler.HasField("exec"):
         return check.required(f"{path}.exec.command", handler.exec.command)
     if handler.HasField("tcp_socket"):
@@ -92,7 +93,7 @@ def _actions(handler: probes_pb2.Probe | probes_pb2.LifecycleHandler, path: str)
     errors = check.port_or_name(f"{path}.httpGet.port", action.port)
     errors += check.enum(f"{path}.httpGet.scheme", action.scheme, ("HTTP", "HTTPS"))
     for index, header in enumerate(action.http_headers):
-        if not header.name or not all(one.isalnum() or one in _HEADER_PARTS for one in header.name):
+        if not header.name or not all(char.isalnum() or char in _HEADER_PUNCTUATION for char in header.name):
             message = f"{header.name!r} is not the name of a header"
             errors += check.error(f"{path}.httpGet.httpHeaders[{index}].name", message)
     return errors

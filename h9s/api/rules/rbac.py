@@ -10,7 +10,6 @@ from h9s.api.kinds import RBAC_GROUP, kind_of
 from h9s.api.rules import check
 from h9s.api.rules.check import FieldErrors
 from h9s.errors import FieldCode
-from h9s.syntax import names
 
 #: The verbs that Kubernetes has for resources. A rule may name others.
 VERBS = (
@@ -27,7 +26,8 @@ def role_errors(role: rbac_pb2.Role | rbac_pb2.ClusterRole) -> FieldErrors:
     for index, rule in enumerate(role.rules):
         errors += _rule_errors(rule, f"rules[{index}]", namespaced=kind_of(role).namespaced)
     if isinstance(role, rbac_pb2.ClusterRole) and role.HasField("aggregation_rule"):
-        path, selectors = "aggregationRule.clusterRoleSelectors", role.aggregation_rule.cluster_role_selectors
+        path = "aggregationRule.clusterRoleSelectors"
+        selectors = role.aggregation_rule.cluster_role_selectors
         errors += check.required(path, selectors)
         errors += check.each(path, selectors, check.label_selector)
     return errors
@@ -66,9 +66,7 @@ def binding_errors(binding: _Binding) -> FieldErrors:
     errors += check.enum(
         "roleRef.kind", role.kind, ("Role", "ClusterRole") if namespaced else ("ClusterRole",)
     )
-    errors += check.required("roleRef.name", role.name) or check.error(
-        "roleRef.name", names.path_segment_problem(role.name)
-    )
+    errors += check.path_segment("roleRef.name", role.name)
     for index, subject in enumerate(binding.subjects):
         errors += _subject_errors(subject, f"subjects[{index}]", namespaced=namespaced)
     return errors
@@ -91,8 +89,6 @@ def _subject_errors(subject: rbac_pb2.Subject, path: str, *, namespaced: bool) -
 @rules.update
 def binding_update_errors(new: _Binding, old: _Binding) -> FieldErrors:
     """Refuse a change of a binding's role."""
-    return (
-        []
-        if new.role_ref == old.role_ref
-        else check.error("roleRef", "cannot be changed", FieldCode.IMMUTABLE)
-    )
+    if new.role_ref == old.role_ref:
+        return []
+    return check.error("roleRef", "cannot be changed", FieldCode.IMMUTABLE)

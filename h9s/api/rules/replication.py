@@ -25,7 +25,9 @@ def status_errors(record: ReplicatedVolume) -> FieldErrors:
     nodes = [each.node_name for each in status.copies]
     if len(nodes) > COPY_COUNT or len(set(nodes)) < len(nodes):
         errors += check.error("status.copies", "must be at most two, on different nodes")
-    if status.primary not in (nodes or [""]):
+    # The primary is empty only while there are no copies.
+    valid_primaries = nodes or [""]
+    if status.primary not in valid_primaries:
         errors += check.error("status.primary", "must be the node of a copy")
     for index, each in enumerate(status.copies):
         errors += check.enum(f"status.copies[{index}].state", each.state, (NEW, CURRENT, STALE))
@@ -34,7 +36,7 @@ def status_errors(record: ReplicatedVolume) -> FieldErrors:
 
 @rules.update
 def update_errors(new: ReplicatedVolume, old: ReplicatedVolume) -> FieldErrors:
-    """Refuse a smaller size, and another port while there are copies, which keep their device."""
+    """Refuse a smaller size, and refuse another port while there are copies, which keep their device."""
     errors: FieldErrors = []
     if new.spec.size_bytes < old.spec.size_bytes:
         errors += check.error("spec.sizeBytes", f"cannot be less than it was, {old.spec.size_bytes}")

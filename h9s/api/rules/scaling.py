@@ -18,9 +18,9 @@ METRIC_TYPES = {
     "Object": ("object", "object"),
     "External": ("external", "external"),
 }
-_MAX_PERIOD = 1800
-_MAX_WINDOW = 3600
-_UTILIZATION = 80
+_MAX_PERIOD_SECONDS = 1800
+_MAX_WINDOW_SECONDS = 3600
+_DEFAULT_CPU_PERCENT = 80
 
 
 @rules.defaults
@@ -31,10 +31,12 @@ def _autoscaler_defaults(autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) ->
         metric = spec.metrics.add(type="Resource")
         metric.resource.name = "cpu"
         metric.resource.target.type = "Utilization"
-        metric.resource.target.average_utilization = _UTILIZATION
+        metric.resource.target.average_utilization = _DEFAULT_CPU_PERCENT
     if not spec.HasField("behavior"):
         return
-    up, down = spec.behavior.scale_up, spec.behavior.scale_down
+    up = spec.behavior.scale_up
+    down = spec.behavior.scale_down
+    # As in Kubernetes, every 15 seconds the replicas may double or grow by four, and any number may go.
     set_missing(up, stabilization_window_seconds=0)
     if not up.policies:
         up.policies.add(type="Pods", value=4, period_seconds=15)
@@ -67,17 +69,18 @@ def autoscaler_errors(autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) -> Fi
 
 
 def _metric_errors(metric: autoscaling_pb2.MetricSpec, path: str) -> FieldErrors:
-    if found := check.enum(f"{path}.type", metric.type, tuple(METRIC_TYPES)):
-        return found
+    if type_errors := check.enum(f"{path}.type", metric.type, tuple(METRIC_TYPES)):
+        return type_errors
     field, name = METRIC_TYPES[metric.type]
     errors = check.exactly_one(metric, path, *(field for field, _ in METRIC_TYPES.values()))
     if not check.has(metric, field):
         return errors or check.error(
             f"{path}.{name}", f"required with type {metric.type}", FieldCode.REQUIRED
         )
-    source, place = getattr(metric, field), f"{path}.{name}"
-    of_request = metric.type in ("Resource", "ContainerResource")
-    if of_request:
+    source = getattr(metric, field)
+    place = f"{path}.{name}"
+    is_resource_metric = metric.type in ("Resource", "ContainerResource")
+    if is_resource_metric:
         errors += check.required(f"{place}.name", source.name)
     else:
         errors += check.required(f"{place}.metric.name", source.metric.name)
@@ -89,42 +92,45 @@ def _metric_errors(metric: autoscaling_pb2.MetricSpec, path: str) -> FieldErrors
     elif metric.type == "Object":
         errors += check.required(f"{place}.describedObject.kind", source.described_object.kind)
         errors += check.required(f"{place}.describedObject.name", source.described_object.name)
-    return errors + _target_errors(source.target, f"{place}.target", of_request=of_request)
+    return errors + _target_errors(source.target, f"{place}.target", is_resource_metric=is_resource_metric)
 
 
-def _target_errors(target: autoscaling_pb2.MetricTarget, path: str, *, of_request: bool) -> FieldErrors:
+def _target_errors(
+    target: autoscaling_pb2.MetricTarget, path: str, *, is_resource_metric: bool
+) -> FieldErrors:
     errors = check.enum(f"{path}.type", target.type, ("Utilization", "Value", "AverageValue"))
     if target.HasField("average_utilization"):
         errors += check.at_least(f"{path}.averageUtilization", target.average_utilization, 1)
-        if of_request and target.average_value:
+        if is_resource_metric and target.average_value:
             message = "may not be set together with averageUtilization"
             errors += check.recent(check.error(f"{path}.averageValue", message))
     for field, text in (("value", target.value), ("averageValue", target.average_value)):
-        if text:
-            errors += check.amount(f"{path}.{field}", text) or check.recent(
-                check.error(f"{path}.{field}", "" if quantity.parse(text) else "must be more than 0")
-            )
-    if not errors and not {
-        "Utilization": target.HasField("average_utilization"),
-        "Value": bool(target.value),
-        "AverageValue": bool(target.average_value),
-    }.get(target.type, True):
-        name = target.type if target.type != "Utilization" else "AverageUtilization"
-        errors += check.error(f"{path}.{name[0].lower()}{name[1:]}", check.REQUIRED, FieldCode.REQUIRED)
-    return errors
+        if not text:
+            continue
+        if amount_errors := check.amount(f"{path}.{field}", text):
+            errors += amount_errors
+        elif quantity.parse(text) == 0:
+            errors += check.recent(check.error(f"{path}.{field}", "must be more than 0"))
+    if errors:
+        return errors
+    if target.type == "Utilization":
+        return check.required(f"{path}.averageUtilization", target.HasField("average_utilization"))
+    if target.type == "Value":
+        return check.required(f"{path}.value", target.value)
+    return check.required(f"{path}.averageValue", target.average_value)
 
 
 def _rules_errors(rules: autoscaling_pb2.HPAScalingRules, path: str) -> FieldErrors:
     errors = check.enum(f"{path}.selectPolicy", rules.select_policy, ("Max", "Min", "Disabled"))
     window = rules.stabilization_window_seconds
-    errors += check.between(f"{path}.stabilizationWindowSeconds", window, 0, _MAX_WINDOW)
+    errors += check.between(f"{path}.stabilizationWindowSeconds", window, 0, _MAX_WINDOW_SECONDS)
     if rules.tolerance:
         errors += check.amount(f"{path}.tolerance", rules.tolerance)
     for index, policy in enumerate(rules.policies):
         place = f"{path}.policies[{index}]"
         errors += check.enum(f"{place}.type", policy.type, ("Pods", "Percent"))
         errors += check.at_least(f"{place}.value", policy.value, 1)
-        errors += check.between(f"{place}.periodSeconds", policy.period_seconds, 1, _MAX_PERIOD)
+        errors += check.between(f"{place}.periodSeconds", policy.period_seconds, 1, _MAX_PERIOD_SECONDS)
     return errors
 
 

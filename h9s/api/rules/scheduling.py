@@ -12,6 +12,7 @@ from h9s.syntax import names
 
 NODE_OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+_MAX_WEIGHT = 100
 _REQUIRED_TERMS = "requiredDuringSchedulingIgnoredDuringExecution"
 _PREFERRED_TERMS = "preferredDuringSchedulingIgnoredDuringExecution"
 
@@ -20,14 +21,14 @@ def affinity_errors(affinity: placement_pb2.Affinity, path: str) -> FieldErrors:
     """Return the errors in node affinity, pod affinity and pod anti-affinity."""
     errors: FieldErrors = []
     if affinity.HasField("node_affinity"):
-        errors += _node_affinity(affinity.node_affinity, f"{path}.nodeAffinity")
+        errors += _node_affinity_errors(affinity.node_affinity, f"{path}.nodeAffinity")
     for name, place in (("pod_affinity", "podAffinity"), ("pod_anti_affinity", "podAntiAffinity")):
         if check.has(affinity, name):
-            errors += _pod_affinity(getattr(affinity, name), f"{path}.{place}")
+            errors += _pod_affinity_errors(getattr(affinity, name), f"{path}.{place}")
     return errors
 
 
-def _node_affinity(affinity: placement_pb2.NodeAffinity, path: str) -> FieldErrors:
+def _node_affinity_errors(affinity: placement_pb2.NodeAffinity, path: str) -> FieldErrors:
     errors: FieldErrors = []
     if affinity.HasField("required_during_scheduling_ignored_during_execution"):
         needed = affinity.required_during_scheduling_ignored_during_execution
@@ -35,8 +36,8 @@ def _node_affinity(affinity: placement_pb2.NodeAffinity, path: str) -> FieldErro
     preferred = affinity.preferred_during_scheduling_ignored_during_execution
     for index, term in enumerate(preferred):
         place = f"{path}.{_PREFERRED_TERMS}[{index}]"
-        errors += check.between(f"{place}.weight", term.weight, 1, 100)
-        errors += _node_term(term.preference, f"{place}.preference")
+        errors += check.between(f"{place}.weight", term.weight, 1, _MAX_WEIGHT)
+        errors += _node_term_errors(term.preference, f"{place}.preference")
     return errors
 
 
@@ -44,22 +45,22 @@ def node_selector_errors(selector: placement_pb2.NodeSelector, path: str) -> Fie
     """Return the errors of a node selector."""
     terms = selector.node_selector_terms
     errors = check.required(f"{path}.nodeSelectorTerms", terms)
-    return errors + check.each(f"{path}.nodeSelectorTerms", terms, _node_term)
+    return errors + check.each(f"{path}.nodeSelectorTerms", terms, _node_term_errors)
 
 
-def _node_term(term: placement_pb2.NodeSelectorTerm, path: str) -> FieldErrors:
+def _node_term_errors(term: placement_pb2.NodeSelectorTerm, path: str) -> FieldErrors:
     errors: FieldErrors = []
     for index, requirement in enumerate(term.match_expressions):
         place = f"{path}.matchExpressions[{index}]"
         errors += check.qualified(f"{place}.key", requirement.key)
-        errors += _node_values(requirement, place, NODE_OPERATORS)
+        errors += _requirement_errors(requirement, place, NODE_OPERATORS)
         if requirement.operator in ("In", "NotIn"):
             for number, value in enumerate(requirement.values):
                 errors += check.error(f"{place}.values[{number}]", names.label_value_problem(value))
     for index, requirement in enumerate(term.match_fields):
         place = f"{path}.matchFields[{index}]"
         errors += check.enum(f"{place}.key", requirement.key, ("metadata.name",))
-        errors += _node_values(requirement, place, ("In", "NotIn"))
+        errors += _requirement_errors(requirement, place, ("In", "NotIn"))
         if len(requirement.values) > 1:
             errors += check.error(f"{place}.values", "must have exactly one value")
         for number, value in enumerate(requirement.values):
@@ -68,30 +69,35 @@ def _node_term(term: placement_pb2.NodeSelectorTerm, path: str) -> FieldErrors:
 
 
 def narrows(new: placement_pb2.NodeAffinity, old: placement_pb2.NodeAffinity) -> bool:
-    """Return whether `new` requires what `old` does: the same terms, to which requirements may be
-    appended."""
-    after, before = (
-        each.required_during_scheduling_ignored_during_execution.node_selector_terms for each in (new, old)
-    )
-    if not before:
+    """Return whether `new` requires at least what `old` does.
+
+    That is so if `old` requires nothing, or if `new` has the same terms, perhaps with requirements appended.
+    """
+    new_terms = new.required_during_scheduling_ignored_during_execution.node_selector_terms
+    old_terms = old.required_during_scheduling_ignored_during_execution.node_selector_terms
+    if not old_terms:
         return True
-    return len(after) == len(before) and all(
-        term.match_expressions[: len(was.match_expressions)] == was.match_expressions[:]
-        and term.match_fields[: len(was.match_fields)] == was.match_fields[:]
-        for term, was in zip(after, before, strict=True)
-    )
+    if len(new_terms) != len(old_terms):
+        return False
+    for new_term, old_term in zip(new_terms, old_terms, strict=True):
+        if new_term.match_expressions[: len(old_term.match_expressions)] != old_term.match_expressions[:]:
+            return False
+        if new_term.match_fields[: len(old_term.match_fields)] != old_term.match_fields[:]:
+            return False
+    return True
 
 
-def _node_values(
+def _requirement_errors(
     requirement: placement_pb2.NodeSelectorRequirement, path: str, operators: tuple[str, ...]
 ) -> FieldErrors:
-    operator, values = requirement.operator, requirement.values
+    operator = requirement.operator
+    values = requirement.values
     if errors := check.enum(f"{path}.operator", operator, operators):
         return errors
     if operator in ("In", "NotIn"):
-        return (
-            [] if values else check.error(f"{path}.values", f"required with {operator}", FieldCode.REQUIRED)
-        )
+        if values:
+            return []
+        return check.error(f"{path}.values", f"required with {operator}", FieldCode.REQUIRED)
     if operator in ("Gt", "Lt"):
         if len(values) != 1:
             return check.error(f"{path}.values", f"must have exactly one value with {operator}")
@@ -100,20 +106,22 @@ def _node_values(
     return check.error(f"{path}.values", f"not allowed with {operator}") if values else []
 
 
-def _pod_affinity(
+def _pod_affinity_errors(
     affinity: placement_pb2.PodAffinity | placement_pb2.PodAntiAffinity, path: str
 ) -> FieldErrors:
     errors = check.each(
-        f"{path}.{_REQUIRED_TERMS}", affinity.required_during_scheduling_ignored_during_execution, _pod_term
+        f"{path}.{_REQUIRED_TERMS}",
+        affinity.required_during_scheduling_ignored_during_execution,
+        _pod_term_errors,
     )
     for index, weighted in enumerate(affinity.preferred_during_scheduling_ignored_during_execution):
         place = f"{path}.{_PREFERRED_TERMS}[{index}]"
-        errors += check.between(f"{place}.weight", weighted.weight, 1, 100)
-        errors += _pod_term(weighted.pod_affinity_term, f"{place}.podAffinityTerm")
+        errors += check.between(f"{place}.weight", weighted.weight, 1, _MAX_WEIGHT)
+        errors += _pod_term_errors(weighted.pod_affinity_term, f"{place}.podAffinityTerm")
     return errors
 
 
-def _pod_term(term: placement_pb2.PodAffinityTerm, path: str) -> FieldErrors:
+def _pod_term_errors(term: placement_pb2.PodAffinityTerm, path: str) -> FieldErrors:
     errors = check.qualified(f"{path}.topologyKey", term.topology_key)
     errors += check.label_selector(term.label_selector, f"{path}.labelSelector")
     errors += check.label_selector(term.namespace_selector, f"{path}.namespaceSelector")

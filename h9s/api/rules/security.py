@@ -51,7 +51,7 @@ def security_errors(context: security_pb2.SecurityContext, path: str) -> FieldEr
         place = f"{path}.allowPrivilegeEscalation"
         if context.privileged:
             errors += check.error(place, "cannot be false where privileged is true")
-        # Kubernetes objects to this spelling only, and published manifests have the other one.
+        # Kubernetes refuses only this spelling. Published manifests have SYS_ADMIN, which must stay valid.
         if "CAP_SYS_ADMIN" in context.capabilities.add:
             errors += check.error(place, "cannot be false where the capability CAP_SYS_ADMIN is added")
     return errors

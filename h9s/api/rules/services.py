@@ -21,7 +21,7 @@ from h9s.syntax import names
 
 SERVICE_TYPES = ("ClusterIP", "NodePort", "LoadBalancer", "ExternalName")
 _MAX_AFFINITY_SECONDS = 86400
-_CLIENT_IP_SECONDS = 10800
+_DEFAULT_AFFINITY_SECONDS = 10800
 _EXPOSED = ("NodePort", "LoadBalancer")
 
 
@@ -34,12 +34,10 @@ def _service_defaults(service: services_pb2.Service) -> None:
         spec.ClearField("session_affinity_config")
     elif spec.session_affinity == "ClientIP":
         affinity = spec.session_affinity_config.client_ip
-        set_missing(affinity, timeout_seconds=_CLIENT_IP_SECONDS)
+        set_missing(affinity, timeout_seconds=_DEFAULT_AFFINITY_SECONDS)
     for port in spec.ports:
         port.protocol = port.protocol or "TCP"
-        if port.target_port.WhichOneof("value") is None or port.target_port.int_value == 0 == len(
-            port.target_port.string_value
-        ):
+        if port.target_port.int_value == 0 and not port.target_port.string_value:
             port.target_port.int_value = port.port
     if accepts_external_traffic(spec):
         spec.external_traffic_policy = spec.external_traffic_policy or "Cluster"
@@ -74,7 +72,9 @@ def service_errors(service: services_pb2.Service) -> FieldErrors:
     for index, address in enumerate(spec.external_ips):
         path = f"spec.externalIPs[{index}]"
         errors += (
-            check.required(path, address) or check.ip_address(path, address) or _special_errors(path, address)
+            check.required(path, address)
+            or check.ip_address(path, address)
+            or _special_address_errors(path, address)
         )
     for index, block in enumerate(spec.load_balancer_source_ranges):
         errors += check.cidr(f"spec.loadBalancerSourceRanges[{index}]", block)
@@ -97,7 +97,7 @@ def _choice_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
     return errors
 
 
-def _special_errors(path: str, address: str) -> FieldErrors:
+def _special_address_errors(path: str, address: str) -> FieldErrors:
     """Refuse an external IP that has a special meaning on every machine, such as loopback."""
     parsed = ipaddress.ip_address(address)
     kinds = {
@@ -106,8 +106,10 @@ def _special_errors(path: str, address: str) -> FieldErrors:
         "a multicast address": parsed.is_multicast,
         "the unspecified address": parsed.is_unspecified,
     }
-    found = next((kind for kind, applies in kinds.items() if applies), "")
-    return check.error(path, f"{address!r} is {found}" if found else "")
+    for kind, applies in kinds.items():
+        if applies:
+            return check.error(path, f"{address!r} is {kind}")
+    return []
 
 
 def _address_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
@@ -150,20 +152,21 @@ def _load_balancer_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
 @rules.update
 def service_update_errors(new: services_pb2.Service, old: services_pb2.Service) -> FieldErrors:
     """Refuse changes of assigned addresses and ports, as long as the Service's type needs them."""
-    after, before = new.spec, old.spec
+    after = new.spec
+    before = old.spec
     errors: FieldErrors = []
-    named = "ExternalName" in (after.type, before.type)
-    if before.cluster_ip and not named and after.cluster_ip != before.cluster_ip:
+    is_external_name = "ExternalName" in (after.type, before.type)
+    if before.cluster_ip and not is_external_name and after.cluster_ip != before.cluster_ip:
         errors += check.error(
             "spec.clusterIP", f"cannot be changed from {before.cluster_ip}", FieldCode.IMMUTABLE
         )
-    health = before.health_check_node_port if needs_health_check_port(before) else 0
-    if health and needs_health_check_port(after) and after.health_check_node_port != health:
+    health_port = before.health_check_node_port if needs_health_check_port(before) else 0
+    if health_port and needs_health_check_port(after) and after.health_check_node_port != health_port:
         errors += check.error(
-            "spec.healthCheckNodePort", f"cannot be changed from {health}", FieldCode.IMMUTABLE
+            "spec.healthCheckNodePort", f"cannot be changed from {health_port}", FieldCode.IMMUTABLE
         )
-    balanced = after.type == before.type == "LoadBalancer"
-    if balanced and after.load_balancer_class != before.load_balancer_class:
+    stays_load_balancer = after.type == before.type == "LoadBalancer"
+    if stays_load_balancer and after.load_balancer_class != before.load_balancer_class:
         errors += check.error("spec.loadBalancerClass", "cannot be changed", FieldCode.IMMUTABLE)
     return errors
 
@@ -176,32 +179,31 @@ def _service_port_errors(spec: services_pb2.ServiceSpec) -> FieldErrors:
     seen_names: set[str] = set()
     seen_ports: set[tuple[int, str]] = set()
     seen_node_ports: set[tuple[int, str]] = set()
-    for index, each in enumerate(ports):
+    for index, port in enumerate(ports):
         place = f"spec.ports[{index}]"
-        errors += check.port(f"{place}.port", each.port) + check.enum(
-            f"{place}.protocol", each.protocol, PROTOCOLS
-        )
-        errors += check.port_or_name(f"{place}.targetPort", each.target_port)
-        if each.name:
-            errors += check.error(f"{place}.name", names.dns_label_problem(each.name))
-            if each.name in seen_names:
-                errors += check.error(f"{place}.name", f"duplicate value: {each.name!r}", FieldCode.DUPLICATE)
-            seen_names.add(each.name)
+        errors += check.port(f"{place}.port", port.port)
+        errors += check.enum(f"{place}.protocol", port.protocol, PROTOCOLS)
+        errors += check.port_or_name(f"{place}.targetPort", port.target_port)
+        if port.name:
+            errors += check.error(f"{place}.name", names.dns_label_problem(port.name))
+            if port.name in seen_names:
+                errors += check.error(f"{place}.name", f"duplicate value: {port.name!r}", FieldCode.DUPLICATE)
+            seen_names.add(port.name)
         elif len(ports) > 1:
             errors += check.error(
                 f"{place}.name", "required where there is more than one port", FieldCode.REQUIRED
             )
-        if (each.port, each.protocol) in seen_ports:
+        if (port.port, port.protocol) in seen_ports:
             errors += check.error(
-                f"{place}.port", f"duplicate value: {each.port}/{each.protocol}", FieldCode.DUPLICATE
+                f"{place}.port", f"duplicate value: {port.port}/{port.protocol}", FieldCode.DUPLICATE
             )
-        seen_ports.add((each.port, each.protocol))
-        if each.node_port:
-            errors += check.port(f"{place}.nodePort", each.node_port)
+        seen_ports.add((port.port, port.protocol))
+        if port.node_port:
+            errors += check.port(f"{place}.nodePort", port.node_port)
             if not may_have_node_ports(spec):
                 errors += check.error(f"{place}.nodePort", f"may not be set with type {spec.type}")
-            elif (each.node_port, each.protocol) in seen_node_ports:
-                message = f"duplicate value: {each.node_port}/{each.protocol}"
+            elif (port.node_port, port.protocol) in seen_node_ports:
+                message = f"duplicate value: {port.node_port}/{port.protocol}"
                 errors += check.error(f"{place}.nodePort", message, FieldCode.DUPLICATE)
-            seen_node_ports.add((each.node_port, each.protocol))
+            seen_node_ports.add((port.node_port, port.protocol))
     return errors

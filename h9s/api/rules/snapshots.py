@@ -20,15 +20,17 @@ def snapshot_errors(snapshot: ClaimSnapshot) -> FieldErrors:
 def restore_defaults(restore: ClaimRestore) -> None:
     """Set the mode of a restore, in place.
 
-    A move also gets its flag, which `mode_of` and released clients read.
+    If the mode is that of a move, `spec.move` is set too, because `mode_of` and released clients read it.
     """
-    restore.spec.move |= restore.spec.mode == snapshots.MOVE
+    if restore.spec.mode == snapshots.MOVE:
+        restore.spec.move = True
     restore.spec.mode = restore.spec.mode or snapshots.mode_of(restore)
 
 
 @rules.spec
 def restore_errors(restore: ClaimRestore) -> FieldErrors:
-    spec, mode = restore.spec, snapshots.mode_of(restore)
+    spec = restore.spec
+    mode = snapshots.mode_of(restore)
     errors = check.reference("spec.claimName", spec.claim_name)
     errors += check.subdomain("spec.storageClassName", spec.storage_class_name)
     if mode == snapshots.FROM_BACKUP:
@@ -62,6 +64,6 @@ def status_errors(obj: ClaimSnapshot | ClaimRestore) -> FieldErrors:
 def update_errors(new: ClaimSnapshot | ClaimRestore, old: ClaimSnapshot | ClaimRestore) -> FieldErrors:
     """Refuse changes of the spec.
 
-    Its mode is exempt: it follows from the rest, and is added to an object that has none.
+    `spec.mode` is exempt. It follows from the other fields, and the defaults add it to an older object.
     """
     return [each for each in check.unchanged(new.spec, old.spec, "spec") if each.path != "spec.mode"]

@@ -10,27 +10,33 @@ from h9s.api.rules import check
 from h9s.api.stacks import syncs
 from h9s.errors import FieldCode
 
-#: Stricter than git-check-ref-format(1): no such name is an option, a pattern or a refspec.
+#: This is stricter than git-check-ref-format(1), so that git cannot read the name of a branch as an option,
+#: a pattern or a refspec.
 _BRANCH = re.compile(r"(?!.*(\.\.|//|/\.|\.lock(/|$)|[/.]$))\w[\w./+@#=,-]{0,249}")
+_DEFAULT_INTERVAL_SECONDS = 60
+_DEFAULT_TIMEOUT_SECONDS = 60
+_INTERVAL_SECONDS_RANGE = (10, 86400)
+_TIMEOUT_SECONDS_RANGE = (1, 900)
 
 
 @rules.defaults
 def sync_defaults(sync: Sync) -> None:
     """Set the interval and the time limit."""
-    sync.spec.interval_seconds = sync.spec.interval_seconds or 60
-    sync.spec.timeout_seconds = sync.spec.timeout_seconds or 60
+    sync.spec.interval_seconds = sync.spec.interval_seconds or _DEFAULT_INTERVAL_SECONDS
+    sync.spec.timeout_seconds = sync.spec.timeout_seconds or _DEFAULT_TIMEOUT_SECONDS
 
 
 @rules.spec
 def sync_errors(sync: Sync) -> check.FieldErrors:
     """Return the errors in a Sync's spec."""
-    spec, (namespace, name) = sync.spec, syncs.account_of(sync)
+    spec = sync.spec
+    namespace, name = syncs.account_of(sync)
     errors = [
         *check.parses("spec.url", spec.url, syncs.remote_of),
         *check.relative_path("spec.path", spec.path, needed=False),
         *check.if_set(check.dns_label, "spec.namespace", spec.namespace),
-        *check.between("spec.intervalSeconds", spec.interval_seconds, 10, 86400),
-        *check.between("spec.timeoutSeconds", spec.timeout_seconds, 1, 900),
+        *check.between("spec.intervalSeconds", spec.interval_seconds, *_INTERVAL_SECONDS_RANGE),
+        *check.between("spec.timeoutSeconds", spec.timeout_seconds, *_TIMEOUT_SECONDS_RANGE),
     ]
     if spec.branch and not _BRANCH.fullmatch(spec.branch):
         errors += check.error("spec.branch", "must be the name of a branch, such as main or release/1.2")
@@ -43,13 +49,10 @@ def sync_errors(sync: Sync) -> check.FieldErrors:
 def sync_update_errors(new: Sync, old: Sync) -> check.FieldErrors:
     """Refuse a change of the account.
 
-    The status says what may be pruned, so it must not come under other rights.
+    The status lists the objects that the Sync may prune. They must not be pruned with the rights of another
+    account.
     """
-    is_same = new.spec.service_account == old.spec.service_account
-    return (
-        []
-        if is_same
-        else check.error(
-            "spec.serviceAccount", "cannot be changed: remove the sync, and add it again", FieldCode.IMMUTABLE
-        )
-    )
+    if new.spec.service_account == old.spec.service_account:
+        return []
+    message = "cannot be changed: remove the sync, and add it again"
+    return check.error("spec.serviceAccount", message, FieldCode.IMMUTABLE)

@@ -19,7 +19,7 @@ _OPERATIONS = ("CREATE", "UPDATE", "DELETE", "CONNECT", "*")
 _MAX_TIMEOUT_SECONDS = 30
 _MAX_MATCH_CONDITIONS = 64
 _PRINTABLE_ASCII = re.compile(r"[!-~]+")
-_TIMEOUT_SECONDS = 10
+_DEFAULT_TIMEOUT_SECONDS = 10
 _HTTPS_PORT = 443
 
 
@@ -32,7 +32,7 @@ def _configuration_defaults(
         webhook.match_policy = webhook.match_policy or "Equivalent"
         webhook.namespace_selector.SetInParent()
         webhook.object_selector.SetInParent()
-        set_missing(webhook, timeout_seconds=_TIMEOUT_SECONDS)
+        set_missing(webhook, timeout_seconds=_DEFAULT_TIMEOUT_SECONDS)
         if isinstance(webhook, webhooks_pb2.MutatingWebhook):
             webhook.reinvocation_policy = webhook.reinvocation_policy or "Never"
         if webhook.client_config.HasField("service"):
@@ -89,10 +89,10 @@ def client_config_errors(config: webhooks_pb2.WebhookClientConfig, path: str) ->
         return check.error(path, "required: exactly one of url and service", FieldCode.REQUIRED)
     if config.url:
         return check.error(f"{path}.url", _url_problem(config.url))
-    service, path = config.service, f"{path}.service"
-    errors = check.dns_label(f"{path}.namespace", service.namespace) + check.dns_label(
-        f"{path}.name", service.name
-    )
+    service = config.service
+    path = f"{path}.service"
+    errors = check.dns_label(f"{path}.namespace", service.namespace)
+    errors += check.dns_label(f"{path}.name", service.name)
     errors += check.port(f"{path}.port", service.port)
     return errors + check.error(f"{path}.path", _path_problem(service.path))
 
@@ -117,7 +117,7 @@ def _url_problem(text: str) -> str:
         "must not have a query": bool(url.query),
         "must not have a fragment": bool(url.fragment),
     }
-    return ", and ".join(message for message, found in problems.items() if found)
+    return ", and ".join(message for message, applies in problems.items() if applies)
 
 
 def _path_problem(path: str) -> str:
@@ -126,8 +126,10 @@ def _path_problem(path: str) -> str:
     if not path.startswith("/"):
         return f"{path!r} must begin with '/'"
     for segment in path[1:].removesuffix("/").split("/"):
-        if message := names.dns_subdomain_problem(segment) if segment else "a segment is empty":
-            return f"{path!r}: {message}"
+        if not segment:
+            return f"{path!r}: a segment is empty"
+        if problem := names.dns_subdomain_problem(segment):
+            return f"{path!r}: {problem}"
     return ""
 
 

@@ -18,8 +18,8 @@ STRATEGIES = ("RollingUpdate", "Recreate")
 SET_STRATEGIES = ("RollingUpdate", "OnDelete")
 _NO_REPLACEMENT = "cannot be 0 when maxSurge is 0 too: no pod could ever be replaced"
 _RETENTION = ("Retain", "Delete")
-_HISTORY = 10
-_PROGRESS_SECONDS = 600
+_DEFAULT_HISTORY_LIMIT = 10
+_DEFAULT_PROGRESS_SECONDS = 600
 
 
 @rules.defaults
@@ -45,9 +45,13 @@ def _deployment_defaults(deployment: apps_pb2.Deployment) -> None:
         strategy.type = "RollingUpdate"
     if strategy.type == "RollingUpdate":
         rolling = strategy.rolling_update
-        _set_if_open(rolling.max_unavailable, "25%")
-        _set_if_open(rolling.max_surge, "25%")
-    set_missing(spec, revision_history_limit=_HISTORY, progress_deadline_seconds=_PROGRESS_SECONDS)
+        _set_if_missing(rolling.max_unavailable, "25%")
+        _set_if_missing(rolling.max_surge, "25%")
+    set_missing(
+        spec,
+        revision_history_limit=_DEFAULT_HISTORY_LIMIT,
+        progress_deadline_seconds=_DEFAULT_PROGRESS_SECONDS,
+    )
     pod_spec_defaults(spec.template.spec)
 
 
@@ -71,7 +75,8 @@ def deployment_errors(deployment: apps_pb2.Deployment) -> FieldErrors:
 
 @rules.defaults
 def _replication_controller_defaults(controller: apps_pb2.ReplicationController) -> None:
-    spec, labels = controller.spec, controller.spec.template.metadata.labels
+    spec = controller.spec
+    labels = controller.spec.template.metadata.labels
     set_missing(spec, replicas=1)
     if not spec.selector:
         spec.selector.update(labels)
@@ -85,28 +90,29 @@ def replication_controller_errors(controller: apps_pb2.ReplicationController) ->
     spec = controller.spec
     errors = check.not_negative(spec, "spec", "replicas", "min_ready_seconds")
     errors += check.required("spec.selector", spec.selector)
-    found = check.labels(spec.selector, "spec.selector")
+    label_errors = check.labels(spec.selector, "spec.selector")
     labels = spec.template.metadata.labels
-    if not found and any(labels.get(key) != value for key, value in spec.selector.items()):
-        found = check.error("spec.template.metadata.labels", "do not match spec.selector")
-    return errors + found + _template_errors(spec.template)
+    if not label_errors and any(labels.get(key) != value for key, value in spec.selector.items()):
+        label_errors = check.error("spec.template.metadata.labels", "do not match spec.selector")
+    return errors + label_errors + _long_running_template_errors(spec.template)
 
 
 @rules.defaults
 def _stateful_set_defaults(stateful_set: apps_pb2.StatefulSet) -> None:
     spec = stateful_set.spec
-    set_missing(spec, replicas=1, revision_history_limit=_HISTORY)
+    set_missing(spec, replicas=1, revision_history_limit=_DEFAULT_HISTORY_LIMIT)
     spec.pod_management_policy = spec.pod_management_policy or "OrderedReady"
     strategy = spec.update_strategy
     if not strategy.type:
         strategy.type = "RollingUpdate"
         strategy.rolling_update.SetInParent()
-    # Who names only the type gets no rollingUpdate, which would be in the way of a change to OnDelete.
+    # A manifest that names only the type gets no rollingUpdate, which would block a later change to OnDelete.
     rolling = strategy.rolling_update
     if strategy.type == "RollingUpdate" and strategy.HasField("rolling_update"):
-        rolling.partition = rolling.partition
-    # Earlier versions have stored this default for them all. It means nothing, and nobody would remove it.
+        set_missing(rolling, partition=0)
     elif strategy.type == "OnDelete" and not rolling.partition and not rolling.HasField("max_unavailable"):
+        # Earlier versions stored a default rollingUpdate in every StatefulSet. It means nothing with
+        # OnDelete, and users would not know that they must remove it.
         strategy.ClearField("rolling_update")
     retention = spec.persistent_volume_claim_retention_policy
     retention.when_deleted = retention.when_deleted or "Retain"
@@ -129,7 +135,8 @@ def stateful_set_errors(stateful_set: apps_pb2.StatefulSet) -> FieldErrors:
     if "." in stateful_set.metadata.name:
         message = "must not contain '.': it becomes part of the pods' host names"
         errors += check.error("metadata.name", message)
-    strategy, place = spec.update_strategy, "spec.updateStrategy"
+    strategy = spec.update_strategy
+    place = "spec.updateStrategy"
     errors += check.enum(f"{place}.type", strategy.type, SET_STRATEGIES)
     if strategy.type == "OnDelete" and strategy.HasField("rolling_update"):
         errors += check.error(f"{place}.rollingUpdate", "may not be set with strategy OnDelete")
@@ -137,13 +144,14 @@ def stateful_set_errors(stateful_set: apps_pb2.StatefulSet) -> FieldErrors:
     errors += check.at_least(f"{place}.rollingUpdate.partition", rolling.partition, 0)
     if rolling.HasField("max_unavailable"):
         below = f"{place}.rollingUpdate.maxUnavailable"
-        found = check.percentage_up_to_all(below, rolling.max_unavailable)
-        if not found and _is_zero(rolling.max_unavailable):
-            found = check.error(below, "cannot be 0: no pod could ever be replaced")
-        errors += found
+        limit_errors = check.percentage_up_to_all(below, rolling.max_unavailable)
+        if not limit_errors and _is_zero(rolling.max_unavailable):
+            limit_errors = check.error(below, "cannot be 0: no pod could ever be replaced")
+        errors += limit_errors
     retention = spec.persistent_volume_claim_retention_policy
     for name, value in (("whenDeleted", retention.when_deleted), ("whenScaled", retention.when_scaled)):
         errors += check.enum(f"spec.persistentVolumeClaimRetentionPolicy.{name}", value, _RETENTION)
+    # This import is late for the same reason as the one in `template_errors`.
     from h9s.api.rules.persistent_volumes import claim_spec_errors
 
     claims = [claim.metadata.name for claim in spec.volume_claim_templates]
@@ -177,12 +185,12 @@ def stateful_set_update_errors(new: apps_pb2.StatefulSet, old: apps_pb2.Stateful
 @rules.defaults
 def _daemon_set_defaults(daemon_set: apps_pb2.DaemonSet) -> None:
     spec = daemon_set.spec
-    set_missing(spec, revision_history_limit=_HISTORY)
+    set_missing(spec, revision_history_limit=_DEFAULT_HISTORY_LIMIT)
     strategy = spec.update_strategy
     strategy.type = strategy.type or "RollingUpdate"
     if strategy.type == "RollingUpdate":
-        _set_if_open(strategy.rolling_update.max_unavailable, 1)
-        _set_if_open(strategy.rolling_update.max_surge, 0)
+        _set_if_missing(strategy.rolling_update.max_unavailable, 1)
+        _set_if_missing(strategy.rolling_update.max_surge, 0)
     pod_spec_defaults(spec.template.spec)
 
 
@@ -192,17 +200,24 @@ def daemon_set_errors(daemon_set: apps_pb2.DaemonSet) -> FieldErrors:
     errors = check.not_negative(spec, "spec", "min_ready_seconds", "revision_history_limit")
     errors += check.enum("spec.updateStrategy.type", spec.update_strategy.type, SET_STRATEGIES)
     if spec.update_strategy.type == "RollingUpdate":
-        rolling, place = spec.update_strategy.rolling_update, "spec.updateStrategy.rollingUpdate"
-        found = check.percentage_up_to_all(f"{place}.maxUnavailable", rolling.max_unavailable)
-        found += check.percentage_up_to_all(f"{place}.maxSurge", rolling.max_surge)
-        if not found:
-            zeros = _is_zero(rolling.max_unavailable), _is_zero(rolling.max_surge)
-            if all(zeros):
-                found = check.error(f"{place}.maxUnavailable", _NO_REPLACEMENT)
-            elif not any(zeros):
-                found = check.error(f"{place}.maxSurge", "must be 0 unless maxUnavailable is 0")
-        errors += found
+        errors += _daemon_set_rolling_errors(spec.update_strategy.rolling_update)
     return errors + _selector_and_template_errors(spec.selector, spec.template)
+
+
+def _daemon_set_rolling_errors(rolling: apps_pb2.RollingUpdateDaemonSet) -> FieldErrors:
+    """Check that maxUnavailable and maxSurge are valid, and that exactly one of them is 0."""
+    path = "spec.updateStrategy.rollingUpdate"
+    errors = check.percentage_up_to_all(f"{path}.maxUnavailable", rolling.max_unavailable)
+    errors += check.percentage_up_to_all(f"{path}.maxSurge", rolling.max_surge)
+    if errors:
+        return errors
+    allows_unavailable = not _is_zero(rolling.max_unavailable)
+    allows_surge = not _is_zero(rolling.max_surge)
+    if not allows_unavailable and not allows_surge:
+        return check.error(f"{path}.maxUnavailable", _NO_REPLACEMENT)
+    if allows_unavailable and allows_surge:
+        return check.error(f"{path}.maxSurge", "must be 0 unless maxUnavailable is 0")
+    return []
 
 
 @rules.update
@@ -228,7 +243,7 @@ def revision_update_errors(new: apps_pb2.ControllerRevision, old: apps_pb2.Contr
     return check.unchanged(new, old, "", but=("metadata", "revision"))
 
 
-def _set_if_open(value: meta_pb2.IntOrString, default: int | str) -> None:
+def _set_if_missing(value: meta_pb2.IntOrString, default: int | str) -> None:
     if value.WhichOneof("value") is None:
         value.CopyFrom(int_or_string.of(default))
 
@@ -247,10 +262,12 @@ def _selector_and_template_errors(
     if not errors and not Selector.from_label_selector(selector).matches(template.metadata.labels):
         message = f"do not match spec.selector ({Selector.from_label_selector(selector)})"
         errors += check.error("spec.template.metadata.labels", message)
-    return errors + _template_errors(template, claims=claims)
+    return errors + _long_running_template_errors(template, claims=claims)
 
 
-def _template_errors(template: core_pb2.PodTemplateSpec, *, claims: Collection[str] = ()) -> FieldErrors:
+def _long_running_template_errors(
+    template: core_pb2.PodTemplateSpec, *, claims: Collection[str] = ()
+) -> FieldErrors:
     """Return the errors in the template of pods that must run indefinitely."""
     errors = template_errors(template, "spec.template", claims=claims)
     if template.spec.restart_policy in ("OnFailure", "Never"):
@@ -266,7 +283,7 @@ def template_errors(
     template: core_pb2.PodTemplateSpec, path: str, *, claims: Collection[str] = ()
 ) -> FieldErrors:
     """Return the errors in a pod template."""
-    # Not at the top: `howbectl apply` needs only the defaults of this module.
+    # This import is late because `howbectl apply` needs only this module's defaults, and must start quickly.
     from h9s.api.rules.pods import pod_spec_errors
 
     errors = label_and_annotation_errors(template.metadata, f"{path}.metadata")
@@ -275,13 +292,14 @@ def template_errors(
 
 def _strategy_errors(strategy: apps_pb2.DeploymentStrategy) -> FieldErrors:
     path = "spec.strategy.rollingUpdate"
-    if found := check.enum("spec.strategy.type", strategy.type, STRATEGIES):
-        return found
+    if type_errors := check.enum("spec.strategy.type", strategy.type, STRATEGIES):
+        return type_errors
     if strategy.type == "Recreate":
         if strategy.HasField("rolling_update"):
             return check.error(path, "may not be set with strategy Recreate")
         return []
-    surge, unavailable = strategy.rolling_update.max_surge, strategy.rolling_update.max_unavailable
+    surge = strategy.rolling_update.max_surge
+    unavailable = strategy.rolling_update.max_unavailable
     errors = check.int_or_percentage(f"{path}.maxSurge", surge)
     errors += check.percentage_up_to_all(f"{path}.maxUnavailable", unavailable)
     if not errors and _is_zero(surge) and _is_zero(unavailable):
@@ -290,4 +308,5 @@ def _strategy_errors(strategy: apps_pb2.DeploymentStrategy) -> FieldErrors:
 
 
 def _is_zero(value: meta_pb2.IntOrString) -> bool:
+    """Return whether the value is 0 or 0%."""
     return not int_or_string.resolve(value, 100, round_up=True)

@@ -68,7 +68,8 @@ def ulimit(text: str) -> Ulimit:
     numbers = values.split(":", 1)
     if not all(_LIMIT.fullmatch(number) and int(number) < 2**63 for number in numbers):
         raise ValueError(f"{name} takes whole numbers, or -1 for no limit, not {values!r}")
-    soft, hard = int(numbers[0]), int(numbers[-1])
+    soft = int(numbers[0])
+    hard = int(numbers[-1])
     if hard != -1 and not 0 <= soft <= hard:
         raise ValueError(f"the soft limit of {name} is above its hard limit, {hard}")
     return Ulimit(name, soft, hard)
@@ -78,7 +79,8 @@ def device(text: str) -> Device:
     """Parse `SOURCE[:TARGET[:PERMISSIONS]]`, or `vendor.com/class=name`."""
     if _CDI_NAME.fullmatch(text):
         return Device(text)
-    source, target, permissions = [*text.split(":", 2), "", ""][:3]
+    source, _, rest = text.partition(":")
+    target, _, permissions = rest.partition(":")
     if not source.startswith("/") or not text.isprintable():
         raise ValueError(f"{source!r} is neither an absolute path nor a name such as vendor.com/class=name")
     if not re.fullmatch(r"[rwm]{0,3}", permissions):
@@ -108,9 +110,11 @@ def host_name(text: str) -> str:
 def name_server(text: str) -> str:
     """Parse the IP address of a name server.
 
-    The pod's machine asks it, so it must not lead to that machine's loopback.
+    The pod's machine sends the queries to this server, so the address must not lead to the machine's own
+    loopback.
     """
     address = ipaddress.ip_address(text)
+    # An IPv6 address such as ::ffff:127.0.0.1 counts as the IPv4 address in it.
     address = getattr(address, "ipv4_mapped", None) or address
     if address.is_loopback or address.is_unspecified or address.is_multicast or "%" in text:
         raise ValueError(f"{text} does not mean the same to a pod and to its machine")

@@ -16,9 +16,9 @@ from h9s.api.rules.pod_defaults import pod_spec_defaults
 from h9s.errors import InvalidError
 from h9s.syntax.caches import bounded_cache
 
-#: No vowels, and no digits that look like them: no accidental words.
+#: A hash has no vowels and no digits that look like vowels, so that it cannot spell a word by accident.
 _ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
-_LENGTH = 10
+_HASH_LENGTH = 10
 REVISION_ANNOTATION = "deployment.kubernetes.io/revision"
 _WITH_TEMPLATE = (
     apps_pb2.DaemonSet,
@@ -48,25 +48,25 @@ def template_hash(template: core_pb2.PodTemplateSpec, collision_count: int = 0) 
     digest = hashlib.sha256(template.SerializeToString(deterministic=True))
     if collision_count:
         digest.update(collision_count.to_bytes(4, "big"))
-    return _text(int.from_bytes(digest.digest()[:16], "big"))
+    return _encode_hash(int.from_bytes(digest.digest()[:16], "big"))
 
 
-def _text(number: int) -> str:
+def _encode_hash(number: int) -> str:
     characters = []
-    for _ in range(_LENGTH):
+    for _ in range(_HASH_LENGTH):
         number, index = divmod(number, len(_ALPHABET))
         characters.append(_ALPHABET[index])
     return "".join(characters)
 
 
-#: Tells the templates of a Deployment's ReplicaSets apart, and is no part of them.
+#: This label tells the ReplicaSets of a Deployment apart. It is ignored when templates are compared.
 TEMPLATE_HASH_LABEL = "pod-template-hash"
 
 
 def same_template(a: core_pb2.PodTemplateSpec, b: core_pb2.PodTemplateSpec) -> bool:
     """Return whether two templates are the same but for `pod-template-hash`.
 
-    One that an older version stored may lack defaults, so these are set first.
+    A template that an older version stored may lack defaults, so they are compared with the defaults set.
     """
     return a == b or _comparable(_serialized(a)) == _comparable(_serialized(b))
 
@@ -83,9 +83,9 @@ def _comparable(serialized: bytes) -> bytes:
     return _serialized(template)
 
 
-#: On pods: the revision whose template they were made from.
+#: This label of a pod names the revision whose template the pod was made from.
 REVISION_LABEL = "controller-revision-hash"
-#: On revisions: the part of their name that follows from the template.
+#: This label of a revision has the part of its name that follows from the template.
 HASH_LABEL = "controller.kubernetes.io/hash"
 
 
@@ -94,19 +94,19 @@ def revision_data(template: core_pb2.PodTemplateSpec) -> Struct:
 
     Equal templates give equal data. The result is shared and must not be changed.
     """
-    return _data(template.SerializeToString(deterministic=True))
+    return _cached_revision_data(template.SerializeToString(deterministic=True))
 
 
 def template_of_revision(revision: apps_pb2.ControllerRevision) -> core_pb2.PodTemplateSpec:
-    """Return the template that the revision keeps; shared, must not be changed.
+    """Return the template that the revision keeps. The result is shared and must not be changed.
 
-    Raises InvalidError if it keeps none.
+    Raises InvalidError if the revision keeps no template.
     """
-    return _template(revision.data.SerializeToString(deterministic=True))
+    return _cached_template(revision.data.SerializeToString(deterministic=True))
 
 
 @bounded_cache(1024)
-def _data(serialized: bytes) -> Struct:
+def _cached_revision_data(serialized: bytes) -> Struct:
     written = json_mapping.write(core_pb2.PodTemplateSpec.FromString(serialized))
     data = Struct()
     json_format.ParseDict({"spec": {"template": {"$patch": "replace", **written}}}, data)
@@ -114,13 +114,14 @@ def _data(serialized: bytes) -> Struct:
 
 
 @bounded_cache(1024)
-def _template(serialized: bytes) -> core_pb2.PodTemplateSpec:
+def _cached_template(serialized: bytes) -> core_pb2.PodTemplateSpec:
     data = json_mapping.plain(Struct.FromString(serialized))
-    found = data.get("spec", {}).get("template") if isinstance(data.get("spec"), dict) else None
-    if not isinstance(found, dict):
+    spec = data.get("spec")
+    fields = spec.get("template") if isinstance(spec, dict) else None
+    if not isinstance(fields, dict):
         raise InvalidError("the revision keeps no pod template")
     template = core_pb2.PodTemplateSpec()
-    problems = json_mapping.read(template, found, ignore=frozenset({"$patch"}))
+    problems = json_mapping.read(template, fields, ignore=frozenset({"$patch"}))
     if problems:
         raise InvalidError(f"the revision's pod template: {problems[0].path}: {problems[0].message}")
     return template

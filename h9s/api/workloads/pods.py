@@ -30,15 +30,15 @@ MAX_GUARDED_BY_DISRUPTION = 100
 _DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 #: A CronJob names its Jobs after the minute for which they are due.
 _SCHEDULED = re.compile(r"(.+)-([0-9]{8})")
+#: The number in a Job's name counts as such a minute only if it is this close to the pod's creation.
 _LATEST_START_MINUTES = 366 * 24 * 60
 
-PENDING, RUNNING, SUCCEEDED, FAILED, UNKNOWN = PHASES = (
-    "Pending",
-    "Running",
-    "Succeeded",
-    "Failed",
-    "Unknown",
-)
+PENDING = "Pending"
+RUNNING = "Running"
+SUCCEEDED = "Succeeded"
+FAILED = "Failed"
+UNKNOWN = "Unknown"
+PHASES = (PENDING, RUNNING, SUCCEEDED, FAILED, UNKNOWN)
 
 
 class Resources(NamedTuple):
@@ -71,14 +71,21 @@ def default_container(pod: core_pb2.Pod) -> str:
 
 
 def top_controller(pod: core_pb2.Pod, kind: str, name: str) -> tuple[str, str]:
-    """Given the kind and name of a pod's controller, return those of the Deployment or CronJob behind it, or
-    else the same. It goes by the names alone, so that nodes can tell without reading these objects."""
+    """Return the kind and name of the Deployment or CronJob behind the pod's controller.
+
+    `kind` and `name` are those of the controller, and are returned if nothing is behind it. Only names are
+    compared, so that nodes can tell without reading these objects.
+    """
     metadata = pod.metadata
-    if kind == "ReplicaSet" and name.endswith(suffix := f"-{metadata.labels.get('pod-template-hash', '')}"):
-        return "Deployment", name.removesuffix(suffix)
-    match = _SCHEDULED.fullmatch(name) if kind == "Job" else None
-    if match and abs(metadata.creation_timestamp.seconds // 60 - int(match[2])) < _LATEST_START_MINUTES:
-        return "CronJob", match[1]
+    if kind == "ReplicaSet":
+        suffix = f"-{metadata.labels.get('pod-template-hash', '')}"
+        if name.endswith(suffix):
+            return "Deployment", name.removesuffix(suffix)
+    if kind == "Job" and (match := _SCHEDULED.fullmatch(name)):
+        cron_job, due_minute = match.groups()
+        created_minute = metadata.creation_timestamp.seconds // 60
+        if abs(created_minute - int(due_minute)) < _LATEST_START_MINUTES:
+            return "CronJob", cron_job
     return kind, name
 
 
@@ -126,8 +133,8 @@ def is_reached_unready(pod: core_pb2.Pod) -> bool:
 def why_lost(pod: core_pb2.Pod) -> str:
     """Return the message for a pod on a lost node. Once the pod is evicted, it also says whether the pod is
     replaced."""
-    is_told = pod.status.reason == NODE_LOST
-    return pod.status.message if is_told else f"node {pod.spec.node_name} is not ready"
+    is_evicted = pod.status.reason == NODE_LOST
+    return pod.status.message if is_evicted else f"node {pod.spec.node_name} is not ready"
 
 
 def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
@@ -142,17 +149,18 @@ def is_available(pod: core_pb2.Pod, min_ready_seconds: int, now: float) -> bool:
 def is_critical(pod: core_pb2.Pod) -> bool:
     """Return whether other pods need this one, so that it ends after them when its machine shuts down."""
     spec = pod.spec
-    # A pod from before classes acted has only the name.
-    return (
-        spec.priority >= CRITICAL if spec.HasField("priority") else spec.priority_class_name in SYSTEM_CLASSES
-    )
+    if spec.HasField("priority"):
+        return spec.priority >= CRITICAL
+    # A pod that was stored before h9s supported PriorityClasses has only the name of its class.
+    return spec.priority_class_name in SYSTEM_CLASSES
 
 
 def was_created_with_node(pod: core_pb2.Pod) -> bool:
     """Return whether the pod must be treated as one whose creator has named its node.
 
-    Where that is not known, the harmless answer counts. A pod without a controller stays, because nothing
-    would bring it back. One with a controller may be evicted, because it is replaced.
+    If that is not known, the answer is the one that does no harm. It is True for a pod without a controller,
+    which must stay because nothing would bring it back. It is False for a pod with a controller, which may be
+    evicted because it is replaced.
     """
     if not pod.spec.node_name:
         return False
@@ -191,16 +199,16 @@ def is_deleted_for_good(pod: core_pb2.Pod) -> bool:
 
 
 def has_own_resources(spec: core_pb2.PodSpec) -> bool:
-    """Return whether the pod has requests or limits as a whole, which go before those of its containers."""
+    """Return whether the pod has requests or limits as a whole. They override those of its containers."""
     return spec.HasField("resources") and spec.resources.ByteSize() > 0
 
 
 def cpu_and_memory_requests(pod: core_pb2.Pod) -> Resources:
     """Return the cpu and memory that the pod asks of a node.
 
-    These are its own requests, or else its containers' together with its sidecars, or what one of its init
-    containers asks beside the sidecars started before it, whichever is more. A limit stands in for a
-    container's request that is not given. Raises InvalidError if a quantity is invalid.
+    The pod's own requests count if it has them. Otherwise those of its containers are added up as in
+    `containers_requests`, and a container's limit stands in for a missing request. Raises InvalidError if a
+    quantity is invalid.
     """
     together = _containers_cpu_and_memory(pod)
     if not pod.spec.HasField("resources"):
@@ -220,20 +228,26 @@ def _containers_cpu_and_memory(pod: core_pb2.Pod) -> Resources:
         memory += own_memory
     if not pod.spec.init_containers:
         return Resources(cpu, memory)
-    sidecars = most = Resources()
+    sidecars = Resources()
+    init_peak = Resources()
     for container in pod.spec.init_containers:
-        during = sidecars.plus(_container_requests(container))
-        most = Resources(*map(max, most, during))
+        running = sidecars.plus(_container_requests(container))
+        init_peak = _larger_of_each(init_peak, running)
         if container.restart_policy == "Always":
-            sidecars = during
-    return Resources(*map(max, most, Resources(cpu, memory).plus(sidecars)))
+            sidecars = running
+    return _larger_of_each(init_peak, Resources(cpu, memory).plus(sidecars))
+
+
+def _larger_of_each(first: Resources, second: Resources) -> Resources:
+    return Resources(max(first.cpu_millis, second.cpu_millis), max(first.memory_bytes, second.memory_bytes))
 
 
 def _container_requests(container: core_pb2.Container) -> Resources:
-    wanted, limits = container.resources.requests, container.resources.limits
+    requests = container.resources.requests
+    limits = container.resources.limits
     return Resources(
-        quantity.cpu_millis(wanted.get("cpu") or limits.get("cpu") or "0"),
-        quantity.byte_count(wanted.get("memory") or limits.get("memory") or "0"),
+        quantity.cpu_millis(requests.get("cpu") or limits.get("cpu") or "0"),
+        quantity.byte_count(requests.get("memory") or limits.get("memory") or "0"),
     )
 
 
@@ -244,14 +258,20 @@ def qos_class(pod: core_pb2.Pod) -> str:
     containers. It is BestEffort if no container asks for anything, and otherwise Burstable. If the pod has
     resources as a whole, only they count. Raises InvalidError if a quantity is invalid.
     """
-    guaranteed, best_effort, spec = True, True, pod.spec
-    for owner in (spec,) if has_own_resources(spec) else (*spec.containers, *spec.init_containers):
-        wanted, limits = owner.resources.requests, owner.resources.limits
+    guaranteed = True
+    best_effort = True
+    spec = pod.spec
+    owners = (spec,) if has_own_resources(spec) else (*spec.containers, *spec.init_containers)
+    for owner in owners:
+        requests = owner.resources.requests
+        limits = owner.resources.limits
         for resource in ("cpu", "memory"):
             limit = quantity.parse(limits.get(resource) or "0")
-            request = quantity.parse(wanted.get(resource) or limits.get(resource) or "0")
-            best_effort &= not limit and not request
-            guaranteed &= bool(limit) and limit == request
+            request = quantity.parse(requests.get(resource) or limits.get(resource) or "0")
+            if limit or request:
+                best_effort = False
+            if not limit or limit != request:
+                guaranteed = False
     if best_effort:
         return "BestEffort"
     return "Guaranteed" if guaranteed else "Burstable"
@@ -298,8 +318,8 @@ def field_value(pod: core_pb2.Pod, path: str) -> str:
     path but `FIELD_PATHS`."""
     entry = _MAP_ENTRY.fullmatch(path)
     if entry:
-        held = pod.metadata.labels if entry[1] == "labels" else pod.metadata.annotations
-        return held.get(entry[2]) or ""
+        entries = pod.metadata.labels if entry[1] == "labels" else pod.metadata.annotations
+        return entries.get(entry[2]) or ""
     match path:
         case "metadata.name":
             return pod.metadata.name
@@ -353,8 +373,12 @@ def resource_limits(pod: core_pb2.Pod) -> ResourceList:
 
 
 def containers_requests(spec: core_pb2.PodSpec) -> ResourceList:
-    """Return the containers' requests together with the sidecars', or what one init container asks beside the
-    sidecars started before it, whichever is more. Raises InvalidError if a quantity is none."""
+    """Return the most that the containers request at any one time.
+
+    For each resource, that is the larger of two amounts: the sum of the main containers and the sidecars, and
+    the most that one init container needs together with the sidecars that started before it. Raises
+    InvalidError if a quantity is invalid.
+    """
     return _total(spec, lambda container: container.resources.requests)
 
 
@@ -363,20 +387,22 @@ def containers_limits(spec: core_pb2.PodSpec) -> ResourceList:
     return _total(spec, lambda container: container.resources.limits)
 
 
-def _total(spec: core_pb2.PodSpec, part: Callable[[core_pb2.Container], Mapping[str, str]]) -> ResourceList:
+def _total(
+    spec: core_pb2.PodSpec, amounts_of: Callable[[core_pb2.Container], Mapping[str, str]]
+) -> ResourceList:
     total: ResourceList = {}
     for container in spec.containers:
-        _add(total, parse_resource_list(part(container)))
+        _add(total, parse_resource_list(amounts_of(container)))
     sidecars: ResourceList = {}
-    most: ResourceList = {}
+    init_peak: ResourceList = {}
     for container in spec.init_containers:
-        during = dict(sidecars)
-        _add(during, parse_resource_list(part(container)))
-        _raise_to(most, during)
+        running = dict(sidecars)
+        _add(running, parse_resource_list(amounts_of(container)))
+        _raise_to(init_peak, running)
         if container.restart_policy == "Always":
-            sidecars = during
+            sidecars = running
     _add(total, sidecars)
-    _raise_to(total, most)
+    _raise_to(total, init_peak)
     return total
 
 
@@ -399,9 +425,9 @@ class References(NamedTuple):
 
 def references(pod: core_pb2.Pod) -> References:
     """Return all ConfigMaps and Secrets that the pod refers to."""
-    found = references_in(all_containers(pod), pod.spec.volumes)
-    found.secrets.update(secret.name for secret in pod.spec.image_pull_secrets if secret.name)
-    return found
+    referenced = references_in(all_containers(pod), pod.spec.volumes)
+    referenced.secrets.update(secret.name for secret in pod.spec.image_pull_secrets if secret.name)
+    return referenced
 
 
 def references_in(
@@ -414,26 +440,32 @@ def references_in(
 
     Those that may be missing are included only with `optional`.
     """
-    pairs: list[tuple[Any, Any]] = []
+    # Each source has a name and the flag `optional`. One that is not set has an empty name.
+    config_map_sources: list[Any] = []
+    secret_sources: list[Any] = []
     secrets = set()
     for container in containers:
-        sources = (variable.value_from for variable in container.env if variable.HasField("value_from"))
-        pairs += ((each.config_map_key_ref, each.secret_key_ref) for each in sources)
-        pairs += ((each.config_map_ref, each.secret_ref) for each in container.env_from)
+        for variable in container.env:
+            if variable.HasField("value_from"):
+                config_map_sources.append(variable.value_from.config_map_key_ref)
+                secret_sources.append(variable.value_from.secret_key_ref)
+        for env_source in container.env_from:
+            config_map_sources.append(env_source.config_map_ref)
+            secret_sources.append(env_source.secret_ref)
     for volume in volumes:
-        pairs += (
-            (volume.config_map, None),
-            *((each.config_map, each.secret) for each in volume.projected.sources),
-        )
+        config_map_sources.append(volume.config_map)
+        for projection in volume.projected.sources:
+            config_map_sources.append(projection.config_map)
+            secret_sources.append(projection.secret)
         if volume.secret.secret_name and (optional or not volume.secret.optional):
             secrets.add(volume.secret.secret_name)
         if volume.HasField("csi") and (login := smb.share_of(volume).secret):
             secrets.add(login)
 
     def names(sources: Iterable[Any]) -> set[str]:
-        return {each.name for each in sources if each and each.name and (optional or not each.optional)}
+        return {source.name for source in sources if source.name and (optional or not source.optional)}
 
-    return References(names(each for each, _ in pairs), secrets | names(each for _, each in pairs))
+    return References(names(config_map_sources), secrets | names(secret_sources))
 
 
 def as_container(ephemeral: core_pb2.EphemeralContainer) -> core_pb2.Container:

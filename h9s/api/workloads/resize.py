@@ -14,10 +14,14 @@ SUBRESOURCE = "resize"
 #: What can be resized.
 RESOURCES = ("cpu", "memory")
 
-#: Conditions of a pod: its node has not granted the resize; or it has, and is not done.
-PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
-#: Why a resize is pending: the node has no room now, or is too small.
-DEFERRED, INFEASIBLE = "Deferred", "Infeasible"
+#: A pod has this condition while its node has not granted the resize.
+PENDING = "PodResizePending"
+#: A pod has this condition while its node carries out the resize.
+IN_PROGRESS = "PodResizeInProgress"
+#: A resize is pending with this reason if the node has no room now.
+DEFERRED = "Deferred"
+#: A resize is pending with this reason if the node is too small.
+INFEASIBLE = "Infeasible"
 
 
 def containers(pod: core_pb2.Pod) -> tuple[core_pb2.Container, ...]:
@@ -51,8 +55,11 @@ def with_resources(pod: core_pb2.Pod, resources: Mapping[str, ResourceRequiremen
 
 
 def written(live: core_pb2.Pod, sent: core_pb2.Pod) -> core_pb2.Pod:
-    """Return a copy of `live` with what a write to the subresource takes from `sent`. That includes other
-    names of containers and other policies, which validation refuses."""
+    """Return a copy of `live` with the resources and resize policies of the containers in `sent`.
+
+    This is what a write to the subresource does. If the names of the containers differ, the whole list is
+    taken from `sent`. Validation then refuses that change, as it refuses a changed policy.
+    """
     new = copy.deepcopy(live)
     for own, given in (
         (new.spec.init_containers, sent.spec.init_containers),
@@ -70,18 +77,20 @@ def written(live: core_pb2.Pod, sent: core_pb2.Pod) -> core_pb2.Pod:
 
 
 def at_its_largest(pod: core_pb2.Pod) -> core_pb2.Pod:
-    """Return the pod with the most of what is asked for, granted and in force.
+    """Return the pod with the largest of three amounts for each resource: asked for, granted and in force.
 
     A resize frees nothing until it is done. If none is under way, the pod itself is returned. Raises
     InvalidError if a quantity is invalid.
     """
-    wanted, largest = asked(pod), {}
+    wanted = asked(pod)
+    largest = {}
     for status in statuses(pod):
         own = wanted.get(status.name)
         if own is None or not status.HasField("resources"):
             continue
         if status.resources != own or status.allocated_resources != own.requests:
-            most = largest[status.name] = copy.deepcopy(own)
+            most = copy.deepcopy(own)
+            largest[status.name] = most
             _raise_to(most.requests, status.allocated_resources)
             _raise_to(most.requests, status.resources.requests)
             _raise_to(most.limits, status.resources.limits)
@@ -98,7 +107,7 @@ def on_its_node(pod: core_pb2.Pod) -> core_pb2.Pod:
 
 def _raise_to(amounts: MutableMapping[str, str], least: Mapping[str, str]) -> None:
     for name in RESOURCES:
-        if name in least and (
-            name not in amounts or quantity.parse(least[name]) > quantity.parse(amounts[name])
-        ):
+        if name not in least:
+            continue
+        if name not in amounts or quantity.parse(least[name]) > quantity.parse(amounts[name]):
             amounts[name] = least[name]

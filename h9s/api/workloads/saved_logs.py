@@ -11,8 +11,11 @@ from h9s.api.workloads import pods
 
 #: How long a node keeps a log after it has removed the container.
 KEEP_SECONDS = 7 * 24 * 3600
-#: How much it keeps of the end of one log, and of all logs together.
-LOG_LINES, LOG_BYTES, NODE_BYTES = 1000, 256 * 1024, 128 * 1024 * 1024
+#: A node keeps at most this many lines and bytes of the end of one log.
+LOG_LINES = 1000
+LOG_BYTES = 256 * 1024
+#: A node keeps at most this many bytes of all logs together.
+NODE_BYTES = 128 * 1024 * 1024
 #: The most logs that one search returns.
 MOST_FOUND = 1000
 
@@ -22,11 +25,10 @@ def owners_of(pod: core_pb2.Pod) -> list[str]:
     owner = controller_of(pod)
     if owner is None:
         return []
-    return list(
-        dict.fromkeys(
-            map("/".join, ((owner.kind, owner.name), pods.top_controller(pod, owner.kind, owner.name)))
-        )
-    )
+    top_kind, top_name = pods.top_controller(pod, owner.kind, owner.name)
+    controller = f"{owner.kind}/{owner.name}"
+    top = f"{top_kind}/{top_name}"
+    return [controller] if top == controller else [controller, top]
 
 
 def newest(logs: Sequence[SavedLog], *, omitted: int = 0) -> FindSavedLogsResponse:
@@ -38,13 +40,12 @@ def newest(logs: Sequence[SavedLog], *, omitted: int = 0) -> FindSavedLogsRespon
     return FindSavedLogsResponse(logs=ordered[-MOST_FOUND:], omitted=omitted + len(ordered[:-MOST_FOUND]))
 
 
-def gaps(found: FindSavedLogsResponse) -> list[str]:
+def gaps(answer: FindSavedLogsResponse) -> list[str]:
     """Return warnings about what an answer lacks."""
-    texts = [
-        f"saved logs on node {node} cannot be read: {why}" for node, why in sorted(found.missing.items())
+    warnings = [
+        f"saved logs on node {node} cannot be read: {why}" for node, why in sorted(answer.missing.items())
     ]
-    if found.omitted:
-        texts.append(
-            f"only the newest {len(found.logs):,} of {len(found.logs) + found.omitted:,} saved logs are shown"
-        )
-    return texts
+    if answer.omitted:
+        shown = len(answer.logs)
+        warnings.append(f"only the newest {shown:,} of {shown + answer.omitted:,} saved logs are shown")
+    return warnings

@@ -1,4 +1,7 @@
-"""Which pods must never run twice, and so are replaced only when their node has confirmed their end. Pure."""
+"""Which pods must never run twice. Pure.
+
+Such a pod is replaced only after its node has confirmed that it has ended.
+"""
 
 from __future__ import annotations
 
@@ -6,9 +9,10 @@ from collections.abc import Mapping
 
 from h9s._pb import core_pb2
 
-#: On each pod of a StatefulSet, also after the set was deleted without its pods.
+#: Each pod of a StatefulSet has this label, also after the set was deleted without its pods.
 POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
-#: With the name of its data, on the pod of a stack's service that has one replica and writes there.
+#: If a stack's service has one replica and writes to some data, its pod is that data's only writer. The pod
+#: then has a label whose key is this prefix followed by the name of the data.
 WRITER_LABEL = "writer.h9s.io/"
 
 
