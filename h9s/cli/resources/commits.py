@@ -56,7 +56,7 @@ async def commit(
     except TimeoutExpiredError as error:
         raise TimeoutExpiredError(
             f"{error.message}; the change may have been made: check before you try again"
-        ) from error
+        ).with_details(**error.details) from error
     if not warn:
         return response
     for warning in response.warnings:

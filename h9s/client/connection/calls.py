@@ -418,7 +418,7 @@ async def watch(
                     allowed_silence = calls.liveness() + request.min_bookmark_interval_ms / 1000
                     has_begun = True
                     if response is None:
-                        raise UnavailableError(f"{server} ended the watch")
+                        raise UnavailableError(f"{server} ended the watch").with_details(servers=server)
                     last_success = calls.clock.monotonic()
                     calls.servers.record_answer(server)
                     calls.hangs.heard(server)
@@ -434,6 +434,7 @@ async def watch(
                 last_success = calls.clock.monotonic()
                 continue
             error: H9sError = TimeoutExpiredError(f"{server}: the watch was silent for too long")
+            error.with_details(servers=server)
         except H9sError as raised:
             # During an upgrade, an old replica cannot send the objects of a kind that a newer leader stores.
             is_too_old = not request.key.kind and is_unknown_kind(raised)

@@ -165,6 +165,8 @@ def test_a_timeout_of_a_write_says_that_it_may_have_succeeded(
     result = howbectl(f"run web --image=x --request-timeout={scaled(250):.0f}ms")
     assert result.exit_code == 1
     assert "the change may have been made" in result.stderr
+    assert "`howbectl why servers`" in result.stderr
+    assert "(tried " not in result.stderr
 
 
 def test_a_retry_after_a_lost_answer_writes_once(cluster: FakeCluster, howbectl: Howbectl) -> None:

@@ -516,3 +516,13 @@ async def test_after_a_long_outage_a_write_succeeds_soon_after_the_servers_are_b
         started = now()
         await write
         assert now() - started < 1.5
+
+
+@virtual
+async def test_a_watch_that_gives_up_names_the_silent_server_in_its_details():
+    api = FakeApi()
+    async with new_client(api) as client:
+        api.hanging.update(client.servers)
+        with pytest.raises(TimeoutExpiredError) as raised:
+            await anext(client.watch(core_pb2.Pod, after_revision=0))
+    assert f"{raised.value.details.get('servers')}: " in raised.value.message
