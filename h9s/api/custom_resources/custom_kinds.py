@@ -12,13 +12,14 @@ from h9s.api.kinds import KINDS, CustomKind, Kind, find_kind, kind_of
 from h9s.errors import InvalidError
 
 DEFINITION = kind_of(CustomResourceDefinition)
-#: On a definition that is being deleted, until its objects are gone.
+#: A definition that is being deleted has this finalizer until its objects are gone.
 CLEANUP_FINALIZER = "customresourcecleanup.apiextensions.k8s.io"
 
 
 def kind_of_definition(definition: CustomResourceDefinition) -> CustomKind:
     """Return the kind that a valid definition defines, in its storage version."""
-    spec, names = definition.spec, definition.spec.names
+    spec = definition.spec
+    names = definition.spec.names
     return CustomKind(
         group=spec.group,
         version=next((version.name for version in spec.versions if version.storage), ""),
@@ -64,13 +65,13 @@ class CustomKinds:
         If the name has no group, a built-in kind goes first.
         """
         wanted, _, group = name.lower().partition(".")
-        found = [kind for kind in self if wanted in kind.names and group in ("", kind.group)]
-        if not found or (not group and any(wanted in kind.names for kind in KINDS)):
+        matches = [kind for kind in self if wanted in kind.names and group in ("", kind.group)]
+        if not matches or (not group and any(wanted in kind.names for kind in KINDS)):
             return find_kind(name)
-        if len(found) > 1:
-            choices = " or ".join(kind.resource for kind in found)
+        if len(matches) > 1:
+            choices = " or ".join(kind.resource for kind in matches)
             raise InvalidError(f"{name!r} could be {choices}: specify the group")
-        return found[0]
+        return matches[0]
 
 
 def content_of(obj: CustomObject) -> dict[str, Any]:

@@ -16,7 +16,8 @@ _HTTPS_PORT = 443
 
 def set_defaults(definition: CustomResourceDefinition) -> None:
     """Set the defaults of missing fields, in place."""
-    names, conversion = definition.spec.names, definition.spec.conversion
+    names = definition.spec.names
+    conversion = definition.spec.conversion
     if names.kind:
         names.singular = names.singular or names.kind.lower()
         names.list_kind = names.list_kind or f"{names.kind}List"
@@ -25,8 +26,9 @@ def set_defaults(definition: CustomResourceDefinition) -> None:
     if client.HasField("service") and not client.service.HasField("port"):
         client.service.port = _HTTPS_PORT
     for version in definition.spec.versions:
-        # Kubernetes' clients expect both, even if they are false.
-        version.served, version.storage = version.served, version.storage
+        # Kubernetes' clients expect both fields, even if they are false. Assigning marks a field as present.
+        version.served = version.served
+        version.storage = version.storage
 
 
 def set_status(definition: CustomResourceDefinition, now: Timestamp) -> None:
@@ -55,12 +57,14 @@ def name_conflicts(
     definition: CustomResourceDefinition, others: Iterable[CustomResourceDefinition]
 ) -> list[FieldError]:
     """Return an error for each name that another definition of the same group has already."""
-    resources, kinds = _resource_names(definition.spec.names), _kind_names(definition.spec.names)
+    resources = _resource_names(definition.spec.names)
+    kinds = _kind_names(definition.spec.names)
     errors: list[FieldError] = []
     for other in others:
         if other.spec.group != definition.spec.group or other.metadata.name == definition.metadata.name:
             continue
-        taken_resources, taken_kinds = _resource_names(other.spec.names), _kind_names(other.spec.names)
+        taken_resources = _resource_names(other.spec.names)
+        taken_kinds = _kind_names(other.spec.names)
         for own, taken in ((resources, taken_resources), (kinds, taken_kinds)):
             for name, field in own.items():
                 if name in taken:
@@ -77,7 +81,7 @@ def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition
 def check_schemas(definition: bytes, old: bytes = b"") -> list[FieldError]:
     """Call `schema_errors` in a worker process.
 
-    Only the worker loads CEL, which would hold up the event loop.
+    The import is local so that only the worker loads CEL. Loading it would hold up the event loop.
     """
     from h9s.api.custom_resources.schema_validation import schema_errors
 

@@ -1,7 +1,7 @@
 """Divides a field selector of a custom kind between the apiservers and the reader.
 
-Apiservers select by the stored object. A reader sees it converted, and with today's defaults. Where that can
-change a field, the reader selects by it.
+Apiservers select by the stored object. A reader sees it converted, and with today's defaults. If that can
+change the value of a field, the reader must check the requirements on that field itself.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ def split_selector(kind: Kind, selector: FieldSelector) -> tuple[FieldSelector, 
 
     Raises InvalidError for a field that this version does not declare as selectable.
     """
-    definition, version = kind.definition, kind.declared_version
+    definition = kind.definition
+    version = kind.declared_version
     if definition is None or version is None:
         return selector, FieldSelector()
     known = (*_METADATA, *(each.json_path.removeprefix(".") for each in version.selectable_fields))
@@ -33,7 +34,10 @@ def split_selector(kind: Kind, selector: FieldSelector) -> tuple[FieldSelector, 
                 f"field label not supported: {each.path}; {kind.resource} of version {kind.version} can be "
                 f"selected by {', '.join(known)}"
             )
-        (stored if _is_read_as_stored(definition, each.path) else served).append(each)
+        if _is_read_as_stored(definition, each.path):
+            stored.append(each)
+        else:
+            served.append(each)
     return FieldSelector(tuple(stored)), FieldSelector(tuple(served))
 
 

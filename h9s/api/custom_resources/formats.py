@@ -14,6 +14,7 @@ from h9s.syntax.patterns import possessive
 
 _DATE = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 _TIME = re.compile(r"[Tt](?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d++)?(?:[Zz]|[+-]\d\d:\d\d)", re.ASCII)
+_MAX_HOSTNAME_LENGTH = 255
 _HOST_LABEL = re.compile(r"(?!-)(?:[^\W_]|-){1,63}(?<!-)")
 _ADDRESS = r'(?:"[^"]*+"|[^\s"(),:;<>@\[\]\\]++)@[^\s"(),:;<>@\\]++'
 _UNIT = (
@@ -34,7 +35,7 @@ def is_valid(name: str, text: str) -> bool:
 
 
 def _matches(pattern: str) -> Callable[[str], object]:
-    # Compiled when it is first used.
+    # The pattern is compiled only when the check is first used.
     return partial(re.fullmatch, pattern, flags=re.ASCII)
 
 
@@ -59,7 +60,7 @@ def _cidr(text: str) -> object:
 
 
 def _hostname(text: str) -> bool:
-    return len(text) <= 255 and all(map(_HOST_LABEL.fullmatch, text.split(".")))
+    return len(text) <= _MAX_HOSTNAME_LENGTH and all(map(_HOST_LABEL.fullmatch, text.split(".")))
 
 
 def _isbn10(text: str) -> bool:
@@ -80,9 +81,13 @@ def _credit_card(text: str) -> bool:
     code = re.sub("[^0-9]", "", text)[::-1]
     if not 13 <= len(code) <= 16:
         return False
-    return (sum(map(int, code[::2])) + sum(sum(divmod(2 * int(digit), 10)) for digit in code[1::2])) % 10 == 0
+    # Luhn's checksum: from the right, every second digit is doubled, and then all digits are added up.
+    plain_sum = sum(map(int, code[::2]))
+    doubled_sum = sum(sum(divmod(2 * int(digit), 10)) for digit in code[1::2])
+    return (plain_sum + doubled_sum) % 10 == 0
 
 
+#: A check refuses a text by returning a false value or by raising ValueError.
 _CHECKS: dict[str, Callable[[str], object]] = {
     "bsonobjectid": _matches("[0-9a-fA-F]{24}"),
     "byte": _matches(possessive("[A-Za-z0-9+/]{4}") + "(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?"),

@@ -7,8 +7,8 @@ from typing import Any, TypeAlias
 
 import orjson
 
-#: The way to a value: None for the root, or its parent's way and a name or index. It becomes text only for a
-#: message, since long names above many values would take quadratic time.
+#: The place of a value: None for the root, or else its parent's location and a name or index. It becomes text
+#: only for a message, because building the path of every value below a long name would take quadratic time.
 Location: TypeAlias = "tuple[Location, str | int] | None"
 
 #: How many errors or unknown fields are reported of one object.
@@ -85,4 +85,6 @@ def printable(text: str, limit: int = _MAX_SHOWN) -> str:
     """Return a user's text for a message: cut if it is long, and with control characters escaped."""
     if len(text) > limit:
         text = f"{text[:limit]}..."
-    return text if text.isprintable() else "".join(c if c.isprintable() else ascii(c)[1:-1] for c in text)
+    if text.isprintable():
+        return text
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)

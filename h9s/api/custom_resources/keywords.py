@@ -13,7 +13,7 @@ JUNCTORS = ("allOf", "anyOf", "oneOf")
 
 _COUNTS = ("maxItems", "minItems", "maxLength", "minLength", "maxProperties", "minProperties")
 _NUMBER = ("number", "integer")
-#: The types that a keyword's value may have; none: any.
+#: The types that a keyword's value may have. An empty tuple allows any type.
 _TYPES: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("default", "example"), ()),
     **dict.fromkeys(
@@ -58,7 +58,7 @@ _CHOICES = {
     "x-kubernetes-map-type": ("atomic", "granular"),
 }
 _UNSUPPORTED = ("$ref", "additionalItems", "definitions", "dependencies", "id", "patternProperties")
-#: Generators write these and vendors' extensions. They say nothing about valid values.
+#: Schema generators write these keywords. They are ignored, because they say nothing about valid values.
 _ANNOTATIONS = ("$comment", "$schema", "deprecated", "examples", "readOnly", "writeOnly")
 
 
@@ -78,7 +78,9 @@ def keyword_errors(node: Any, path: str) -> Iterator[FieldError]:
             yield FieldError(where, f"Forbidden: {name} is not supported", FieldCode.FORBIDDEN)
         elif name not in _TYPES:
             hint = suggestion(name, _TYPES)
-            if not name.startswith("x-") or (hint and name.startswith("x-k")):
+            # Vendors' extensions are ignored too, unless one looks like a misspelt `x-kubernetes-` keyword.
+            is_misspelt_extension = bool(hint) and name.startswith("x-k")
+            if is_misspelt_extension or not name.startswith("x-"):
                 yield FieldError(where, f"unknown keyword{hint}")
         elif _TYPES[name] and type_name(value) not in _TYPES[name]:
             yield _wrong_type(where, value, _TYPES[name])

@@ -23,7 +23,7 @@ from h9s.errors import FieldCode, FieldError, InvalidError
 MAX_DEPTH = 64
 _CHEAP_SCHEMA_BYTES = 16 * 1024
 _CHEAP_CONTENT_BYTES = 4 * 1024
-#: Rules rely on types, required fields and limits of size.
+#: CEL rules rely on types, required fields and size limits, so they are not run after one of these errors.
 _BLOCK_RULES = (
     FieldCode.WRONG_TYPE,
     FieldCode.REQUIRED,
@@ -61,6 +61,7 @@ def _cheap_size(schema: Schema) -> int:
     """Return the size up to which an object of this schema is cheap to check.
 
     The size is smaller if the schema makes much work for each item of a list, which can be as short as `{}`.
+    It is -1 if no object is cheap.
     """
     nodes = list(schema.nodes())
     if any(node.rules or node.pattern or node.embedded for node in nodes):
@@ -74,7 +75,8 @@ def _cheap_size(schema: Schema) -> int:
     work = sum(1 + len(node.default) // 8 for node in repeated if node.default)
     # Each alternative walks all that is below its place again.
     work += sum(len(node.junctors) for node in nodes)
-    # A missing field is an error, and there are few of those, unless it only rules out an alternative.
+    # Required fields count only in alternatives. Elsewhere a missing field is an error, and validation stops
+    # after a limited number of errors.
     work += sum(len(part.required) for node in repeated for part in node.junctors) // 8
     return _CHEAP_CONTENT_BYTES // (1 + work)
 
@@ -115,7 +117,8 @@ def object_errors(
     """
     declared = CustomResourceDefinitionVersion.FromString(version)
     schema = schema_of(declared)
-    document, before = _document(new), None if old is None else _document(old, schema)
+    document = _document(new)
+    before = None if old is None else _document(old, schema)
     if not status_only:
         field_errors = value_errors(document, schema, before)
     elif "status" in document and (status := schema.field("status")):
@@ -151,7 +154,8 @@ def _document(serialized: bytes, schema: Schema | None = None) -> dict[str, Any]
 
 def copy_status(obj: CustomObject, source: CustomObject | None) -> None:
     """Give an object the status of another, or none, in place."""
-    content, other = content_of(obj), {} if source is None else content_of(source)
+    content = content_of(obj)
+    other = {} if source is None else content_of(source)
     content.pop("status", None)
     if "status" in other:
         content["status"] = other["status"]

@@ -13,6 +13,8 @@ from h9s.errors import InvalidError
 
 #: A large default in each item of a long list could fill the memory.
 MAX_DEFAULTS_BYTES = 1024 * 1024
+#: Up to this size, a float holds every integer exactly.
+_MAX_EXACT_INTEGER = 2**53
 _METADATA_FIELDS = frozenset({"selfLink", *(field.json_name for field in ObjectMeta.DESCRIPTOR.fields)})
 _NO_FIELDS = Schema({})
 
@@ -84,8 +86,8 @@ class _Defaulter:
                         del value[name]
         elif isinstance(value, list) and schema.items:
             value[:] = [self.complete(item, schema.items) for item in value]
-        elif isinstance(value, float) and value.is_integer() and abs(value) <= 2**53:
-            # JSON has one type for both, and Go's clients cannot read 2.0 into an integer.
+        elif isinstance(value, float) and value.is_integer() and abs(value) <= _MAX_EXACT_INTEGER:
+            # JSON has one type for 2 and 2.0, but Go's clients cannot read 2.0 into an integer.
             return int(value)
         return value
 

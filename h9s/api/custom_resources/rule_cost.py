@@ -31,7 +31,7 @@ from h9s.cel.syntax import (
 MAX_TURNS = 10_000_000
 #: Kubernetes gives a list or map without a limit as many of its shortest items as fit into a request.
 _REQUEST_BYTES = 3 * 2**20
-#: More than it assumes for the shortest value of any type, or for the key and comma around one.
+#: This is more than Kubernetes assumes for the shortest value of any type, or for a value's key and comma.
 _VALUE_BYTES = 32
 
 
@@ -52,8 +52,11 @@ def _turns(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
     match node:
         case Macro():
             inner = {name: schema for name, schema in scope.items() if name not in node.variables}
-            each = 1 + sum(_turns(body, inner, max_items) for body in node.bodies)
-            return _turns(node.operand, scope, max_items) + _length(node.operand, scope, max_items) * each
+            turns_per_item = 1 + sum(_turns(body, inner, max_items) for body in node.bodies)
+            return (
+                _turns(node.operand, scope, max_items)
+                + _length(node.operand, scope, max_items) * turns_per_item
+            )
         case Call(function="?:", arguments=[condition, then, otherwise]):
             longer = max(_turns(branch, scope, max_items) for branch in (then, otherwise))
             return _turns(condition, scope, max_items) + longer
@@ -79,7 +82,9 @@ def _length(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
     if schema is None or (item := schema.items or schema.values) is None:
         return 0
     limit = schema.bounds.get("maxItems" if schema.items else "maxProperties")
-    most = _REQUEST_BYTES // (_shortest(item) + _VALUE_BYTES) if limit is None else max(0, int(limit))
+    if limit is not None:
+        return min(max(0, int(limit)), max_items)
+    most = _REQUEST_BYTES // (_shortest(item) + _VALUE_BYTES)
     return min(most, max_items)
 
 
@@ -94,5 +99,5 @@ def _shortest(schema: Schema) -> int:
     """Return the estimated size in bytes of the schema's shortest value in JSON."""
     required = (name for name in set(schema.required) if name in schema.properties)
     return _VALUE_BYTES + sum(
-        len(name.encode()) + 4 + _shortest(schema.properties[name]) for name in required
+        len(name.encode()) + len('"":,') + _shortest(schema.properties[name]) for name in required
     )

@@ -44,7 +44,7 @@ _PARSERS: dict[str, Callable[[str], Any]] = {
 def rule_errors(value: Any, schema: Schema, old: Any = None, location: Location = None) -> list[FieldError]:
     """Return the first rules that a value of the right types breaks. `old` is None if it is new.
 
-    Of a part that is unchanged, only the rules with `oldSelf` count. All rules share one budget.
+    For a part that is unchanged, only the rules that use `oldSelf` are run. All rules share one budget.
     """
     evaluation = _Evaluation()
     field_errors = evaluation.field_errors(value, old, schema, location, unchanged=False)
@@ -53,14 +53,15 @@ def rule_errors(value: Any, schema: Schema, old: Any = None, location: Location 
 
 def field_path_names(path: str) -> list[str] | None:
     """Return the steps of a rule's fieldPath, `.a['b.c']`; None if it is no such path."""
-    found, position = [], 0
+    names = []
+    position = 0
     while position < len(path):
         step = _FIELD_STEP.match(path, position)
         if step is None:
             return None
-        found.append(step[1] or re.sub(r"\\(.)", r"\1", step[2]))
+        names.append(step[1] or re.sub(r"\\(.)", r"\1", step[2]))
         position = step.end()
-    return found
+    return names
 
 
 class _Evaluation:
@@ -68,8 +69,9 @@ class _Evaluation:
 
     def __init__(self) -> None:
         self._budget = cel.Budget()
+        #: Whether the budget is used up, so that no further rule is run.
         self._is_over = False
-        #: By the id of an object or list, so that rules at several levels convert it once.
+        #: The CEL value of each object or list, by its id, so that rules at several levels convert it once.
         self._converted: dict[int, Any] = {}
 
     def field_errors(
@@ -89,8 +91,8 @@ class _Evaluation:
                         field, before.get(name), below, (at, name), unchanged=unchanged
                     )
         elif isinstance(value, list) and schema.items:
-            for index, (item, was) in enumerate(zip(value, old_items(value, schema, old), strict=True)):
-                yield from self.field_errors(item, was, schema.items, (at, index), unchanged=unchanged)
+            for index, (item, old_item) in enumerate(zip(value, old_items(value, schema, old), strict=True)):
+                yield from self.field_errors(item, old_item, schema.items, (at, index), unchanged=unchanged)
 
     def _check(
         self, rule: ValidationRule, value: Any, old: Any, schema: Schema, at: Location, unchanged: bool
@@ -98,7 +100,8 @@ class _Evaluation:
         try:
             program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool)
         except cel.CompileError as error:
-            # It was stored by another version, or its nesting just fitted the stack when it was checked.
+            # A stored rule can fail to compile if another version of h9s accepted it, or if it is nested so
+            # deeply that it only just fitted the stack when it was checked.
             return FieldError(path_text(at), f"Invalid value: rule compile error: {printable(str(error))}")
         is_transition = "oldSelf" in program.variables
         if is_transition and old is None and not rule.optional_old_self:
@@ -133,7 +136,9 @@ class _Evaluation:
             text: str = program.evaluate(bindings, budget=self._budget).strip()
         except (cel.CompileError, cel.EvaluationError) as error:
             return f"{fixed} (its messageExpression failed: {error})"
-        return text if text and "\n" not in text and len(text) <= _MAX_MESSAGE else fixed
+        if not text or "\n" in text or len(text) > _MAX_MESSAGE:
+            return fixed
+        return text
 
     def _typed(self, value: Any, schema: Schema | None) -> Any:
         """Return the value with the types that CEL gives it by its schema. Null fields count as absent."""
@@ -164,6 +169,7 @@ def _typed_scalar(value: Any, schema: Schema) -> Any:
         try:
             return _PARSERS[schema.format](value)
         except (ValueError, cel.EvaluationError):
-            # It is older than its format. Only the rules that use it fail, for its type.
+            # The value was stored before the schema had this format. It stays a string, so only the rules
+            # that use it fail.
             return value
     return value

@@ -24,7 +24,8 @@ class Scale(NamedTuple):
 
 def scale_of(version: CustomResourceDefinitionVersion, obj: CustomObject) -> Scale:
     """Return the Scale of an object. Raises InvalidError if one of its fields has an invalid value."""
-    content, paths = content_of(obj), version.subresources.scale
+    content = content_of(obj)
+    paths = version.subresources.scale
     if field_errors := scale_errors(version, content, {}):
         raise InvalidError(", ".join(map(str, field_errors)), field_errors=field_errors)
     return Scale(
@@ -52,34 +53,38 @@ def scale_errors(
     version: CustomResourceDefinitionVersion, content: dict[str, Any], old: dict[str, Any]
 ) -> list[FieldError]:
     """Return the errors in the fields that the subresource shows, as far as they differ from `old`."""
-    paths, field_errors = version.subresources.scale, []
+    paths = version.subresources.scale
+    field_errors = []
     for path in (paths.spec_replicas_path, paths.status_replicas_path, paths.label_selector_path):
         value = _at(content, path)
         if value is None or same(value, _at(old, path)):
             continue
         if path == paths.label_selector_path:
-            demand = "" if isinstance(value, str) else "should be a string"
+            if isinstance(value, str):
+                continue
+            demand = "should be a string"
         elif type(value) is not int or value < 0:
             demand = "should be a non-negative integer"
+        elif value > _MAX_REPLICAS:
+            demand = f"should be less than or equal to {_MAX_REPLICAS}"
         else:
-            demand = f"should be less than or equal to {_MAX_REPLICAS}" if value > _MAX_REPLICAS else ""
-        if demand:
-            field_errors.append(
-                FieldError(path.removeprefix("."), f"Invalid value: {shown(value)}: {demand}")
-            )
+            continue
+        field_errors.append(FieldError(path.removeprefix("."), f"Invalid value: {shown(value)}: {demand}"))
     return field_errors
 
 
 def scale_warnings(definition: bytes) -> list[FieldError]:
     """Return a warning for each version of a valid, serialized definition whose schema prunes the wanted
     replicas."""
-    found = []
+    warnings = []
     for index, version in enumerate(CustomResourceDefinition.FromString(definition).spec.versions):
         path = version.subresources.scale.spec_replicas_path
         if path and prune(_with_replicas(version, CustomObject(), 1), schema_of(version)):
             message = f"the schema has no field {shown(path)}, so scaling changes nothing"
-            found.append(FieldError(f"spec.versions[{index}].subresources.scale.specReplicasPath", message))
-    return found
+            warnings.append(
+                FieldError(f"spec.versions[{index}].subresources.scale.specReplicasPath", message)
+            )
+    return warnings
 
 
 def _at(content: dict[str, Any], path: str) -> Any:

@@ -38,11 +38,14 @@ class ValidationRule(NamedTuple):
 
     @classmethod
     def read(cls, written: dict[str, Any]) -> ValidationRule:
-        rule, message, expression, reason, path = (
-            written.get(name) or ""
-            for name in ("rule", "message", "messageExpression", "reason", "fieldPath")
+        return cls(
+            rule=written.get("rule") or "",
+            message=written.get("message") or "",
+            message_expression=written.get("messageExpression") or "",
+            reason=written.get("reason") or "",
+            field_path=written.get("fieldPath") or "",
+            optional_old_self=bool(written.get("optionalOldSelf")),
         )
-        return cls(rule, message, expression, reason, path, bool(written.get("optionalOldSelf")))
 
 
 class Schema:
@@ -53,7 +56,7 @@ class Schema:
         self.type: str = get("type") or ""
         self.format: str = get("format") or ""
         self.nullable = bool(get("nullable"))
-        #: As JSON, so that each use gets a copy. Empty if there is none.
+        #: The default is kept as JSON, so that each use gets a copy. It is empty if there is none.
         self.default = b"" if get("default") is None else canonical(node["default"])
 
         self.properties = {name: Schema(each or {}) for name, each in (get("properties") or {}).items()}
@@ -61,9 +64,9 @@ class Schema:
         self.items = None if get("items") is None else Schema(node["items"])
         additional = get("additionalProperties")
         #: The schema of a map's values.
-        self.values = (
-            None if additional is None else Schema(additional if isinstance(additional, dict) else {})
-        )
+        self.values: Schema | None = None
+        if additional is not None:
+            self.values = Schema(additional if isinstance(additional, dict) else {})
         self.forbids_additional = additional is False
 
         self.required: tuple[str, ...] = tuple(get("required") or ())
@@ -86,7 +89,7 @@ class Schema:
         self.list_keys: tuple[str, ...] = tuple(get("x-kubernetes-list-map-keys") or ())
         self.map_type: str = get("x-kubernetes-map-type") or "granular"
         self.rules = tuple(map(ValidationRule.read, get("x-kubernetes-validations") or ()))
-        #: Here or below.
+        #: Whether this node or one below it has rules.
         self.has_rules: bool = bool(self.rules) or any(each.has_rules for each in self.children())
 
     def children(self) -> Iterator[Schema]:

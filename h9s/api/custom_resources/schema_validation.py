@@ -27,6 +27,7 @@ MAX_SCHEMA_DEPTH = 100
 #: The most nodes in the schema of one version. Gateways and howbectl read a schema in one step.
 MAX_SCHEMA_NODES = 20_000
 
+_MAX_SHOWN_FIELDS = 5
 _MAX_SHOWN_TURNS = 10**18
 _STRING = {"type": "string"}
 #: What rules see of any resource.
@@ -54,7 +55,7 @@ class _Place(NamedTuple):
 def schema_errors(definition: bytes, old: bytes = b"") -> list[FieldError]:
     """Return the first errors of the schemas and selectable fields of a serialized definition.
 
-    An expression that is over budget in `old`, the stored one, may stay so.
+    `old` is the stored definition. An expression that is over budget there already is tolerated.
     """
     versions = CustomResourceDefinition.FromString(definition).spec.versions
     tolerated = cache(partial(_stored_over_budget, old))
@@ -89,21 +90,23 @@ def _version_errors(
     schema = Schema(node)
     if (count := sum(1 for _ in schema.nodes())) > MAX_SCHEMA_NODES:
         return [FieldError(path, f"describes {count} values; at most {MAX_SCHEMA_NODES}")]
-    as_seen = {**node, "properties": (node.get("properties") or {}) | _RESOURCE_PROPERTIES}
+    seen_by_rules = {**node, "properties": (node.get("properties") or {}) | _RESOURCE_PROPERTIES}
     root = _Place(node, schema, path, has_old=True)
     below = list(_places_below(root))
-    return (
-        _first(root_errors(node, schema, path))
-        or _first(
-            problem for each in (root, *below) for problem in node_errors(each.node, each.schema, each.path)
-        )
-        or _first(
-            problem for each in (root._replace(node=as_seen), *below) for problem in _rules_errors(each)
-        )
-        or _first(problem for each in (root, *below) for problem in _cost_errors(each, tolerated))
-        or _first(problem for each in below for problem in _default_errors(each))
-        or _first(_selectable_errors(version, schema, version_path))
+    places = (root, *below)
+    # These are generators, so a check runs only if those before it have found nothing.
+    checks = (
+        root_errors(node, schema, path),
+        (error for place in places for error in node_errors(place.node, place.schema, place.path)),
+        (error for place in (root._replace(node=seen_by_rules), *below) for error in _rules_errors(place)),
+        (error for place in places for error in _cost_errors(place, tolerated)),
+        (error for place in below for error in _default_errors(place)),
+        _selectable_errors(version, schema, version_path),
     )
+    for check in checks:
+        if field_errors := _first(check):
+            return field_errors
+    return []
 
 
 def _places_below(place: _Place) -> Iterator[_Place]:
@@ -215,12 +218,15 @@ def _stored_over_budget(definition: bytes) -> set[str]:
 
 
 def _default_errors(place: _Place) -> _FieldErrors:
-    schema, path = place.schema, f"{place.path}.default"
+    schema = place.schema
+    path = f"{place.path}.default"
     if not schema.default:
         return
     value: Any = orjson.loads(schema.default)
     if unknown := prune(value, schema):
-        yield FieldError(path, f"Invalid value: must not have unknown fields: {', '.join(unknown[:5])}")
+        yield FieldError(
+            path, f"Invalid value: must not have unknown fields: {', '.join(unknown[:_MAX_SHOWN_FIELDS])}"
+        )
         return
     try:
         value = with_defaults(value, schema)
@@ -235,12 +241,12 @@ def _default_errors(place: _Place) -> _FieldErrors:
 def _selectable_errors(version: CustomResourceDefinitionVersion, schema: Schema, path: str) -> _FieldErrors:
     for index, selectable in enumerate(version.selectable_fields):
         steps = field_names(selectable.json_path)
-        found = _schema_at(schema, steps)
+        field = _schema_at(schema, steps)
         if steps[0] == "metadata":
             demand = "must not point to fields in metadata"
-        elif found is None:
+        elif field is None:
             demand = "does not refer to a field of the schema"
-        elif found.type not in ("string", "boolean", "integer"):
+        elif field.type not in ("string", "boolean", "integer"):
             demand = "must point to a field of type string, boolean or integer"
         else:
             continue
@@ -249,7 +255,7 @@ def _selectable_errors(version: CustomResourceDefinitionVersion, schema: Schema,
 
 
 def _schema_at(schema: Schema, steps: list[str]) -> Schema | None:
-    found: Schema | None = schema
+    current: Schema | None = schema
     for name in steps:
-        found = found.field(name) if found else None
-    return found
+        current = current.field(name) if current else None
+    return current

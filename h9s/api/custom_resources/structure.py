@@ -39,12 +39,16 @@ def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
     if schema.type not in ("", "object"):
         yield FieldError(f"{path}.type", f"Invalid value: {shown(schema.type)}: must be object at the root")
     for name in ("additionalProperties", "nullable", "default"):
-        if node.get(name) not in (None, False) or (name == "additionalProperties" and schema.values):
+        is_set = node.get(name) not in (None, False)
+        # Unlike the other two keywords, additionalProperties is refused even if it is false.
+        if is_set or (name == "additionalProperties" and schema.values):
             yield FieldError(f"{path}.{name}", "Forbidden: must not be used at the root", FieldCode.FORBIDDEN)
     yield from _resource_errors(schema, path)
     metadata = (node.get("properties") or {}).get("metadata") or {}
-    keywords = {name for name, value in metadata.items() if value} - {"type", "description", "properties"}
-    if keywords or set(metadata.get("properties") or ()) - {"name", "generateName"}:
+    keywords = {name for name, value in metadata.items() if value}
+    other_keywords = keywords - {"type", "description", "properties"}
+    other_fields = set(metadata.get("properties") or ()) - {"name", "generateName"}
+    if other_keywords or other_fields:
         yield FieldError(
             f"{path}.properties[metadata]",
             "Forbidden: must not specify anything other than name and generateName, but metadata is"
@@ -58,7 +62,8 @@ def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
                 "Forbidden: must not have a default at the root",
                 FieldCode.FORBIDDEN,
             )
-    # Like Kubernetes, only here. Below the root, published definitions break this rule.
+    # A field that is named in allOf, anyOf, oneOf or not must also be declared outside of them. Like
+    # Kubernetes, check this only at the root, because published definitions break the rule further down.
     for part, where in _junctors(node, path):
         yield from _undeclared_errors(Schema(part), schema, path, where)
 
@@ -102,15 +107,18 @@ def node_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
 
 def _resource_errors(schema: Schema, path: str) -> _FieldErrors:
     for name, wanted in _RESOURCE_TYPES.items():
-        if name in schema.properties and (found := schema.properties[name].type) != wanted:
-            yield FieldError(f"{path}.properties[{name}].type", f'Invalid value: "{found}": must be {wanted}')
+        if name in schema.properties and (declared := schema.properties[name].type) != wanted:
+            yield FieldError(
+                f"{path}.properties[{name}].type", f'Invalid value: "{declared}": must be {wanted}'
+            )
 
 
 def _list_errors(schema: Schema, path: str) -> _FieldErrors:
-    items, keys = schema.items, f"{path}.x-kubernetes-list-map-keys"
+    items = schema.items
+    keys_path = f"{path}.x-kubernetes-list-map-keys"
     if schema.list_keys and schema.list_type != "map":
         yield FieldError(
-            keys, "Forbidden: must be empty if x-kubernetes-list-type is not map", FieldCode.FORBIDDEN
+            keys_path, "Forbidden: must be empty if x-kubernetes-list-type is not map", FieldCode.FORBIDDEN
         )
     if items is None or schema.list_type == "atomic":
         return
@@ -123,15 +131,16 @@ def _list_errors(schema: Schema, path: str) -> _FieldErrors:
         if items.list_type != "atomic" or (items.type == "object" and items.map_type != "atomic"):
             yield FieldError(f"{path}.items", f"Invalid value: must be scalar or atomic {demand}")
     elif not schema.list_keys:
-        yield FieldError(keys, f"Required value: must not be empty {demand}", FieldCode.REQUIRED)
+        yield FieldError(keys_path, f"Required value: must not be empty {demand}", FieldCode.REQUIRED)
     elif items.type != "object":
         yield FieldError(f"{path}.items.type", f"Invalid value: must be object {demand}")
     elif len(set(schema.list_keys) & items.properties.keys()) < len(schema.list_keys):
-        yield FieldError(keys, "Invalid value: entries must all be names of item properties, each once")
+        yield FieldError(keys_path, "Invalid value: entries must all be names of item properties, each once")
     else:
         for name in schema.list_keys:
             key = items.properties[name]
-            if key.type in ("array", "object") or key.nullable or not (key.default or name in items.required):
+            is_always_set = bool(key.default) or name in items.required
+            if key.type in ("array", "object") or key.nullable or not is_always_set:
                 yield FieldError(
                     f"{path}.items.properties[{printable(name)}]",
                     "Invalid value: this property is in x-kubernetes-list-map-keys, so it must be a scalar"

@@ -31,6 +31,8 @@ REQUIRED = "Required value"
 _DUPLICATE = "Duplicate value"
 #: How many of an enum's values a message names.
 _MAX_LISTED = 32
+#: How many characters of an error in embedded metadata are shown.
+_MAX_METADATA_MESSAGE = 512
 _INTEGER_BITS = {"int32": 32, "int64": 64}
 
 _FieldErrors = Iterator[FieldError]
@@ -38,14 +40,14 @@ _FieldErrors = Iterator[FieldError]
 
 def value_errors(value: Any, schema: Schema, old: Any = None, location: Location = None) -> list[FieldError]:
     """Return the first errors of a pruned and defaulted value. `old` is None if it is new."""
-    found = list(islice(_errors(value, schema, old, location), MAX_REPORTED))
-    if (
-        old is not None
-        and any(map(_is_duplicate, found))
-        and any(map(_is_duplicate, _errors(old, schema, None, None)))
-    ):
-        return list(islice(filterfalse(_is_duplicate, _errors(value, schema, old, location)), MAX_REPORTED))
-    return found
+    errors = list(islice(_errors(value, schema, old, location), MAX_REPORTED))
+    if old is None or not any(map(_is_duplicate, errors)):
+        return errors
+    had_duplicates = any(map(_is_duplicate, _errors(old, schema, None, None)))
+    if not had_duplicates:
+        return errors
+    other_errors = filterfalse(_is_duplicate, _errors(value, schema, old, location))
+    return list(islice(other_errors, MAX_REPORTED))
 
 
 def _is_duplicate(error: FieldError) -> bool:
@@ -64,20 +66,22 @@ def old_items(items: list[Any], schema: Schema, old: Any) -> list[Any]:
 
 
 def _errors(value: Any, schema: Schema, old: Any, at: Location) -> _FieldErrors:
-    if (value is None and schema.nullable) or (old is not None and same(value, old)):
+    if value is None and schema.nullable:
         return
-    found = type_name(value)
+    if old is not None and same(value, old):
+        return
+    actual = type_name(value)
     expected = "integer,string" if schema.int_or_string else schema.type
-    if expected and found not in expected and (found, expected) != ("integer", "number"):
-        yield _invalid(at, found, f'must be of type {expected}: "{found}"', FieldCode.WRONG_TYPE)
+    if expected and actual not in expected and (actual, expected) != ("integer", "number"):
+        yield _invalid(at, actual, f'must be of type {expected}: "{actual}"', FieldCode.WRONG_TYPE)
         return
-    if found == "object":
+    if actual == "object":
         yield from _object_errors(value, schema, old if isinstance(old, dict) else {}, at)
-    elif found == "array":
+    elif actual == "array":
         yield from _list_errors(value, schema, old, at)
-    elif found == "string":
+    elif actual == "string":
         yield from _string_errors(value, schema, at)
-    elif found in ("integer", "number"):
+    elif actual in ("integer", "number"):
         yield from _number_errors(value, schema, at)
     if schema.enum and canonical(value) not in schema.enum and not _is_listed_number(value, schema):
         listed = [shown(each) for each in islice(schema.enum.values(), _MAX_LISTED)]
@@ -104,7 +108,7 @@ def _object_errors(value: dict[str, Any], schema: Schema, old: dict[str, Any], a
             yield FieldError(path_text((at, name)), REQUIRED, FieldCode.REQUIRED)
     if schema.bounds:
         yield from _count_errors(len(value), schema, "Properties", at)
-    # The root is checked as any object's metadata is.
+    # The root is skipped, because its metadata is checked like that of any other object.
     if schema.embedded and at is not None:
         yield from _resource_errors(value, at)
     for name, field in value.items():
@@ -162,7 +166,8 @@ def _number_errors(value: float, schema: Schema, at: Location) -> _FieldErrors:
             yield _invalid(at, value, f"must be of type integer with format int{bits}", FieldCode.WRONG_TYPE)
     if not (bounds := schema.bounds):
         return
-    most, least = bounds.get("maximum", math.inf), bounds.get("minimum", -math.inf)
+    most = bounds.get("maximum", math.inf)
+    least = bounds.get("minimum", -math.inf)
     if value > most or (value == most and schema.exclusive_maximum):
         yield _invalid(at, value, f"should be less than {_limit(most, schema.exclusive_maximum)}")
     if value < least or (value == least and schema.exclusive_minimum):
@@ -172,7 +177,8 @@ def _number_errors(value: float, schema: Schema, at: Location) -> _FieldErrors:
 
 
 def _limit(bound: float, exclusive: bool) -> str:
-    return f"{'' if exclusive else 'or equal to '}{str(bound).removesuffix('.0')}"
+    number = str(bound).removesuffix(".0")
+    return number if exclusive else f"or equal to {number}"
 
 
 def _is_multiple(value: float, factor: float) -> bool:
@@ -207,7 +213,8 @@ def _junctor_errors(value: Any, schema: Schema, at: Location) -> _FieldErrors:
 def _resource_errors(resource: dict[str, Any], at: Location) -> _FieldErrors:
     """Yield the errors in the apiVersion, kind and metadata of an embedded resource."""
     for name in ("apiVersion", "kind"):
-        text, path = resource.get(name), (at, name)
+        text = resource.get(name)
+        path = (at, name)
         if text is None or text == "":
             yield FieldError(path_text(path), f"{REQUIRED}: must not be empty", FieldCode.REQUIRED)
         elif not isinstance(text, str):
@@ -221,7 +228,7 @@ def _resource_errors(resource: dict[str, Any], at: Location) -> _FieldErrors:
 
 
 def _metadata_errors(written: Any, at: Location) -> _FieldErrors:
-    # Few schemas have embedded resources, and worker processes start faster without these.
+    # Few schemas have embedded resources, and worker processes start faster without these imports.
     from h9s.api.manifests import json_mapping
     from h9s.api.rules.metadata import label_and_annotation_errors
 
@@ -240,7 +247,7 @@ def _metadata_errors(written: Any, at: Location) -> _FieldErrors:
         field_errors.append(FieldError("namespace", message))
     for error in field_errors:
         path = path_text((at, error.path.removeprefix(".")))
-        yield FieldError(path, f"Invalid value: {printable(error.message, 512)}")
+        yield FieldError(path, f"Invalid value: {printable(error.message, _MAX_METADATA_MESSAGE)}")
 
 
 def _invalid(at: Location, value: Any, demand: str, code: FieldCode = FieldCode.INVALID) -> FieldError:

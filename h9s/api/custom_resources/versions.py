@@ -57,12 +57,15 @@ def needs_webhook(definition: CustomResourceDefinition, obj: CustomObject, api_v
 
 
 def in_version(definition: CustomResourceDefinition, obj: CustomObject, api_version: str) -> CustomObject:
-    """Return the object with today's defaults of its own version, under the name of another version, and
-    without the fields that either does not know. The given one is not changed.
+    """Return a copy of the object in the version `api_version`.
+
+    The copy gets the current defaults of the object's own version, and loses the fields that either version
+    does not know.
 
     Raises InvalidError if the definition has no such version.
     """
-    own, wanted = version_of(definition, obj.api_version), version_of(definition, api_version)
+    own = version_of(definition, obj.api_version)
+    wanted = version_of(definition, api_version)
     if wanted is None:
         raise InvalidError(f"{definition.metadata.name} has no version {api_version!r}")
     content = content_of(obj) if own is None else content_as_read(obj, schema_of(own))
@@ -82,7 +85,8 @@ def content_as_read(obj: CustomObject, schema: Schema) -> dict[str, Any]:
     try:
         with_defaults(content, schema)
     except InvalidError:
-        # Defaults that came later make it too large. It must stay readable, to be changed or deleted.
+        # Defaults that came later make the object too large. It must stay readable, so that it can be
+        # changed or deleted.
         return content_of(obj)
     return content
 

@@ -33,8 +33,8 @@ M_co = TypeVar("M_co", bound=ApiObject, covariant=True)
 class CustomKind(Kind):
     """A kind that a CustomResourceDefinition defines. Two are equal if they have the same group and name.
 
-    Only one that `CustomKinds` made has its `definition`, its short names, and the storage version. Others
-    know what an object or a key tells.
+    Only a kind that `CustomKinds` made has its `definition`, its short names, and the storage version. Any
+    other has just the names that an object or a store key contains.
     """
 
     message: type[extensions_pb2.CustomObject] = extensions_pb2.CustomObject
@@ -56,10 +56,10 @@ class KindOf(Protocol[M_co]):
         ...
 
 
-#: Names a kind. A custom kind has no class of its own, so it is given itself.
+#: A kind, given as the class of its objects or as a Kind. A custom kind has no class, so it needs the latter.
 ClassOrKind: TypeAlias = type[M] | KindOf[M]
 
-#: In the order of registration.
+#: All built-in kinds, in the order of registration.
 KINDS: list[Kind] = []
 _BY_CLASS: dict[type, Kind] = {}
 _BY_GROUP_AND_KIND: dict[tuple[str, str], Kind] = {}
@@ -101,7 +101,8 @@ def is_custom_group(group: str) -> bool:
     return "." in group and "/" not in group and group not in _BUILT_IN_GROUPS
 
 
-#: More than any definition has. Callers choose these names, and the cache keeps them.
+#: The names of a valid definition are shorter than this in total. The limit is needed because clients choose
+#: the names, and the cache of `custom_kind` keeps them.
 _MAX_CUSTOM_NAMES_LENGTH = 1024
 
 
@@ -138,14 +139,14 @@ def find_kind(name: str) -> Kind:
     """Return the kind that a user means by its kind, plural, singular or short name, in any case, with an
     optional `.group`. Raises InvalidError, with a suggestion, if there is none or more than one."""
     wanted, _, group = name.lower().partition(".")
-    found = [kind for kind in KINDS if wanted in kind.names and (not group or kind.group == group)]
-    if not found:
+    matches = [kind for kind in KINDS if wanted in kind.names and (not group or kind.group == group)]
+    if not matches:
         raise unknown_kind_error(name)
-    if len(found) > 1:
+    if len(matches) > 1:
         raise InvalidError(
-            f"{name!r} could be {' or '.join(kind.resource for kind in found)}: specify the group"
+            f"{name!r} could be {' or '.join(kind.resource for kind in matches)}: specify the group"
         )
-    return found[0]
+    return matches[0]
 
 
 def kinds_named(kind: str) -> list[Kind]:
@@ -184,7 +185,7 @@ def is_too_new(kind: Kind, error: InvalidError) -> bool:
 for _kind in BUILT_IN:
     register(_kind)
 
-#: With those whose kinds gateways serve without storing them.
+#: The groups of all built-in kinds, including the kinds that gateways serve without storing them.
 _BUILT_IN_GROUPS = frozenset(
     {
         *(kind.group for kind in KINDS),

@@ -18,7 +18,8 @@ class AbsentKind(NamedTuple):
     reason: str
 
 
-_STORAGE, _RESOURCE = "storage.k8s.io", "resource.k8s.io"
+_STORAGE = "storage.k8s.io"
+_RESOURCE = "resource.k8s.io"
 _NO_CSI = "h9s runs no CSI drivers: its volumes are local, replicated or nfs"
 _NO_ALLOCATION = "h9s has no dynamic resource allocation: pods ask for devices in their resources.limits"
 

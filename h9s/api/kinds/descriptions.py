@@ -131,7 +131,7 @@ MAINTENANCE_LEVEL = 15
 _SYNC_LEVEL = 15
 
 
-# There is one of each: comparing and hashing them field by field would take long for nothing.
+# Each built-in kind has one instance, so kinds are compared and hashed by identity, which is much faster.
 @dataclass(frozen=True, eq=False)
 class Kind:
     """One kind of object. `group` is "" for the core group; `kind` is the CamelCase name."""
@@ -146,8 +146,8 @@ class Kind:
     message: type[ApiObject]
     #: Whether the kind is hidden from users.
     internal: bool = False
-    #: Whether its objects can own others, for which the garbage collector watches them. Not so
-    #: Events and Leases: there are many, and they change often.
+    #: Whether its objects can own others, for which the garbage collector watches them. Events and
+    #: Leases, for example, cannot, because there are many of them and they change often.
     is_owner: bool = True
     #: Replicas and clients below this feature level do not know it, and must never meet its objects.
     feature_level: int = 0
@@ -244,11 +244,13 @@ def _kind(
 ) -> Kind:
     """Describe a built-in kind. `names` holds the plural and then the short names, separated by spaces."""
     group, _, version = api_version.rpartition("/")
-    kind, (plural, *short_names) = message.__name__, names.split()
+    kind = message.__name__
+    plural, *short_names = names.split()
     return Kind(group, version, kind, plural, kind.lower(), tuple(short_names), namespaced, message, **rest)
 
 
-_RBAC, _ADMISSION = f"{RBAC_GROUP}/v1", f"{ADMISSION_GROUP}/v1"
+_RBAC = f"{RBAC_GROUP}/v1"
+_ADMISSION = f"{ADMISSION_GROUP}/v1"
 
 #: Discovery and `howbectl api-resources` have them in this order.
 # fmt: off
@@ -285,7 +287,7 @@ BUILT_IN = (
     _kind(services_pb2.Service, "v1", "services svc", rules="services", access="edit", name_format="label",
           in_all=True, created_on_update=True,
           description="A stable name and address that spreads connections over a set of pods."),
-    # Only to view: who writes endpoints can send traffic to the pods of other namespaces.
+    # The default roles only read Endpoints, because a writer can send traffic to pods of other namespaces.
     _kind(services_pb2.Endpoints, "v1", "endpoints ep", rules="networking", access="view",
           created_on_update=True,
           description="All addresses that the Service of the same name routes to."),

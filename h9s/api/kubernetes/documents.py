@@ -19,7 +19,8 @@ from h9s.errors import FieldError, InvalidError
 
 Document = dict[str, Any]
 
-_WRITER, _SHARING_WRITER = KubernetesWriter(), SharingWriter()
+_WRITER = KubernetesWriter()
+_SHARING_WRITER = SharingWriter()
 _TYPE_FIELDS = frozenset({"apiVersion", "kind"})
 _MAX_ERRORS = 100
 _TOO_DEEP = "the object is nested too deeply"
@@ -85,10 +86,11 @@ def from_document(document: Document, kind: Kind) -> Decoded:
     Raises InvalidError for values of the wrong type and for fields that h9s refuses, and TooLargeError.
     """
     message, reader = _read(document, kind)
+    # Paths are reported with the field names of the version that was sent.
     as_sent = events.path_from_core if document.get("apiVersion") == events.API_VERSION else str
-    if field_errors := [
-        FieldError(as_sent(error.path), error.message) for error in reader.field_errors[:_MAX_ERRORS]
-    ]:
+    errors = reader.field_errors[:_MAX_ERRORS]
+    field_errors = [FieldError(as_sent(error.path), error.message) for error in errors]
+    if field_errors:
         raise InvalidError(", ".join(map(str, field_errors)), field_errors=field_errors)
     return Decoded(message, [as_sent(path) for path in reader.unknown_paths])
 
@@ -122,13 +124,15 @@ def keep_unchanged(new: ApiObject, live: ApiObject, api_version: str) -> None:
 
 
 def _read(document: Document, kind: Kind, *, is_limited: bool = True) -> tuple[ApiObject, KubernetesReader]:
-    message, reader = kind.message(), KubernetesReader(is_limited=is_limited)
+    message = kind.message()
+    reader = KubernetesReader(is_limited=is_limited)
     try:
         reader.fill(message, to_stored_version({**document, "kind": kind.kind}), "", 0, _TYPE_FIELDS)
     except RecursionError:
         raise InvalidError(_TOO_DEEP) from None
     if isinstance(message, extensions_pb2.CustomObject):
-        message.api_version, message.plural = message.api_version or kind.api_version, kind.plural
+        message.api_version = message.api_version or kind.api_version
+        message.plural = kind.plural
     return message, reader
 
 
@@ -147,7 +151,9 @@ def _restore(new: Message, shown: Message, live: Message) -> None:
         return
     new_values, shown_values, live_values = (dict(each.ListFields()) for each in (new, shown, live))
     for field in shown_values.keys() | live_values.keys():
-        sent, seen, stored = new_values.get(field), shown_values.get(field), live_values.get(field)
+        sent = new_values.get(field)
+        seen = shown_values.get(field)
+        stored = live_values.get(field)
         if _same(seen, stored):
             continue
         if _same(sent, seen):
@@ -176,7 +182,9 @@ def _restore_items(new: Any, shown: Any, live: Any) -> None:
 
 
 def _same(a: Any, b: Any) -> bool:
-    return a is b if a is None or b is None else bool(a == b)
+    if a is None or b is None:
+        return a is b
+    return bool(a == b)
 
 
 def _rewrite_template(spec: Any) -> None:

@@ -16,7 +16,7 @@ _CORE_NAMES = {
     "deprecatedLastTimestamp": "lastTimestamp",
     "deprecatedCount": "count",
 }
-#: Both ways, so that a field under the other group's name stays unknown.
+#: Names are swapped in both directions, so that a field that is sent under the other group's name is unknown.
 _SWAPPED = _CORE_NAMES | {core: name for name, core in _CORE_NAMES.items()}
 #: A requirement of a field selector: the first part of its field, and the rest up to an unescaped comma.
 _REQUIREMENT = re.compile(r"(\w+)((?:\\.|[^,])*)")
@@ -47,16 +47,20 @@ def path_from_core(path: str) -> str:
 
 def core_field_selector(selector: str) -> str:
     """Return the selector with the names that its fields have in the core group."""
-    return _REQUIREMENT.sub(lambda found: _CORE_NAMES.get(found[1], found[1]) + found[2], selector)
+    return _REQUIREMENT.sub(
+        lambda requirement: _CORE_NAMES.get(requirement[1], requirement[1]) + requirement[2], selector
+    )
 
 
 def with_own_sources(selector: str) -> str:
     """Return the selector of core events, in which `source=kubelet` selects the howbelets' events, and so
     on."""
 
-    def renamed(found: re.Match[str]) -> str:
-        field, equals, value = found[0].rpartition("=")
-        return field + equals + _SOURCES.get(value, value) if field.rstrip("!=") == "source" else found[0]
+    def renamed(requirement: re.Match[str]) -> str:
+        field, equals, value = requirement[0].rpartition("=")
+        if field.rstrip("!=") != "source":
+            return requirement[0]
+        return field + equals + _SOURCES.get(value, value)
 
     return _REQUIREMENT.sub(renamed, selector)
 

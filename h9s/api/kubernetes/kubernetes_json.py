@@ -77,11 +77,10 @@ class KubernetesWriter(Writer):
         write = self.message_converter(meta_pb2.Condition.DESCRIPTOR)
         own = json_fields(type_name)
         foreign = [name for name in _OPTIONAL_CONDITION_FIELDS if name not in own]
-        empty = {"type": "", "status": ""} | dict.fromkeys(
-            name
-            for name in (*_OPTIONAL_CONDITION_FIELDS, "lastTransitionTime")
-            if name.endswith("Time") and name not in foreign
-        )
+        empty: dict[str, str | None] = {"type": "", "status": ""}
+        for name in (*_OPTIONAL_CONDITION_FIELDS, "lastTransitionTime"):
+            if name.endswith("Time") and name not in foreign:
+                empty[name] = None
         if type_name == "meta.Condition":
             empty |= {"lastTransitionTime": format_time(0), "reason": "", "message": ""}
 
@@ -98,11 +97,12 @@ class KubernetesWriter(Writer):
 class SharingWriter(KubernetesWriter):
     """A writer that writes the parts which replicas have in common only once, as text.
 
-    Only orjson takes its results.
+    Its results contain `orjson.Fragment`s, so only orjson can serialize them.
     """
 
     def value_converter(self, field: FieldDescriptor) -> Convert | None:
-        convert, part = super().value_converter(field), field.message_type
+        convert = super().value_converter(field)
+        part = field.message_type
         if convert is None or part is None or part.name not in _SHARED_PARTS:
             return convert
         parse = GetMessageClass(part).FromString
@@ -145,7 +145,8 @@ class KubernetesReader(Reader):
         """Make a reader. If `is_limited` is set, it raises TooLargeError beyond MAX_PARTS."""
         super().__init__()
         self.unknown_paths: list[str] = []
-        self._is_limited, self._parts = is_limited, 0
+        self._is_limited = is_limited
+        self._parts = 0
 
     def fill_object(
         self, message: Message, value: dict[str, Any], path: str, line: int, ignore: frozenset[str]
@@ -170,16 +171,19 @@ class KubernetesReader(Reader):
         self, entries: Any, field: FieldDescriptor, value: Any, path: str, line: int, text: str
     ) -> None:
         if isinstance(value, dict) and None in value.values() and _is_map_of_text(field):
-            # Charts leave values open, and pods still refer to their keys.
+            # Helm charts leave values null, and pods still refer to their keys. So null becomes "".
             value = {key: "" if item is None else item for key, item in value.items()}
         super().fill_map(entries, field, value, path, line, text)
 
     def unknown(self, message: Message, name: str, value: Any, path: str, line: int, /) -> None:
-        known = f"{message.DESCRIPTOR.name}.{name}"
-        if known not in unsupported_fields.REFUSED and known not in unsupported_fields.DROPPED:
+        full_name = f"{message.DESCRIPTOR.name}.{name}"
+        if full_name not in unsupported_fields.REFUSED and full_name not in unsupported_fields.DROPPED:
             self.unknown_paths.append(path)
-        # A volume whose only source is left out would become an emptyDir.
-        elif value not in _EMPTY or (value is not None and message.DESCRIPTOR.name == "Volume"):
+            return
+        # An empty value asks for nothing and is skipped. A volume's source is the exception, because a volume
+        # whose only source is left out would become an emptyDir.
+        is_volume_source = value is not None and message.DESCRIPTOR.name == "Volume"
+        if value not in _EMPTY or is_volume_source:
             super().unknown(message, name, value, path, line)
 
     def _check_quantities(self, value: Any, path: str) -> None:
@@ -196,7 +200,7 @@ class KubernetesReader(Reader):
 def _quantity(text: str) -> str:
     """Return a quantity in its canonical form.
 
-    Go clients send it back so, which must not look like a change.
+    Go clients send a quantity back in this form, and that must not look like a change.
     """
     try:
         return quantity.canonical(text)

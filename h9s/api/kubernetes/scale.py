@@ -1,4 +1,4 @@
-"""The Scale of a workload, built-in or custom. `version` is that of a custom one, and else None."""
+"""The Scale of a workload, built-in or custom. It is the document of the subresource `scale`."""
 
 from __future__ import annotations
 
@@ -16,19 +16,24 @@ def scale_document(
 ) -> dict[str, Any]:
     """Return the Scale of a workload. `metadata` is that of the workload's document.
 
-    Raises InvalidError for bad fields of a custom object.
+    `version` is the version of a custom workload, and None for a built-in one. Raises InvalidError for bad
+    fields of a custom object.
     """
     if version is not None:
-        wanted, observed, selected = custom.scale_of(version, workload)
+        wanted, observed, selector = custom.scale_of(version, workload)
     else:
-        wanted, observed, selector = workload.spec.replicas, workload.status.replicas, workload.spec.selector
-        selected = str(Selector.from_spec(selector))
+        wanted = workload.spec.replicas
+        observed = workload.status.replicas
+        selector = str(Selector.from_spec(workload.spec.selector))
+    status: dict[str, Any] = {"replicas": observed}
+    if selector:
+        status["selector"] = selector
     return {
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
         "metadata": scale_metadata(metadata),
         "spec": {"replicas": wanted} if wanted else {},
-        "status": {"replicas": observed, **({"selector": selected} if selected else {})},
+        "status": status,
     }
 
 

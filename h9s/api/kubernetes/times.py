@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+#: The first second of the year 1 and the last of the year 9999, as Unix times.
 _FIRST_SECOND = -62135596800
 _LAST_SECOND = 253402300799
 

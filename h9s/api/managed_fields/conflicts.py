@@ -32,7 +32,9 @@ class ApplyConflictError(ConflictError):
 
 def refuse_conflicts(others: Managers, changed: set[Path]) -> None:
     """Raise ApplyConflictError if one of these managers owns a changed path."""
-    field_errors, conflicts, lines = [], [], []
+    field_errors = []
+    conflicts = []
+    lines = []
     for manager, entry in sorted(others.items()):
         if paths := [format_path(path) for path in sorted(entry.paths & changed)]:
             name = _name(manager)

@@ -10,6 +10,7 @@ from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.managed_fields import custom_objects
 from h9s.api.managed_fields.paths import Document, Values, flatten
 
+#: The fields of metadata that a manager can own.
 _METADATA = ("annotations", "finalizers", "generateName", "labels", "ownerReferences")
 #: The field of the spec that a subresource writes.
 _SPEC_FIELDS = {"ephemeralcontainers": "ephemeralContainers", "finalize": "finalizers", "scale": "replicas"}
@@ -33,7 +34,8 @@ def object_values(message: ApiObject, subresource: str = "", kind: Kind | None =
 def writable_config(config: Document, kind: Kind, subresource: str = "") -> Document:
     """Return the part of a configuration that the subresource writes.
 
-    A Secret's `stringData` becomes `data`, where it is stored. So its keys can conflict and be removed.
+    A Secret's `stringData` becomes `data`, because it is stored there. This lets its keys conflict and be
+    removed.
     """
     part = _writable(config, kind, subresource)
     if kind.resource == "secrets" and (texts := _object(part.pop("stringData", None))):

@@ -15,11 +15,11 @@ UPDATE = "Update"
 MAX_UPDATERS = 10
 
 _FIELDS_TYPE = "FieldsV1"
-#: Gets the fields of the oldest updaters when there are too many.
+#: This manager gets the fields of the oldest updaters when there are too many updaters.
 _ANCIENT = "ancient-changes"
 #: An object of this size still fits into a transaction.
 _MAX_OBJECT_BYTES = 1400 * 1024
-#: Stands for all keys of a map that no other manager names. It is not a valid key itself.
+#: This step stands for all keys of a map that no other manager names. It is not a valid key itself.
 _OTHER_KEYS = "f:*"
 _LARGE_MAPS = (("f:data",), ("f:binaryData",))
 
@@ -52,15 +52,24 @@ def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) 
     As in Kubernetes, there are none if an entry is invalid.
     """
     managers: Managers = {}
-    for each in entries:
-        if each.operation not in (APPLY, UPDATE) or each.fields_type != _FIELDS_TYPE or not each.api_version:
+    for stored in entries:
+        if (
+            stored.operation not in (APPLY, UPDATE)
+            or stored.fields_type != _FIELDS_TYPE
+            or not stored.api_version
+        ):
             return {}
         try:
-            paths = decode_fields(each.fields_v1.raw)
+            paths = decode_fields(stored.fields_v1.raw)
         except ValueError:
             return {}
-        entry = Entry(each.api_version, each.time.seconds, keep_empty=each.operation == APPLY and not paths)
-        managers.setdefault(Manager(each.manager, each.operation, each.subresource), entry).paths |= paths
+        entry = Entry(
+            stored.api_version, stored.time.seconds, keep_empty=stored.operation == APPLY and not paths
+        )
+        managers.setdefault(
+            Manager(stored.manager, stored.operation, stored.subresource), entry
+        ).paths |= paths
+    # Expand the wildcards that `_abbreviate_large_maps` has written.
     for parent in _LARGE_MAPS:
         wildcard = (*parent, _OTHER_KEYS)
         if owner := next((entry for entry in managers.values() if wildcard in entry.paths), None):
@@ -120,7 +129,10 @@ def _merge_oldest_updaters(managers: Managers) -> None:
     updaters = [manager for manager in _in_order(managers) if manager.operation == UPDATE]
     if len(updaters) <= MAX_UPDATERS:
         return
-    for manager in [each for each in updaters if each != ancient][: 1 - MAX_UPDATERS]:
+    oldest_first = [manager for manager in updaters if manager != ancient]
+    # The merged entry takes one of the places.
+    kept_count = MAX_UPDATERS - 1
+    for manager in oldest_first[:-kept_count]:
         entry = managers.pop(manager)
         merged = managers.setdefault(ancient, entry)
         merged.paths |= entry.paths

@@ -18,8 +18,12 @@ def merge(live: Any, config: Any, rule: Rule, *, clear_unions: bool) -> Any:
     """
     if rule.shape is Shape.ATOMIC or live is None:
         return config
-    if config is None and (rule.schema is None or (_has_parts(live, rule) and not rule.schema.nullable)):
-        return live
+    if config is None:
+        # A null changes nothing in a built-in object, nor in a merged list or object that cannot be null.
+        if rule.schema is None:
+            return live
+        if _has_parts(live, rule) and not rule.schema.nullable:
+            return live
     if not (_has_parts(live, rule) and _has_parts(config, rule)):
         return config
     if isinstance(config, list):
@@ -48,21 +52,26 @@ def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: b
 
     The other items keep their places among them, since a new order in a pod template would start a rollout.
     """
-    existing, wanted = items_by_step(live, rule), items_by_step(config, rule)
+    existing = items_by_step(live, rule)
+    wanted = items_by_step(config, rule)
     steps = [item_step(item, rule) for item in config]
-    items = [
-        merge(existing[step][0], item, item_rule(rule), clear_unions=clear_unions)
-        if len(existing.get(step, ())) == len(wanted[step]) == 1
-        else item
-        for step, item in zip(steps, config, strict=True)
-    ]
+    items = []
+    for step, item in zip(steps, config, strict=True):
+        # Two items are merged only if their key is unique in both lists.
+        if len(existing.get(step, ())) == len(wanted[step]) == 1:
+            items.append(merge(existing[step][0], item, item_rule(rule), clear_unions=clear_unions))
+        else:
+            items.append(item)
+    # The positions in `items` of the items that both lists have.
     shared = deque(index for index, step in enumerate(steps) if step in existing)
-    merged, taken = [], 0
+    merged = []
+    taken = 0
     for item in live:
         step = item_step(item, rule)
         if step not in wanted:
             merged.append(item)
         elif shared and step == steps[shared[0]]:
+            # Place this item, together with the items before it that have no place yet.
             end = shared.popleft() + 1
             merged += items[taken:end]
             taken = end
@@ -74,13 +83,15 @@ def remove(value: Any, paths: set[Path], rule: Rule, path: Path = ()) -> Any:
     if not paths or not _has_parts(value, rule):
         return value
     if isinstance(value, list):
-        return [
-            remove(item, paths, item_rule(rule), below)
-            for item in value
-            if (below := (*path, item_step(item, rule))) not in paths
-        ]
-    return {
-        name: remove(field, paths, field_rule(rule, name) or _ATOMIC, below)
-        for name, field in value.items()
-        if (below := (*path, f"f:{name}")) not in paths
-    }
+        items = []
+        for item in value:
+            item_path = (*path, item_step(item, rule))
+            if item_path not in paths:
+                items.append(remove(item, paths, item_rule(rule), item_path))
+        return items
+    fields = {}
+    for name, field in value.items():
+        field_path = (*path, f"f:{name}")
+        if field_path not in paths:
+            fields[name] = remove(field, paths, field_rule(rule, name) or _ATOMIC, field_path)
+    return fields

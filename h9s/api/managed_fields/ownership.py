@@ -62,7 +62,7 @@ _REPLACERS = ("howbectl-replace", "kubectl-replace")
 _ROLLBACKS = ("howbectl-rollout-undo", "kubectl", "kubectl.exe")
 _ROLLED_BACK = (("f:spec", "f:template"), ("f:metadata", "f:annotations"))
 _KINDS_WITH_ROLLOUTS = ("DaemonSet", "Deployment", "StatefulSet")
-#: Manifests leave these out on purpose.
+#: Manifests leave these fields out on purpose, so an apply never takes them over from a rollback or replace.
 _NEVER_TAKEN_OVER = (
     *LIFECYCLE,
     LAST_APPLIED_PATH,
@@ -71,7 +71,8 @@ _NEVER_TAKEN_OVER = (
     ("f:spec", "f:template", "f:metadata", "f:annotations", f"f:{CONFIG_CHANGE}"),
     ("f:metadata", "f:annotations", f"f:{CONFIG_VERSIONS}"),
 )
-#: The cluster adds fields to their specs that cannot be removed, and `replace --force` writes them again.
+#: The cluster adds fields that cannot be removed to the specs of these kinds, and `replace --force` writes
+#: those fields again. So an apply does not take over the spec from a replace.
 _KINDS_WITH_FIXED_SPECS = ("Job", "PersistentVolume", "PersistentVolumeClaim", "Pod")
 
 
@@ -105,8 +106,8 @@ def apply_document(
     applier.entry.keep_empty = True
     applier.extra_paths = _selector_entries(applier.wanted, kind)
     # Another manager may apply just a part of the object, and must not remove the rest.
-    is_main = options.manager == DEFAULT_MANAGER
-    if is_main and live is not None:
+    is_default_manager = options.manager == DEFAULT_MANAGER
+    if is_default_manager and live is not None:
         last_applied = last_applied_values(live, kind)
         applier.entry.paths |= applied_paths(last_applied) | _selector_entries(last_applied, kind)
         if LAST_APPLIER in applier.others:
@@ -115,18 +116,20 @@ def apply_document(
         applier.refuse_duplicates()
         result = applier.merge(keep=applier.others.values())
     else:
-        if is_main:
+        if is_default_manager:
             _take_over_restored_fields(applier, kind)
         appliers = [entry for manager, entry in applier.others.items() if manager.operation == APPLY]
         result = applier.merge(keep=appliers, clear_unions=True)
         _keep_added_selector_entries(result, applier, kind)
-    of_kubectl = (entry for manager, entry in applier.others.items() if manager.name.startswith("kubectl"))
-    if is_main and LAST_APPLIED_PATH not in owned_paths(of_kubectl):
+    kubectl_entries = (
+        entry for manager, entry in applier.others.items() if manager.name.startswith("kubectl")
+    )
+    if is_default_manager and LAST_APPLIED_PATH not in owned_paths(kubectl_entries):
         result.metadata.annotations.pop(LAST_APPLIED, None)
     applier.take_ownership(
-        result, force=options.force_conflicts or not options.server_side, from_last_applied=is_main
+        result, force=options.force_conflicts or not options.server_side, from_last_applied=is_default_manager
     )
-    if is_main:
+    if is_default_manager:
         update_last_applied(result, config)
     return result
 
@@ -150,7 +153,8 @@ def _selector_entries(values: Values, kind: Kind) -> set[Path]:
 def _keep_added_selector_entries(result: ApiObject, applier: Applier, kind: Kind) -> None:
     """Put back the entries that the manager has never applied."""
     for path in _selector_entries(applier.before, kind) - applier.extra_paths - applier.entry.paths:
-        parent, key = path[:-1], path[-1].removeprefix("f:")
+        parent = path[:-1]
+        key = path[-1].removeprefix("f:")
         if parent in applier.wanted:
             selector: Any = result
             for step in parent:
@@ -160,18 +164,19 @@ def _keep_added_selector_entries(result: ApiObject, applier: Applier, kind: Kind
 
 
 def _take_over_restored_fields(applier: Applier, kind: Kind) -> None:
+    """Count the fields that a rollback or `replace` has written as applied by the applier's manager."""
     restored = {manager: _restored_paths(manager, entry, kind) for manager, entry in applier.others.items()}
-    ours = with_parent_fields(applier.entry.paths) | applier.wanted.keys()
+    own_paths = with_parent_fields(applier.entry.paths) | applier.wanted.keys()
     # Somebody else's sidecar must not lose its image because a rollback has changed it.
-    foreign = {
+    foreign_structs = {
         path
         for manager, entry in applier.others.items()
-        for path in entry.paths - restored[manager] - ours
+        for path in entry.paths - restored[manager] - own_paths
         if applier.before.get(path) is Shape.STRUCT
     }
     entries = _selector_entries(applier.before, kind)
     for manager, paths in restored.items():
-        taken_over = {path for path in paths if not is_within(path, foreign)}
+        taken_over = {path for path in paths if not is_within(path, foreign_structs)}
         applier.others[manager].paths -= taken_over
         applier.entry.paths |= taken_over
         applier.entry.paths |= {path for path in entries if path[:-1] in taken_over}
@@ -192,10 +197,12 @@ def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:
 def was_applied(message: ApiObject, manager: str) -> bool:
     """Return whether this manager has applied the object.
 
-    The last-applied annotation counts for howbectl's own.
+    An object with the last-applied annotation counts as applied by howbectl's default manager.
     """
     metadata = message.metadata
-    return (manager == DEFAULT_MANAGER and LAST_APPLIED in metadata.annotations) or any(
+    if manager == DEFAULT_MANAGER and LAST_APPLIED in metadata.annotations:
+        return True
+    return any(
         (entry.manager, entry.operation, entry.subresource) == (manager, APPLY, "")
         for entry in metadata.managed_fields
     )

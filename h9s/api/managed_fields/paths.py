@@ -18,10 +18,12 @@ Path: TypeAlias = tuple[str, ...]
 #: The value at each path. For a value with parts, it is its `Shape`.
 Values: TypeAlias = dict[Path, Any]
 
-#: What belongs to one existence of an object, and not to a version of its manifest.
+#: These fields describe the life of an object in the cluster, and belong to no version of its manifest.
 LIFECYCLE = (("f:status",), ("f:metadata", "f:finalizers"), ("f:metadata", "f:ownerReferences"))
 #: Structs that Kubernetes' objects have even when they are empty.
 _PERMANENT = frozenset({"f:jobTemplate", "f:metadata", "f:spec", "f:status", "f:template"})
+#: In the key of a list item, a float whose size is below this is written as an integer.
+_INT32_LIMIT = 2**31
 _MAX_DEPTH = 128
 _ABSENT = object()
 
@@ -77,7 +79,7 @@ def item_step(item: Any, rule: Rule) -> str:
     key = {}
     for name in rule.keys:
         if (value := _key_value(item, name, rule)) is not None:
-            key[name] = int(value) if isinstance(value, float) and abs(value) < 2**31 else value
+            key[name] = int(value) if isinstance(value, float) and abs(value) < _INT32_LIMIT else value
     return "k:" + orjson.dumps(key, option=orjson.OPT_SORT_KEYS).decode()
 
 
@@ -103,7 +105,11 @@ def is_within(path: Path, roots: Container[Path]) -> bool:
 
 def is_item_key(path: Path) -> bool:
     """Return whether a path of a document leads to a field that identifies a list item."""
-    return len(path) > 1 and path[-2][0] == "k" and path[-1][2:] in orjson.loads(path[-2][2:])
+    if len(path) < 2 or path[-2][0] != "k":
+        return False
+    # Both steps have a prefix of two characters: `k:` and `f:`.
+    key_fields = orjson.loads(path[-2][2:])
+    return path[-1][2:] in key_fields
 
 
 def changed_paths(before: Values, after: Values) -> set[Path]:

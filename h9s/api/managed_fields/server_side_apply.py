@@ -43,7 +43,8 @@ from h9s.errors import FieldError, InvalidError
 
 #: The manager of `kubectl apply --server-side`, which takes over from kubectl's client-side apply.
 _KUBECTL = "kubectl"
-#: Only their items are removed, since controllers add items that have no manager.
+#: An apply removes items of these shapes but never the whole value, since controllers add items that have no
+#: manager.
 _COLLECTIONS = (Shape.MAP, Shape.KEYED_LIST, Shape.SET)
 
 
@@ -89,16 +90,19 @@ class Applier:
         now: float,
         read: Callable[[Document], ApiObject] | None = None,
     ) -> None:
-        self._live, self._kind, self._manager, self._now = live, kind, manager, int(now)
+        self._live = live
+        self._kind = kind
+        self._manager = manager
+        self._now = int(now)
         self._read = read or partial(custom_objects.read_object, kind)
         self._rule = object_rule(kind)
         config = {**config, "apiVersion": kind.api_version, "kind": kind.kind}
-        # Reading it checks all types, which the steps rely on.
+        # Reading the configuration checks the types of all its values, which the later steps rely on.
         written = self._read(config)
         self._metadata = written.metadata
         if self._metadata.managed_fields:
             raise InvalidError("metadata.managedFields must be nil")
-        # In JSON's types: YAML also has numbers as keys.
+        # Take a custom object's content as it was read, in JSON's types, because YAML allows numbers as keys.
         config |= custom_objects.declared_content(written, kind)
         self._config = writable_config(config, kind, manager.subresource)
         #: The values of the configuration and of the live object.
@@ -107,12 +111,12 @@ class Applier:
         self._duplicates = {path for path, value in self.wanted.items() if isinstance(value, Duplicates)}
         self.others: Managers = {}
         if live is not None:
-            self.others = read_managers(live.metadata.managed_fields, self.before) or initial_managers(
-                live, now, kind
-            )
+            self.others = read_managers(live.metadata.managed_fields, self.before)
+            if not self.others:
+                self.others = initial_managers(live, now, kind)
         #: What the manager has applied before.
         self.entry = self.others.pop(manager, Entry(kind.api_version, self._now))
-        #: Recorded for the manager besides the paths of the configuration.
+        #: These paths are recorded for the manager besides those of the configuration.
         self.extra_paths: set[Path] = set()
 
     def refuse_duplicates(self) -> None:
@@ -137,7 +141,8 @@ class Applier:
             and not is_item_key(path)
             and not is_within(path, self._duplicates)
         }
-        kind, rule = self._kind, self._rule
+        kind = self._kind
+        rule = self._rule
         document: Document = (
             {"apiVersion": kind.api_version, "kind": kind.kind} if self._live is None else to_dict(self._live)
         )
@@ -155,26 +160,29 @@ class Applier:
         With `from_last_applied`, fields that are still as the last-applied annotation has them are no
         conflicts.
         """
-        before, after = self.before, object_values(result, self._manager.subresource, self._kind)
+        before = self.before
+        after = object_values(result, self._manager.subresource, self._kind)
         applied = applied_paths(self.wanted) | self.extra_paths
         added = after.keys() - before.keys()
         # An updater can still name a field that a controller has removed without recording it.
-        release(
-            {manager: entry for manager, entry in self.others.items() if manager.operation == UPDATE}, added
-        )
-        changed, removed = changed_paths(before, after), before.keys() - after.keys()
+        updaters = {manager: entry for manager, entry in self.others.items() if manager.operation == UPDATE}
+        release(updaters, added)
+        changed = changed_paths(before, after)
+        removed = before.keys() - after.keys()
         if not force:
             contested = {
                 path for path in applied & (changed | removed) if not isinstance(self.wanted[path], Shape)
             }
-            refuse_conflicts(
-                self.others, contested - self._as_last_applied() if from_last_applied else contested
-            )
+            if from_last_applied:
+                contested -= self._as_last_applied()
+            refuse_conflicts(self.others, contested)
         release(self.others, changed | removed)
-        # The apiserver restores some empty fields, such as `clusterIP: ""`, so those may be no change.
+        # The apiserver restores some empty fields, such as `clusterIP: ""`, so a removal counts as a change
+        # only if the manager's paths have changed too.
         if changed or (removed and applied != self.entry.paths):
             self.entry.time = self._now
-        self.entry.paths, self.entry.api_version = applied, self._kind.api_version
+        self.entry.paths = applied
+        self.entry.api_version = self._kind.api_version
         write_managers(result, {**self.others, self._manager: self.entry}, self._live)
 
     def _is_collection(self, path: Path) -> bool:
@@ -186,6 +194,7 @@ class Applier:
         return not is_content and self.before[path] in _COLLECTIONS
 
     def _as_last_applied(self) -> set[Path]:
+        """Return the last-applied annotation's own path, and the paths that still have its values."""
         values = {} if self._live is None else last_applied_values(self._live, self._kind)
         return {LAST_APPLIED_PATH} | {
             path for path, value in values.items() if self.before.get(path) == value

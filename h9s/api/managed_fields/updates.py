@@ -45,7 +45,9 @@ def record_update(
         del sent[:]
     if old is not None:
         is_reset = len(sent) == 1 and not sent[0].ByteSize()
-        if is_reset or not (sent or old.metadata.managed_fields or LAST_APPLIED in old.metadata.annotations):
+        has_entries = bool(sent or old.metadata.managed_fields)
+        is_tracked = has_entries or LAST_APPLIED in old.metadata.annotations
+        if is_reset or not is_tracked:
             return
     before = {} if old is None else object_values(old, subresource, kind)
     after = object_values(new, subresource, kind)

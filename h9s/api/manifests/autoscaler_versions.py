@@ -1,7 +1,7 @@
 """Converts HorizontalPodAutoscalers between autoscaling/v2 and the versions before it, in place.
 
-What an old version has no field for travels as JSON in annotations, under the names that Kubernetes uses.
-Reading leaves what it does not understand, for the reader of messages to name.
+Values for which an old version has no field are kept as JSON in annotations, under Kubernetes' names.
+A conversion leaves malformed parts as they are, so that `json_mapping` reports them afterwards.
 """
 
 from __future__ import annotations
@@ -42,16 +42,19 @@ def read_v2beta1(document: Document) -> None:
         if name == "object" and "describedObject" not in source and "target" in source:
             source["describedObject"] = source.pop("target")
         for group, old_names in _old_names(side, name).items():
-            found = {
-                new: value for new, old in old_names.items() if (value := source.pop(old, None)) is not None
-            }
-            if len(found) > 1 and found.get("value") == "0":
-                # Go clients cannot leave this one out.
-                del found["value"]
-            if found and group == "target":
-                found = {"type": _TARGET_TYPES[next(iter(found))], **found}
-            if found:
-                source[group] = found
+            values = {}
+            for new_name, old_name in old_names.items():
+                value = source.pop(old_name, None)
+                if value is not None:
+                    values[new_name] = value
+            if len(values) > 1 and values.get("value") == "0":
+                # Go clients cannot leave `value` out, so they send "0" beside the amount that they mean.
+                del values["value"]
+            if values and group == "target":
+                first_amount = next(iter(values))
+                values = {"type": _TARGET_TYPES[first_amount], **values}
+            if values:
+                source[group] = values
 
 
 def write_v2beta1(document: Document) -> None:

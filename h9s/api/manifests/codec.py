@@ -3,7 +3,7 @@
 Reading checks structure only (kinds, field names, types); whether the values make sense is for
 `validation`, which runs where objects are accepted.
 
-What reads and writes YAML is loaded when there is some: most commands of howbectl only convert messages.
+`yaml_text` is imported only where it is needed, because most commands of howbectl only convert messages.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ class Loaded(NamedTuple):
     """One object that was read from a text."""
 
     message: ApiObject
-    #: The manifest as it was written, in the version of today.
+    #: The manifest as it was written, converted to the current API version.
     written: dict[str, Any]
-    #: What was read otherwise than it is written: `web.yaml:1: apps/v1beta1 Deployment is ...`.
+    #: A warning for each part that was converted or left out: `web.yaml:1: apps/v1beta1 Deployment is ...`.
     warnings: tuple[str, ...] = ()
-    #: The same, each with its line and its path as fields.
+    #: The same warnings, each with its line and its path as fields.
     deviations: tuple[ReadError, ...] = ()
 
 
 class UnknownKind(NamedTuple):
     """An object of a text that h9s has no kind for."""
 
-    #: `Role (rbac.authorization.k8s.io/v1)`.
+    #: The kind and its API version, such as `Role (rbac.authorization.k8s.io/v1)`.
     title: str
-    #: `web.yaml:12: `, as far as it is known.
+    #: Where the object is written, such as `web.yaml:12: `, as far as it is known.
     place: str
     api_version: str = ""
     kind: str = ""
@@ -178,17 +178,15 @@ class _Reading:
             return
         prefix = f"{path}." if path else ""
         written, warning = conversion.convert(document)
-        found = self._custom_kind(written, written.get("kind")) or _kind(written)
-        if isinstance(found, Kind):
-            message = found.message()
+        kind_or_error = self._custom_kind(written, written.get("kind")) or _kind(written)
+        if isinstance(kind_or_error, Kind):
+            message = kind_or_error.message()
             dropped = [ReadError("", warning, _line(document, "apiVersion"))] if warning else []
             field_errors = json_mapping.read(message, written, ignore=_TYPE_FIELDS, dropped=dropped)
             if isinstance(message, CustomObject):
-                message.api_version, message.kind, message.plural = (
-                    found.api_version,
-                    found.kind,
-                    found.plural,
-                )
+                message.api_version = kind_or_error.api_version
+                message.kind = kind_or_error.kind
+                message.plural = kind_or_error.plural
             deviations = tuple(
                 each._replace(path=prefix + each.path if each.path else "") for each in dropped
             )
@@ -199,13 +197,13 @@ class _Reading:
             title = f"{written['kind']} ({written['apiVersion']})"
             if reason := absence_of(f"{written['kind']}.{written['apiVersion'].partition('/')[0]}"):
                 title = f"{title[:-1]}; {reason})"
-            place = location(self._source, found.line)
+            place = location(self._source, kind_or_error.line)
             self._unknown.append(
-                UnknownKind(title, place, written["apiVersion"], written["kind"], found.line)
+                UnknownKind(title, place, written["apiVersion"], written["kind"], kind_or_error.line)
             )
             return
         else:
-            field_errors = [found]
+            field_errors = [kind_or_error]
         self.field_errors.extend(error._replace(path=prefix + error.path) for error in field_errors)
 
     def _add_list(self, document: dict[str, Any], path: str) -> None:
@@ -215,7 +213,8 @@ class _Reading:
             if name not in known:
                 message = f"unknown field{suggestion(name, known)}"
                 self.field_errors.append(ReadError(prefix + name, message, _line(document, name)))
-        items, line = document.get("items"), _line(document, "items")
+        items = document.get("items")
+        line = _line(document, "items")
         if items is None:
             return
         if not isinstance(items, list):
@@ -233,7 +232,8 @@ class _Reading:
 def _is_foreign(document: dict[str, Any]) -> bool:
     """Return whether the document belongs to another API or to a kind that h9s lacks, and is not just
     misspelt."""
-    name, api_version = document.get("kind"), document.get("apiVersion")
+    name = document.get("kind")
+    api_version = document.get("apiVersion")
     if not isinstance(name, str) or not name or not isinstance(api_version, str):
         return False
     group = api_version.rpartition("/")[0]
@@ -243,7 +243,8 @@ def _is_foreign(document: dict[str, Any]) -> bool:
 
 
 def _kind(document: dict[str, Any]) -> Kind | ReadError:
-    name, api_version = document.get("kind"), document.get("apiVersion")
+    name = document.get("kind")
+    api_version = document.get("apiVersion")
     if not isinstance(name, str) or not name:
         line = _line(document, "kind") or getattr(document, "line", 0)
         return ReadError("kind", "required: which kind of object is this?", line, FieldCode.REQUIRED)

@@ -1,7 +1,7 @@
-"""Manifests of API versions that are old or gone, as those that came after them, and back.
+"""Converts manifests between old API versions and the current ones. Pure.
 
-Pure, on manifests as they are written: what is not understood is left for the reader to name. The
-defaults of an old version that differ from today's are written out.
+It works on manifests as they are written, and leaves malformed parts for `json_mapping` to report. Where an
+old version had other defaults than the current one, they are written out.
 """
 
 from __future__ import annotations
@@ -28,13 +28,14 @@ class Conversion(NamedTuple):
 
 def convert(document: Document) -> Conversion:
     """Return the manifest as it would be written today; the one that is given is not changed."""
-    name, version = document.get("kind"), document.get("apiVersion")
+    name = document.get("kind")
+    version = document.get("apiVersion")
     if not isinstance(name, str) or not isinstance(version, str):
         return Conversion(document)
-    found = _CONVERSIONS.get((version, name))
-    if found is None:
+    conversion = _CONVERSIONS.get((version, name))
+    if conversion is None:
         return Conversion(document)
-    today, change = found
+    today, change = conversion
     converted = copy.deepcopy(document)
     _set(converted, "apiVersion", today)
     if change is not None:
@@ -202,7 +203,7 @@ _AUTOSCALER_V2BETA1 = _Change(autoscaler_versions.read_v2beta1, autoscaler_versi
 _BUDGET = _Change(_in_spec(_budget), _in_spec(_old_budget))
 _ENDPOINT_SLICE = _Change(_endpoint_slice, _old_endpoint_slice)
 _INGRESS = _Change(_in_spec(_ingress), _in_spec(_old_ingress))
-#: (apiVersion, kind) as it was -> what it is read as, and what was written differently.
+#: Maps an old apiVersion and a kind to the current apiVersion, and to the change of fields if there is one.
 _CONVERSIONS: dict[tuple[str, str], tuple[str, _Change | None]] = {
     ("apps/v1beta1", "Deployment"): ("apps/v1", _OPEN_SELECTOR),
     ("apps/v1beta1", "StatefulSet"): ("apps/v1", _ON_DELETE),
@@ -232,5 +233,5 @@ _CONVERSIONS: dict[tuple[str, str], tuple[str, _Change | None]] = {
     ("scheduling.k8s.io/v1beta1", "PriorityClass"): ("scheduling.k8s.io/v1", None),
     ("storage.k8s.io/v1beta1", "StorageClass"): ("storage.k8s.io/v1", None),
 }
-#: What is converted, for documents.
+#: Each conversion as its old version, its kind and its current version.
 CONVERTED = tuple(sorted((version, kind, today) for (version, kind), (today, _) in _CONVERSIONS.items()))

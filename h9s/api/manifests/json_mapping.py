@@ -42,6 +42,8 @@ def write(message: Message) -> dict[str, Any]:
 _INTEGERS = frozenset({FieldDescriptor.CPPTYPE_INT32, FieldDescriptor.CPPTYPE_INT64})
 #: An object inside another one, such as a claim's template, may say what it is.
 _KIND_KEYS = frozenset({"apiVersion", "kind"})
+#: How many characters of a wrong value an error shows.
+_MAX_SHOWN = 60
 _OBJECT_KEYS = ("apiVersion", "kind", "metadata")
 
 
@@ -114,12 +116,14 @@ class Reader:
     ) -> None:
         message.SetInParent()
         descriptor = message.DESCRIPTOR
-        fields, simple_fields = _fields(descriptor), _simple_fields(descriptor)
+        fields = _fields(descriptor)
+        simple_fields = _simple_fields(descriptor)
         if path and "metadata" in fields:
             ignore |= _KIND_KEYS
         for name, item in value.items():
             if name in ignore:
                 continue
+            # The fast path: `simple` is the protobuf name of a field and the type that it takes unconverted.
             simple = simple_fields.get(name)
             if simple is not None and type(item) is simple[1]:
                 try:
@@ -136,13 +140,13 @@ class Reader:
 
     def unknown(self, message: Message, name: str, _value: Any, path: str, line: int, /) -> None:
         """Report a field that the contract lacks as refused, left out or unknown. Kubernetes may have it."""
-        known = f"{message.DESCRIPTOR.name}.{name}"
-        if known in unsupported_fields.REFUSED:
-            self.field_error(path, line, f"h9s does not support it: {unsupported_fields.REFUSED[known]}")
-        elif known not in unsupported_fields.DROPPED:
+        full_name = f"{message.DESCRIPTOR.name}.{name}"
+        if full_name in unsupported_fields.REFUSED:
+            self.field_error(path, line, f"h9s does not support it: {unsupported_fields.REFUSED[full_name]}")
+        elif full_name not in unsupported_fields.DROPPED:
             self.field_error(path, line, f"unknown field{suggestion(name, _fields(message.DESCRIPTOR))}")
-        elif not unsupported_fields.is_status(known):
-            self.dropped.append(ReadError(path, f"left out: {unsupported_fields.DROPPED[known]}", line))
+        elif not unsupported_fields.is_status(full_name):
+            self.dropped.append(ReadError(path, f"left out: {unsupported_fields.DROPPED[full_name]}", line))
 
     def fill_field(
         self, message: Message, field: FieldDescriptor, value: Any, path: str, line: int, text: str
@@ -164,8 +168,8 @@ class Reader:
         elif field.message_type is not None:
             self.fill(getattr(message, field.name), value, path, line)
         elif _is_number(value) and is_quantity(field):
-            if (text := self.quantity(value, path, line) or "") != "":
-                setattr(message, field.name, text)
+            if canonical := self.quantity(value, path, line):
+                setattr(message, field.name, canonical)
         elif (scalar := self.scalar(field, value, path, line, text)) is not None:
             self.assign(lambda checked: setattr(message, field.name, checked), scalar, path, line)
 
@@ -356,4 +360,4 @@ def _described(value: Any, text: str = "") -> str:
 
 
 def _shortened(text: str) -> str:
-    return text if len(text) <= 60 else f"{text[:57]}..."
+    return text if len(text) <= _MAX_SHOWN else text[: _MAX_SHOWN - len("...")] + "..."

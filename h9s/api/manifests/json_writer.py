@@ -24,6 +24,7 @@ Convert = Callable[[Any], Any]
 #: JSON names of fields that are written even if they are unset, and what makes their values then.
 EmptyValues = dict[str, Callable[[], Any]]
 
+_INT64_LIMIT = 2**63
 #: Fields that manifests have even where they are empty, so that scripts can rely on them.
 _ALWAYS_WRITTEN: dict[str, EmptyValues] = {
     "ContainerStatus": {"ready": bool, "restartCount": int, "image": str, "imageID": str},
@@ -154,4 +155,6 @@ def _with_whole_numbers(value: Any) -> Any:
         return {key: _with_whole_numbers(value[key]) for key in sorted(value)}
     if isinstance(value, list):
         return [_with_whole_numbers(item) for item in value]
-    return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < 2**63 else value
+    if isinstance(value, float) and value.is_integer() and abs(value) < _INT64_LIMIT:
+        return int(value)
+    return value

@@ -1,7 +1,7 @@
 """How each field is merged by a strategic merge patch and by server-side apply.
 
-`facts` says it for Kubernetes' types. Any other field is merged if it is an object and replaced if it is a
-list, but all lists of conditions go by `type`.
+`h9s.api.facts` has the rules for Kubernetes' types. Any other field is merged if it is an object and
+replaced if it is a list, but all lists of conditions go by `type`.
 
 The content of a custom object is merged as its schema says.
 """
@@ -59,7 +59,8 @@ class Rule(NamedTuple):
     message: Descriptor | None = None
     keys: tuple[str, ...] = ()
     patch_strategy: str = ""
-    #: In a custom object, it takes the place of `message`. It describes the value, also if that is a list.
+    #: In a custom object, the schema takes the place of `message`. For a list, it describes the list itself
+    #: and not the items.
     schema: Schema | None = None
 
 
@@ -120,7 +121,8 @@ def message_rule(descriptor: Descriptor | None) -> Rule:
 def _rule(field: FieldDescriptor) -> Rule:
     facts = facts_of(field)
     if map_value(field):
-        is_exception = field.json_name in exceptions.MERGED_MAPS.get(field.full_name.split(".")[-2], ())
+        message_name = field.full_name.split(".")[-2]
+        is_exception = field.json_name in exceptions.MERGED_MAPS.get(message_name, ())
         return Rule(Shape.ATOMIC if facts.merge == "atomic" and not is_exception else Shape.MAP)
     message = field.message_type
     if message is not None and message.name in _OPAQUE:
@@ -145,7 +147,9 @@ def displaced_fields(descriptor: Descriptor | None, written: dict[str, Any]) -> 
         return frozenset(rules_of(descriptor)).difference(written)
     inline = json_fields(exceptions.INLINE_UNIONS.get(descriptor.name, ""))
     union = frozenset(rules_of(descriptor)).intersection(exceptions.UNIONS.get(descriptor.name, inline))
-    return union.difference(written) if any(written.get(name) is not None for name in union) else frozenset()
+    if any(written.get(name) is not None for name in union):
+        return union.difference(written)
+    return frozenset()
 
 
 def field_extensions(field: FieldDescriptor) -> dict[str, Any]:

@@ -13,7 +13,8 @@ import yaml
 #: Spaces that YAML takes for letters, and characters without a width.
 _ODD = "[\xa0\xad\u1680\u180e\u2000-\u200f\u202a-\u202f\u205f-\u2064\u3000\ufeff]"
 _ANY_ODD = re.compile(_ODD)
-#: In the indentation, around a key or its colon, or at the ends of a value of one word.
+#: Matches a line up to an odd character that is in the indentation, around a key or its colon, or at either
+#: end of a value of one word.
 _MISPLACED = re.compile(
     rf"""[ -]*+ (?:
         | [\w./"'-]++ (?={_ODD}++\ *+:)
@@ -45,24 +46,35 @@ def needs_quotes(text: str) -> bool:
 
 def stray_character(text: str, loader: Any) -> tuple[int, str] | None:
     """Return the first line with a Markdown fence, or with an invisible character that changes how YAML is
-    read, and what is wrong. In quotes and in `|` and `>` texts both are the user's own."""
-    if not ("```" in text or "~~~" in text or _ANY_ODD.search(text, 1 if text[:1] == "\ufeff" else 0)):
+    read, and what is wrong. In quotes and in `|` and `>` texts, both count as intended."""
+    has_fence = "```" in text or "~~~" in text
+    after_byte_order_mark = 1 if text[:1] == "\ufeff" else 0
+    if not has_fence and not _ANY_ODD.search(text, after_byte_order_mark):
         return None
-    starts, ends, broken = [], [], None
+    # Where each quoted or block scalar starts and ends, and the line at which the scanner fails, if it does.
+    starts = []
+    ends = []
+    broken_line = None
     try:
         for token in yaml.scan(text, Loader=loader):
             if isinstance(token, yaml.ScalarToken) and not token.plain:
                 starts.append((token.start_mark.line, token.start_mark.column))
                 ends.append((token.end_mark.line, token.end_mark.column))
     except yaml.MarkedYAMLError as error:
-        broken = error.problem_mark.line if error.problem_mark else 0
+        broken_line = error.problem_mark.line if error.problem_mark else 0
     lines = text.removeprefix("\ufeff").splitlines()
-    for number, line in enumerate(lines if broken is None else lines[: broken + 1]):
-        odd = _MISPLACED.match(line) or (_ANY_ODD.search(line) if number == broken else None)
-        is_fence = bool(_FENCE.match(line)) and (broken is not None or line[0] != " ")
-        place = (number, odd.end() - 1 if odd else len(line) - len(line.lstrip()))
-        quoted = bisect_right(starts, place) - 1
-        if quoted >= 0 and place < ends[quoted]:
+    if broken_line is not None:
+        lines = lines[: broken_line + 1]
+    for number, line in enumerate(lines):
+        odd = _MISPLACED.match(line)
+        if odd is None and number == broken_line:
+            odd = _ANY_ODD.search(line)
+        # An indented fence is a mistake only if the text cannot be scanned.
+        is_fence = bool(_FENCE.match(line)) and (broken_line is not None or line[0] != " ")
+        column = odd.end() - 1 if odd else len(line) - len(line.lstrip())
+        place = (number, column)
+        last_scalar = bisect_right(starts, place) - 1
+        if last_scalar >= 0 and place < ends[last_scalar]:
             continue
         if is_fence:
             return number + 1, f"{line.strip()[:3]} is a Markdown code fence, not YAML: delete this line"

@@ -9,7 +9,7 @@ from h9s.errors import InvalidError
 
 #: An ASCII character in UTF-16, in either byte order.
 _UTF_16_START = re.compile(rb"[\t-~]\x00|\x00[\t-~]")
-#: The longer byte-order marks first: UTF-32's begins with UTF-16's.
+#: The longer byte-order marks come first, because UTF-32's begins with UTF-16's.
 _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),

@@ -31,30 +31,31 @@ from h9s.api.manifests.json_writer import map_value
 from h9s.api.volumes import replication
 from h9s.api.workloads import config_changes
 
-_CLUSTERS = "the status is set by the cluster"
+_SET_BY_CLUSTER = "the status is set by the cluster"
 _NO_SOURCE = "no volume is filled from it, and a claim that needs a new one is refused"
-_CLOUD = "volumes are hostPath, local, nfs, or made by a built-in provisioner"
+_VOLUME_TYPES = "volumes are hostPath, local, nfs, or made by a built-in provisioner"
 
 
 def _lacking(message: type[Message], reason: str) -> dict[str, str]:
     """Return the reason for each field that Kubernetes' type has and h9s' message has not."""
-    name, own = message.DESCRIPTOR.name, {field.json_name for field in message.DESCRIPTOR.fields}
+    name = message.DESCRIPTOR.name
+    own = {field.json_name for field in message.DESCRIPTOR.fields}
     return {f"{name}.{field}": reason for field in sorted(json_fields(type_of(name)).keys() - own)}
 
 
-#: Left out, with a warning where a user may have meant something by it.
+#: These fields are left out. There is a warning unless the field belongs to a status.
 DROPPED: dict[str, str] = {
     "ObjectMeta.selfLink": "objects have no URLs",
-    **_lacking(ContainerStatus, _CLUSTERS),
-    **_lacking(NodeStatus, _CLUSTERS),
-    **_lacking(NodeSystemInfo, _CLUSTERS),
-    # Kubernetes' clients have it, and the table does not yet.
-    "NodeSystemInfo.runningInUserNamespace": _CLUSTERS,
-    **_lacking(PersistentVolumeClaimStatus, _CLUSTERS),
-    **_lacking(PodStatus, _CLUSTERS),
+    **_lacking(ContainerStatus, _SET_BY_CLUSTER),
+    **_lacking(NodeStatus, _SET_BY_CLUSTER),
+    **_lacking(NodeSystemInfo, _SET_BY_CLUSTER),
+    # Kubernetes' clients have this field, but the table in `h9s.api.facts` does not have it yet.
+    "NodeSystemInfo.runningInUserNamespace": _SET_BY_CLUSTER,
+    **_lacking(PersistentVolumeClaimStatus, _SET_BY_CLUSTER),
+    **_lacking(PodStatus, _SET_BY_CLUSTER),
 }
 
-#: An error, since the object would not be what was asked for.
+#: These fields are errors, since the object would not be what was asked for.
 REFUSED: dict[str, str] = {
     "EndpointHints.forNodes": "hints are for zones",
     "EnvVarSource.fileKeyRef": "variables come from fields, resources, ConfigMaps and Secrets",
@@ -77,21 +78,21 @@ REFUSED: dict[str, str] = {
     **_lacking(
         CSIVolumeSource, "the only driver is smb.csi.k8s.io, whose volumeAttributes hold all settings"
     ),
-    **_lacking(PersistentVolumeSpec, _CLOUD),
+    **_lacking(PersistentVolumeSpec, _VOLUME_TYPES),
     "PersistentVolumeSpec.csi": "h9s runs no CSI drivers; specify an SMB share in the pod's own volumes",
-    **_lacking(Volume, _CLOUD),
+    **_lacking(Volume, _VOLUME_TYPES),
 }
 
 
 def is_status(name: str) -> bool:
-    """Return whether a dropped field says nothing that a user could mean."""
-    return DROPPED.get(name) is _CLUSTERS
+    """Return whether a dropped field belongs to a status, which the cluster sets and users do not."""
+    return DROPPED.get(name) is _SET_BY_CLUSTER
 
 
 #: The path of an object that has no effect at all.
 WHOLE_KIND = "kind"
 
-#: `Message.field`, as manifests write the field, or `Kind` for all of one -> what becomes of it.
+#: Why each of these has no effect. A key is `Message.field`, or `Kind` if the whole kind has no effect.
 IGNORED: dict[str, str] = {
     "Container.volumeDevices": "there are no block devices",
     "Endpoint.deprecatedTopology": "nodeName and zone say where an endpoint is",
@@ -127,7 +128,7 @@ IGNORED: dict[str, str] = {
     "VolumeResourceRequirements.limits": "sizes are compared, not enforced",
 }
 
-#: Values that ask for nothing but what happens anyway: those of Kubernetes' defaults above all.
+#: These values of ignored fields ask only for what happens anyway. Most are Kubernetes' defaults.
 HARMLESS: dict[str, tuple[str | bool | int, ...]] = {
     "GRPCAction.mode": ("Plaintext",),
     "PodOS.name": ("linux",),
@@ -152,19 +153,17 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
 
     The object must have its defaults set. Default values are never listed.
     """
-    found = [IgnoredField(*each) for each in config_changes.without_effect(message)]
+    ignored = [IgnoredField(*each) for each in config_changes.without_effect(message)]
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
     if isinstance(message, StorageClass) and message.provisioner == replication.PROVISIONER:
         return []
-    if (
-        isinstance(message, PersistentVolume)
-        and message.spec.mount_options
-        and not (message.spec.HasField("nfs") or replication.is_replicated(message))
-    ):
-        found.append(IgnoredField("spec.mountOptions", "directories are mounted as they are"))
-    _collect(message, "", found)
-    return found
+    if isinstance(message, PersistentVolume) and message.spec.mount_options:
+        uses_options = message.spec.HasField("nfs") or replication.is_replicated(message)
+        if not uses_options:
+            ignored.append(IgnoredField("spec.mountOptions", "directories are mounted as they are"))
+    _collect(message, "", ignored)
+    return ignored
 
 
 class _Part(NamedTuple):
@@ -178,7 +177,7 @@ class _Part(NamedTuple):
     harmless: tuple[str | bool | int, ...]
 
 
-def _collect(message: Message, path: str, found: list[IgnoredField]) -> None:
+def _collect(message: Message, path: str, ignored: list[IgnoredField]) -> None:
     parts = _parts(message.DESCRIPTOR)
     if not parts:
         return
@@ -189,21 +188,23 @@ def _collect(message: Message, path: str, found: list[IgnoredField]) -> None:
         place = f"{path}.{field.json_name}" if path else field.json_name
         if part.reason is not None:
             if not _says_nothing(field, value, part.harmless):
-                found.append(IgnoredField(place, part.reason))
+                ignored.append(IgnoredField(place, part.reason))
         elif map_value(field):
             for key in sorted(value):
-                _collect(value[key], f"{place}[{key}]", found)
+                _collect(value[key], f"{place}[{key}]", ignored)
         elif field.is_repeated:
             for index, item in enumerate(value):
-                _collect(item, f"{place}[{index}]", found)
+                _collect(item, f"{place}[{index}]", ignored)
         else:
-            _collect(value, place, found)
+            _collect(value, place, ignored)
 
 
 def _says_nothing(field: FieldDescriptor, value: Any, harmless: tuple[str | bool | int, ...]) -> bool:
     if field.is_repeated:
         return not map_value(field) and all(item in harmless for item in value)
-    return not value.ByteSize() if field.message_type is not None else value in harmless
+    if field.message_type is not None:
+        return not value.ByteSize()
+    return value in harmless
 
 
 @lru_cache(maxsize=512)

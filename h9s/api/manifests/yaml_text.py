@@ -42,6 +42,12 @@ _PATTERNS = {_TAG + tag: re.compile(rf"(?:{pattern})\Z") for tag, pattern, _ in 
 
 _MAX_DEPTH = 100
 _MAX_ALIAS_BYTES = 16 * 1024 * 1024
+#: In the estimate of a document's size, each scalar and collection takes this many bytes besides its text.
+_NODE_BYTES = 4
+#: An integer with more characters than this is read as infinity, without being converted.
+_MAX_INTEGER_LENGTH = 80
+#: The line width of written YAML. It is so large that long values are not folded.
+_LINE_WIDTH = 2**20
 _UNFINISHED = object()
 
 
@@ -52,7 +58,7 @@ def documents(text: str, *, source: str = "", max_alias_bytes: int | None = None
     aliases repeat too much: more than `max_alias_bytes` in the whole text, or without that, 16 MiB in one
     document.
     """
-    # Where YAML reads JSON at all it loses half of it: surrogate pairs, tabs, some white space.
+    # JSON gets its own parser, because PyYAML mishandles surrogate pairs, tabs and some other white space.
     if text.lstrip()[:1] in ("{", "[") and (value := _json(text)) is not None:
         yield value
         return
@@ -72,12 +78,13 @@ def _stray(text: str) -> tuple[int, str] | None:
     try:
         return stray_character(text, _Loader)
     except (yaml.YAMLError, UnicodeEncodeError):
-        # It is no text at all, which the parser will say.
+        # The input is not valid text. The parser will report that.
         return None
 
 
 def _error_at(source: str, line: int, problem: str) -> InvalidError:
-    """Return the error for a problem on a line. Its details have the two apart, for an editor."""
+    """Return the error for a problem on a line. Its details have the line and the problem as separate
+    fields, for an editor."""
     return InvalidError(location(source, line) + problem).with_details(line=str(line), problem=problem)
 
 
@@ -117,7 +124,8 @@ def stops_at(text: str) -> int | None:
         _check_limits(text, None)
     except (yaml.YAMLError, UnicodeEncodeError) as error:
         if isinstance(error, yaml.scanner.ScannerError) and error.context_mark and error.problem_mark:
-            return (error.problem_mark if "tab" in str(error.problem) else error.context_mark).index
+            mark = error.problem_mark if "tab" in str(error.problem) else error.context_mark
+            return mark.index
     return None
 
 
@@ -125,7 +133,12 @@ def dump(value: object) -> str:
     """Return a value as YAML in block style, with its keys in the given order and texts of several lines as
     `|`."""
     text: str = yaml.dump(
-        value, Dumper=_Dumper, default_flow_style=False, sort_keys=False, allow_unicode=True, width=2**20
+        value,
+        Dumper=_Dumper,
+        default_flow_style=False,
+        sort_keys=False,
+        allow_unicode=True,
+        width=_LINE_WIDTH,
     )
     return text
 
@@ -137,9 +150,10 @@ class _Loader(_SafeLoader):  # type: ignore[misc]
 
 
 class _ReusingLoader(_Loader):
-    """PyYAML's parser with its composer in Python, whose anchors are within reach."""
+    """PyYAML's parser with its composer in Python, so that the table of anchors can be changed."""
 
-    check_node, get_node = Composer.check_node, Composer.get_node
+    check_node = Composer.check_node
+    get_node = Composer.get_node
     compose_scalar_node = Composer.compose_scalar_node
     compose_sequence_node = Composer.compose_sequence_node
     compose_mapping_node = Composer.compose_mapping_node
@@ -186,7 +200,7 @@ def _document(loader: Any, node: yaml.Node) -> Any:
 
 
 def _value(loader: Any, node: yaml.Node, built: dict[yaml.Node, Any]) -> Any:
-    """Return the value of a node. What aliases repeat is built once: nested ones cannot blow up."""
+    """Return the value of a node. Each node is built once, however often aliases repeat it."""
     if isinstance(node, yaml.ScalarNode):
         return scalar(node)
     if node not in built:
@@ -204,7 +218,7 @@ def _mapping(loader: Any, node: yaml.Node, built: dict[yaml.Node, Any]) -> Marke
     loader.flatten_mapping(node)
     mapping = MarkedDict(node.start_mark.line + 1)
     for key, value in node.value:
-        # The key as it is written: `on:` and `80:` name what they show.
+        # A key stays the text that is written, so `on:` and `80:` are strings.
         mapping[key.value] = _value(loader, value, built)
         text = value.value if isinstance(value, yaml.ScalarNode) else ""
         mapping.marks[key.value] = Mark(key.start_mark.line + 1, text)
@@ -232,10 +246,14 @@ def scalar(node: yaml.ScalarNode) -> Any:
 
 
 def _integer(text: str) -> float:
-    if len(text) > 80:
+    if len(text) > _MAX_INTEGER_LENGTH:
         return float("inf")
-    sign, digits = (-1, text[1:]) if text[0] == "-" else (1, text.lstrip("+"))
-    return sign * int("0o" + digits if re.fullmatch(r"0[0-7]+", digits) else digits, 0)
+    sign = -1 if text[0] == "-" else 1
+    digits = text.lstrip("+-")
+    if re.fullmatch(r"0[0-7]+", digits):
+        # In YAML 1.1, a leading zero makes a number octal.
+        digits = "0o" + digits
+    return sign * int(digits, 0)
 
 
 def _error(problem: str, place: Any) -> yaml.YAMLError:
@@ -254,11 +272,11 @@ def _check_limits(text: str, max_alias_bytes: int | None) -> None:
     open_collections: list[tuple[str | None, int]] = []
     for event in yaml.parse(text, Loader=_Loader):
         if isinstance(event, yaml.ScalarEvent):
-            anchor_sizes[event.anchor] = len(event.value) + 4
+            anchor_sizes[event.anchor] = len(event.value) + _NODE_BYTES
             size += anchor_sizes[event.anchor]
         elif isinstance(event, yaml.CollectionStartEvent):
             open_collections.append((event.anchor, size))
-            size += 4
+            size += _NODE_BYTES
             if len(open_collections) > _MAX_DEPTH:
                 raise _error("nested too deeply", event)
         elif isinstance(event, yaml.CollectionEndEvent):

@@ -55,7 +55,8 @@ def json_patch(document: dict[str, Any], operations: Any) -> dict[str, Any]:
         raise TooLargeError(
             f"a JSON patch may have {MAX_OPERATIONS} operations, this one has {len(operations)}"
         )
-    patched, copied = copy_json(document), 0
+    patched = copy_json(document)
+    copied = 0
     for number, operation in enumerate(copy_json(operations)):
         try:
             _check(operation)
@@ -84,7 +85,10 @@ def json_patch(document: dict[str, Any], operations: Any) -> dict[str, Any]:
 def _check(operation: Any) -> None:
     if not isinstance(operation, dict):
         raise ValueError("expected an object")
-    for name in ("op", "path", "from") if operation.get("op") in ("copy", "move") else ("op", "path"):
+    required = ["op", "path"]
+    if operation.get("op") in ("copy", "move"):
+        required.append("from")
+    for name in required:
         if not isinstance(operation.get(name), str):
             raise ValueError(f"{name!r} must be a string")
         if name != "op" and operation[name][:1] not in ("", "/"):
@@ -102,8 +106,8 @@ def _apply_operation(document: dict[str, Any], operation: dict[str, Any]) -> dic
     try:
         patched = jsonpatch.apply_patch(document, [operation], in_place=True)
     except jsonpatch.JsonPatchTestFailed as error:
-        found = JsonPointer(operation["path"]).resolve(document, None)
-        raise ValueError(f"test failed: the value is {orjson.dumps(found).decode()}") from error
+        actual = JsonPointer(operation["path"]).resolve(document, None)
+        raise ValueError(f"test failed: the value is {orjson.dumps(actual).decode()}") from error
     if not isinstance(patched, dict):
         raise ValueError("it leaves no object")
     return patched

@@ -95,11 +95,11 @@ class _Merger:
         deleted = {key(item) for item in patch if _directive(item) == "delete"}
         kept = [item for item in current if key(item) not in deleted]
         positions = _positions(kept, key)
-        merged = (
-            self._merge_items(kept, changes, rule)
-            if rule.keys
-            else list(dict.fromkeys(map(key, kept + changes)))
-        )
+        if rule.keys:
+            merged = self._merge_items(kept, changes, rule)
+        else:
+            # The items are scalars, and each is kept once.
+            merged = list(dict.fromkeys(map(key, kept + changes)))
         return _ordered(merged, _positions(changes, key), positions, key)
 
     def _merge_items(self, items: list[Any], changes: list[Any], rule: Rule) -> list[Any]:
@@ -123,6 +123,7 @@ class _Merger:
     ) -> list[Any]:
         key = partial(self._key, rule)
         changed = [key(item) for item in patch or () if _directive(item) == "merge"]
+        # Each `in` consumes the iterator up to the key that it finds, so this also checks the keys' order.
         remaining = map(key, order)
         if order and not all(each in remaining for each in changed):
             raise InvalidError("the items of a list in the patch do not match its $setElementOrder")
@@ -130,8 +131,8 @@ class _Merger:
         merged = items if patch is None else self._merge_value(items, patch, rule)
         # In Kubernetes, one new item for each deleted one is ordered as if it was at the end of the list.
         added = [each for each in changed if each not in positions]
-        deleted = len(positions.keys() - set(map(key, merged)))
-        positions.update(dict.fromkeys(added[:deleted], len(items)))
+        deleted_count = len(positions.keys() - set(map(key, merged)))
+        positions.update(dict.fromkeys(added[:deleted_count], len(items)))
         return _ordered(merged, _positions(order, key), positions, key)
 
     def _key(self, rule: Rule, item: Any) -> Hashable:
@@ -147,9 +148,10 @@ class _Merger:
 def _ordered(
     items: list[Any], wanted: dict[Hashable, int], before: dict[Hashable, int], key: _KeyOf
 ) -> list[Any]:
-    """Sort the items that the patch names as `wanted`.
+    """Return the items with those that the patch names in the patch's order.
 
-    Each other item stays ahead of the named ones that it was ahead of `before`, as far as that is possible.
+    `wanted` has each key's position in the patch, and `before` its position in the old list. An item that the
+    patch does not name stays ahead of the named items that it was ahead of, as far as that is possible.
     """
     named = sorted((item for item in items if key(item) in wanted), key=lambda item: wanted[key(item)])
     others = deque(item for item in items if key(item) not in wanted)

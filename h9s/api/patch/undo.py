@@ -14,7 +14,7 @@ from h9s.api.managed_fields.managers import Entry, read_managers, write_managers
 from h9s.api.managed_fields.paths import LIFECYCLE, is_within
 from h9s.api.workloads import pods
 
-#: Metadata that the server sets, or that belongs to one existence of the object.
+#: Metadata that the server sets, or that must not carry over to an object that is created again.
 _SERVER_FIELDS = (
     "uid",
     "creation_timestamp",
@@ -32,7 +32,7 @@ def restored(current: ApiObject, old: ApiObject, kind: Kind) -> ApiObject:
     wanted = copy.deepcopy(current)
     restore_fields(wanted, old)
     if isinstance(wanted, CustomObject) and kind.writes_status_apart:
-        # Not at the top: commands start faster without.
+        # The import is local, because commands start faster without it.
         from h9s.api.custom_resources.objects import copy_status
 
         copy_status(wanted, cast("CustomObject", current))
@@ -41,9 +41,9 @@ def restored(current: ApiObject, old: ApiObject, kind: Kind) -> ApiObject:
     return wanted
 
 
-def _restore_managers(wanted: ApiObject, past: ApiObject, current: ApiObject, kind: Kind) -> None:
+def _restore_managers(wanted: ApiObject, old: ApiObject, current: ApiObject, kind: Kind) -> None:
     """Give the fields that are restored the managers that they had, in place."""
-    managers = read_managers(past.metadata.managed_fields, object_values(past, kind=kind))
+    managers = read_managers(old.metadata.managed_fields, object_values(old, kind=kind))
     for entry in managers.values():
         entry.paths = {path for path in entry.paths if not is_within(path, LIFECYCLE)}
     if managers:
@@ -58,24 +58,24 @@ def restore_fields(current: M, old: M) -> None:
 
     Identity, finalizers, owners, ephemeral containers and status stay those of `current`.
     """
-    now: Any = copy.deepcopy(current)
-    then: Any = current
-    then.CopyFrom(old)
-    then.metadata.CopyFrom(now.metadata)
+    before_restore: Any = copy.deepcopy(current)
+    target: Any = current
+    target.CopyFrom(old)
+    target.metadata.CopyFrom(before_restore.metadata)
     for field in ("labels", "annotations"):
-        values = getattr(then.metadata, field)
+        values = getattr(target.metadata, field)
         values.clear()
         values.update(getattr(old.metadata, field))
-    if "status" in then.DESCRIPTOR.fields_by_name:
-        then.ClearField("status")
-        if now.HasField("status"):
-            then.status.CopyFrom(now.status)
+    if "status" in target.DESCRIPTOR.fields_by_name:
+        target.ClearField("status")
+        if before_restore.HasField("status"):
+            target.status.CopyFrom(before_restore.status)
     if isinstance(current, core_pb2.Pod):
         current.ClearField("created_with_node")
-        if now.HasField("created_with_node"):
-            current.created_with_node = now.created_with_node
+        if before_restore.HasField("created_with_node"):
+            current.created_with_node = before_restore.created_with_node
         current.spec.ClearField("ephemeral_containers")
-        current.spec.ephemeral_containers.extend(now.spec.ephemeral_containers)
+        current.spec.ephemeral_containers.extend(before_restore.spec.ephemeral_containers)
 
 
 def new_from_old(old: M, *, existing_owners: Collection[str]) -> M:
