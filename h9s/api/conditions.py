@@ -58,7 +58,9 @@ def set_condition(
         transition.last_transition_time.CopyFrom(current.last_transition_time)
     else:
         transition.last_transition_time.CopyFrom(now)
-    (conditions.add() if current is None else current).CopyFrom(transition)
+    if current is None:
+        current = conditions.add()
+    current.CopyFrom(transition)
     return True
 
 

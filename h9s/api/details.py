@@ -76,7 +76,7 @@ class Fault(StrEnum):
     CONNECTION_REFUSED = "ConnectionRefused"
     CONNECTION_CLOSED = "ConnectionClosed"
     HANDSHAKE_FAILED = "HandshakeFailed"
-    #: The TCP connection stood, but gRPC's time for the handshakes ran out.
+    #: The TCP connection was established, but gRPC's time for the handshakes ran out.
     HANDSHAKE_TOO_SLOW = "HandshakeTooSlow"
     OTHER_PROTOCOL = "OtherProtocol"
     OTHER_AUTHORITY = "OtherAuthority"
@@ -129,13 +129,14 @@ class Details(NamedTuple):
 
     @classmethod
     def of_error(cls, error: H9sError) -> Details:
-        """Return the details of an error, or else of the one that it was raised from. Unless they have a
-        text, they get the error's message."""
-        source, found = error, cls._read(error.details, "")
-        while not any(found) and isinstance(source.__cause__, H9sError):
+        """Return the details of an error, or else those of the first error in its chain of causes that has
+        any. Details without a text get the error's message as their text."""
+        source = error
+        details = cls._read(source.details, "")
+        while not any(details) and isinstance(source.__cause__, H9sError):
             source = source.__cause__
-            found = cls._read(source.details, "")
-        return found._replace(text=found.text or error.message)
+            details = cls._read(source.details, "")
+        return details._replace(text=details.text or error.message)
 
     @classmethod
     def _read(cls, fields: Mapping[str, str], prefix: str) -> Details:

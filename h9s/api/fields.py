@@ -25,7 +25,7 @@ from h9s.syntax.patterns import possessive
 from h9s.syntax.suggestions import suggestion
 
 _VALUE = possessive(r"[^\\,=]|\\[\\,=]")
-#: Possessive quantifiers (`*+`) never backtrack, so that no text takes an apiserver long.
+#: Possessive quantifiers (`*+`) never backtrack, so that an apiserver parses any text quickly.
 _TERM = re.compile(rf"\s*+([A-Za-z0-9._-]++)\s*+(==|=|!=)\s*+({_VALUE})(,|\Z)")
 #: Terms that Kubernetes skips: empty ones, and those with neither field nor value.
 _EMPTY = re.compile(r"(?:==|=|!=)?(?:,++|\Z)")
@@ -74,17 +74,20 @@ class FieldSelector:
         more = bool(text.strip())
         terms = 0
         while more:
-            if (terms := terms + 1) > MAX_REQUIREMENTS:
+            terms += 1
+            if terms > MAX_REQUIREMENTS:
                 raise InvalidError(f"a field selector may have {MAX_REQUIREMENTS} requirements at most")
             if empty := _EMPTY.match(text, position):
-                position, more = empty.end(), empty.end() < len(text)
+                position = empty.end()
+                more = position < len(text)
                 continue
             match = _TERM.match(text, position)
             if not match:
                 raise InvalidError(f"field selector {text!r}: cannot understand {text[position:].strip()!r}")
             path, operator, value, end = match.groups()
             requirements.append(FieldRequirement(path, operator != "!=", _unescaped(value.rstrip())))
-            position, more = match.end(), end == ","
+            position = match.end()
+            more = end == ","
         return cls(tuple(requirements))
 
     def check(self, kind: Kind) -> None:
@@ -194,6 +197,7 @@ def scalar_paths(descriptor: Descriptor, prefix: str = "") -> tuple[str, ...]:
 
 @bounded_cache(4096)
 def _attributes(descriptor: Descriptor, path: str) -> tuple[str, ...] | None:
+    """Return the Python attributes that lead to a selector's field, or None if there is no such field."""
     path = _ALIASES.get(descriptor.name, {}).get(path, path)
     if path not in scalar_paths(descriptor):
         return None

@@ -70,7 +70,7 @@ class Requirement:
         return f"{self.key} {'notin' if negated else 'in'} ({','.join(self.values)})"
 
 
-#: Possessive quantifiers (`*+`) never backtrack, so that no text takes an apiserver long.
+#: Possessive quantifiers (`*+`) never backtrack, so that an apiserver parses any text quickly.
 _REQUIREMENT = re.compile(
     r"\s*+(?:"
     r"!\s*+(?P<absent>[^\s=!,()]++)"
@@ -102,7 +102,8 @@ class Selector:
             if not match:
                 raise InvalidError(f"label selector {text!r}: cannot understand {text[position:].strip()!r}")
             requirements.append(_parsed(match, text))
-            position, more = match.end(), match["end"] == ","
+            position = match.end()
+            more = match["end"] == ","
         return cls(tuple(requirements))
 
     @classmethod
@@ -129,7 +130,8 @@ class Selector:
             except ValueError:
                 known = ", ".join(operator.value for operator in Operator)
                 raise InvalidError(f"operator {expression.operator!r} is not one of {known}") from None
-            if bool(expression.values) is not (operator in (Operator.IN, Operator.NOT_IN)):
+            takes_values = operator in (Operator.IN, Operator.NOT_IN)
+            if bool(expression.values) != takes_values:
                 raise InvalidError(
                     f"operator {operator.value} takes {'no values' if expression.values else 'values'}"
                 )
@@ -148,6 +150,7 @@ class Selector:
 
 
 def _number(text: str) -> int | None:
+    """Return the number in the text, or None unless it has only digits and fits into a signed int64."""
     is_number = text.isascii() and text.isdigit() and len(text) < 64 and int(text) < 2**63
     return int(text) if is_number else None
 

@@ -44,7 +44,7 @@ def encode(message: ApiObject) -> bytes:
 def decode(kind: Kind, value: bytes, mod_revision: int) -> ApiObject:
     """Return the message of stored bytes, `metadata.resource_version` filled from `mod_revision` unless 0.
 
-    Raises InvalidError if the bytes are not one.
+    Raises InvalidError if the bytes are not a message of this kind.
     """
     return _decode(kind.message, value, mod_revision)
 
@@ -111,7 +111,7 @@ def object_key(kind: Kind, namespace: str, name: str) -> str:
 
 
 def collection_prefix(kind: Kind, namespace: str = "") -> str:
-    """Return what all keys of a kind, or with a namespace all of its keys in there, begin with."""
+    """Return the prefix of all keys of a kind, or of its keys in one namespace."""
     return f"{kind.key_prefix}{namespace}/" if namespace else kind.key_prefix
 
 
@@ -143,10 +143,10 @@ def eventual_controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None
     That differs from `controller_of` for the replacement of a moving pod, which the moving pod controls only
     until the other owner takes it.
     """
-    found = controller_of(message)
-    if found is None or found.kind != "Pod":
-        return found
-    return next((each for each in message.metadata.owner_references if not each.controller), found)
+    controller = controller_of(message)
+    if controller is None or controller.kind != "Pod":
+        return controller
+    return next((each for each in message.metadata.owner_references if not each.controller), controller)
 
 
 def is_controlled_by(message: ApiObject, owner: ApiObject) -> bool:
@@ -173,4 +173,5 @@ def new_controller_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
 def object_name(message: ApiObject) -> str:
     """Return how messages name an object: `pod/web` or `deployment.apps/web`."""
     kind = kind_of(message)
-    return f"{kind.singular}{'.' if kind.group else ''}{kind.group}/{message.metadata.name}"
+    group_suffix = f".{kind.group}" if kind.group else ""
+    return f"{kind.singular}{group_suffix}/{message.metadata.name}"

@@ -14,7 +14,7 @@ from __future__ import annotations
 import zlib
 
 _POSITIONS = 10**8
-#: Behind every object of a revision.
+#: The position that comes after all objects of a revision.
 _END = _POSITIONS - 1
 #: A number up to this far beyond the latest revision is a plain revision that has not come yet.
 _AHEAD = 10**5
@@ -40,9 +40,12 @@ def normalized(version: int) -> int:
 
 
 def is_plain_revision(number: int, *, latest: int) -> bool:
-    """Return whether a number is a plain revision in a cluster that is at `latest`, which a restore takes
-    beyond any fixed size. As a REST resourceVersion, such a number would be of a revision that is long
-    compacted."""
+    """Return whether a number is a plain revision in a cluster whose revision is `latest`.
+
+    A restore raises the revision so much that no fixed limit tells the two kinds of numbers apart. So a
+    number up to about `latest` counts as a plain revision. Read as a REST resourceVersion, it would belong to
+    a revision that was compacted long ago.
+    """
     return number < max(_POSITIONS, latest + _AHEAD)
 
 

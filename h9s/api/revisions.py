@@ -1,6 +1,7 @@
 """What revisions tell about a restored backup of the cluster."""
 
-#: A restored cluster continues this much higher. One that does nothing but write makes fewer in a day.
+#: The revisions of a restored cluster continue this much higher. Even a cluster that does nothing but write
+#: makes fewer revisions in a day.
 REVISION_GAP = 10**9
 
 

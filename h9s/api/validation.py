@@ -17,7 +17,7 @@ from h9s.errors import FieldError
 
 _INDEX = re.compile(r"\[\d+\]")
 
-# No commit waits for an import.
+# Import the rules of all kinds now, so that no commit has to wait for an import.
 for _kind in KINDS:
     rules_of(_kind.message)
 
@@ -37,8 +37,9 @@ def validate_create(message: ApiObject) -> list[FieldError]:
 def validate_update(new: ApiObject, old: ApiObject) -> list[FieldError]:
     """Return all errors of an update from `old` to `new`, including changes of immutable fields.
 
-    Parts that have not changed are not validated again, and a recent rule does not object to what `old` has
-    too. So an object that earlier, less strict rules accepted can still be updated.
+    Parts that have not changed are not validated again. An error by a rule that released versions lacked is
+    dropped if `old` has the same error. So an object that earlier, less strict rules accepted can still be
+    updated.
     """
     kind = kind_of(new)
     rules = rules_of(type(new))
@@ -49,20 +50,20 @@ def validate_update(new: ApiObject, old: ApiObject) -> list[FieldError]:
     if not kind.has_status or getattr(new, "spec", None) != getattr(old, "spec", None):
         errors += rules.update(new, old) + rules.spec(new)
     if any(isinstance(each, RecentError) for each in errors):
-        inherited = {_anywhere(each) for each in rules.spec(old) if isinstance(each, RecentError)}
-        errors = [each for each in errors if _anywhere(each) not in inherited]
+        inherited = {_without_indexes(each) for each in rules.spec(old) if isinstance(each, RecentError)}
+        errors = [each for each in errors if _without_indexes(each) not in inherited]
     return errors + validate_status(new)
 
 
-def _anywhere(error: FieldError) -> str:
+def _without_indexes(error: FieldError) -> str:
     """Return the error without the positions in lists, which an update may shift."""
     return _INDEX.sub("", str(error))
 
 
 def validate_status(message: ApiObject) -> list[FieldError]:
     """Return all errors of the object's status, if nothing else has changed."""
-    if own := rules_of(type(message)).status:
-        return own(message)
+    if status_rule := rules_of(type(message)).status:
+        return status_rule(message)
     conditions = getattr(getattr(message, "status", None), "conditions", None)
     return condition_errors(conditions) if conditions else []
 

@@ -1,7 +1,7 @@
 """What a CertificateSigningRequest asks for, and whether h9s' own signer can give that. Pure.
 
 That signer issues only the certificates of Users. The request's common name is the User's name, and its
-organizations are the User's groups. Nothing else of it enters the certificate, beside the key.
+organizations are the User's groups. Only these and the request's key enter the certificate.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 APPROVED, DENIED, FAILED = "Approved", "Denied", "Failed"
 #: The longest validity that a request can get, which is also the default.
 LONGEST_SECONDS = 365 * pki.DAY_SECONDS
-_CLIENT_USAGES = ("client auth", "digital signature", "key encipherment")
+_REQUIRED_USAGE = "client auth"
+_ALLOWED_USAGES = frozenset({_REQUIRED_USAGE, "digital signature", "key encipherment"})
 
 
 def is_ours(request: CertificateSigningRequest) -> bool:
@@ -36,13 +37,14 @@ def requested_user(request: CertificateSigningRequest) -> User:
     spec = request.spec
     if spec.signer_name != CLIENT_SIGNER:
         raise InvalidError(f"h9s signs only for {CLIENT_SIGNER}")
-    if _CLIENT_USAGES[0] not in spec.usages or {*spec.usages} - {*_CLIENT_USAGES}:
+    if _REQUIRED_USAGE not in spec.usages or not _ALLOWED_USAGES.issuperset(spec.usages):
         raise InvalidError(
-            'the usages must be "client auth", and may be "{1}" and "{2}"'.format(*_CLIENT_USAGES)
+            'the usages must be "client auth", and may be "digital signature" and "key encipherment"'
         )
     parsed = pki.read_csr(spec.request)
     pki.require_user_key(parsed)
-    names, groups = (_values(parsed.subject, oid) for oid in (NameOID.COMMON_NAME, NameOID.ORGANIZATION_NAME))
+    names = _values(parsed.subject, NameOID.COMMON_NAME)
+    groups = _values(parsed.subject, NameOID.ORGANIZATION_NAME)
     if len(names) != 1:
         raise InvalidError("the subject must have one common name (CN), the name of the user")
     if problem := user_name_problem(names[0]):

@@ -1,4 +1,4 @@
-"""The cluster's OpenID Connect provider, as those who set it, check its tokens and sign in agree on it.
+"""The names and checks for the cluster's OpenID Connect provider.
 
 The setting is a Secret. Sessions and streams are bound to its uid, so they end when it is replaced.
 """
@@ -15,8 +15,8 @@ NAMESPACE, SECRET_NAME = "h9s-system", "openid-connect"
 PROVIDER_PATH = "/ui/provider"
 #: Names and groups that begin like this belong to the cluster.
 RESERVED = ("system:", "h9s:")
-#: The apiservers' port needs a certificate, so `howbectl login` gets one with this name. It has no rights,
-#: since no User can be called so. Only the ID token beside it counts.
+#: The apiservers' port needs a certificate, so `howbectl login` gets one with this name. The certificate
+#: gives no rights, since no User can have this name. Only the ID token that is sent with it counts.
 BEARER_NAME = "system:bearer"
 #: The key of that token in a call's metadata.
 AUTHORIZATION_KEY = "authorization"

@@ -1,4 +1,4 @@
-"""What those who make, redeem and print sign-in links agree on."""
+"""The lifetimes, URLs and notes of sign-in links, for the components that make, redeem and print them."""
 
 from __future__ import annotations
 

@@ -17,7 +17,10 @@ NAME = f"{NAME_PREFIX}token"
 #: The ConfigMap that every namespace has, and its key.
 ROOT_CA_CONFIG_MAP, ROOT_CA_KEY = "kube-root-ca.crt", "ca.crt"
 
-#: Volumes, or mounts.
+#: The lifetime that Kubernetes writes into this volume.
+_EXPIRATION_SECONDS = 3607
+
+#: A list of volumes, or a list of mounts.
 _Entries: TypeAlias = "RepeatedCompositeFieldContainer[Any]"
 
 
@@ -25,12 +28,16 @@ def _new_volume() -> volumes_pb2.Volume:
     volume = volumes_pb2.Volume(name=NAME)
     volume.projected.default_mode = 0o644
     token, ca, namespace = (volume.projected.sources.add() for _ in range(3))
-    token.service_account_token.path, token.service_account_token.expiration_seconds = "token", 3607
-    # Stored pods have it as optional, and `is_unchanged` compares theirs with this volume.
-    ca.config_map.name, ca.config_map.optional = ROOT_CA_CONFIG_MAP, True
+    token.service_account_token.path = "token"
+    token.service_account_token.expiration_seconds = _EXPIRATION_SECONDS
+    # The ConfigMap must stay optional: it is so in stored pods, whose volumes `is_unchanged` compares with
+    # this one.
+    ca.config_map.name = ROOT_CA_CONFIG_MAP
+    ca.config_map.optional = True
     ca.config_map.items.add(key=ROOT_CA_KEY, path=ROOT_CA_KEY)
     field = namespace.downward_api.items.add(path="namespace").field_ref
-    field.api_version, field.field_path = "v1", "metadata.namespace"
+    field.api_version = "v1"
+    field.field_path = "metadata.namespace"
     return volume
 
 
@@ -73,8 +80,11 @@ def add(spec: core_pb2.PodSpec) -> None:
 
 
 def keep(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
-    """Give `new` the volume and its mounts where `old` has them, in place, if nothing else is different about
-    them. A pod's manifest does not have them, and a merge may have moved them."""
+    """Put the token volume and its mounts into `new` at the positions that they have in `old`, in place.
+
+    A pod's manifest does not have them, and a merge may have moved them. A list of volumes or mounts that
+    differs in anything else is left alone.
+    """
     if new.volumes != old.volumes:
         _keep(new.volumes, old.volumes)
     for after, before in ((new.init_containers, old.init_containers), (new.containers, old.containers)):

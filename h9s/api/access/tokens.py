@@ -1,4 +1,4 @@
-"""What those who sign tokens and those who ask for them agree on."""
+"""The constants of service account tokens, for the components that sign or request them."""
 
 from __future__ import annotations
 

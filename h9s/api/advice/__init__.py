@@ -31,9 +31,9 @@ def advice_for(new: ApiObject, old: ApiObject | None) -> list[str]:
     """
     if controller_of(new) is not None:
         return []
-    found = _first_warnings(new)
-    known = _first_warnings(old) if found and old is not None else ()
-    return [each[:_MAX_LENGTH] for each in found if each not in known]
+    warnings = _first_warnings(new)
+    known = _first_warnings(old) if warnings and old is not None else ()
+    return [each[:_MAX_LENGTH] for each in warnings if each not in known]
 
 
 def _first_warnings(obj: ApiObject) -> list[str]:
@@ -107,23 +107,28 @@ def _of_volume(volume: volumes_pb2.PersistentVolume) -> Iterator[str]:
 
 @_advice.register
 def _of_secret(secret: config_pb2.Secret) -> Iterator[str]:
-    # Reading a key would take the leader too long.
-    for key, mark in (("tls.crt", b"CERTIFICATE-----"), ("tls.key", b"PRIVATE KEY-----")):
-        if secret.type == "kubernetes.io/tls" and mark not in (secret.data.get(key) or mark):
+    if secret.type != "kubernetes.io/tls":
+        return
+    # Parsing a private key would take the leader too long, so only the PEM markers are checked.
+    for key, marker in (("tls.crt", b"CERTIFICATE-----"), ("tls.key", b"PRIVATE KEY-----")):
+        content = secret.data.get(key)
+        if content and marker not in content:
             yield f"tls: {key} is not in PEM format"
             return
 
 
 @_advice.register
 def _of_account(account: config_pb2.ServiceAccount) -> Iterator[str]:
-    if (key := "kubernetes.io/enforce-mountable-secrets") in account.metadata.annotations:
+    key = "kubernetes.io/enforce-mountable-secrets"
+    if key in account.metadata.annotations:
         yield f"metadata.annotations[{key}]: it has no effect; use namespaces to separate Secrets"
 
 
 @_advice.register
 def _of_service(service: services_pb2.Service) -> Iterator[str]:
     spec = service.spec
-    is_headless, is_alias = spec.cluster_ip == HEADLESS, spec.type == "ExternalName"
+    is_headless = spec.cluster_ip == HEADLESS
+    is_alias = spec.type == "ExternalName"
     for field, is_useless in (
         ("externalIPs", spec.external_ips and (is_headless or is_alias)),
         ("loadBalancerIP", spec.load_balancer_ip and is_headless),

@@ -27,8 +27,8 @@ def add_on_advice(obj: ApiObject) -> Iterator[str]:
     if isinstance(obj, Node) or (isinstance(obj, Service) and not obj.spec.load_balancer_class):
         for field, entries in (("annotations", obj.metadata.annotations), ("labels", obj.metadata.labels)):
             for key in sorted(filter(_BALANCER.match, entries)):
-                if way := _balancing(obj, key, entries[key].strip()):
-                    yield f"metadata.{field}[{key}]: h9s' own load balancer ignores it; {way}"
+                if alternative := _balancer_alternative(obj, key, entries[key].strip()):
+                    yield f"metadata.{field}[{key}]: h9s' own load balancer ignores it; {alternative}"
     elif isinstance(obj, Workload | ConfigMap | Secret) and ROLLOUT_ON_CHANGE not in obj.metadata.annotations:
         places = {"metadata": obj.metadata}
         if isinstance(obj, Workload):
@@ -43,13 +43,15 @@ def add_on_advice(obj: ApiObject) -> Iterator[str]:
                     )
 
 
-def _balancing(obj: Node | Service, key: str, text: str) -> str:
+def _balancer_alternative(obj: Node | Service, key: str, text: str) -> str:
+    """Return what to use instead of a load balancer's annotation or label, or "" if it needs no warning."""
     if isinstance(obj, Node) or key.startswith("svccontroller."):
         return "the label node.kubernetes.io/exclude-from-external-load-balancers leaves a node out"
     if _NAMES_ADDRESS.search(key):
         return (
             "" if text == obj.spec.load_balancer_ip else f"set spec.loadBalancerIP to an address of {_POOL}"
         )
+    # The add-ons' keys say either "shared" or "sharing".
     if "shar" in key:
         return "an address of a pool belongs to one Service, which can have both TCP and UDP ports"
     return f"addresses come from {_POOL}, and spec.loadBalancerIP chooses one"

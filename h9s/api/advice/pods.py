@@ -12,7 +12,7 @@ from h9s.api.rules.pod_volumes import item_paths
 from h9s.api.scheduling.label_keys import pod_affinity_terms
 from h9s.syntax.caches import bounded_cache
 
-_LOST = "and an apply may keep only one of them"
+_APPLY_KEEPS_ONE = "and an apply may keep only one of them"
 
 
 def pod_spec_advice(spec: core_pb2.PodSpec, path: str) -> tuple[str, ...]:
@@ -26,9 +26,12 @@ def pod_spec_advice(spec: core_pb2.PodSpec, path: str) -> tuple[str, ...]:
 @bounded_cache(64)
 def _of_serialized(serialized: bytes, path: str) -> tuple[str, ...]:
     spec = core_pb2.PodSpec.FromString(serialized)
-    found = chain(_containers(spec, path), _placement(spec, path), _lists(spec, path), _volumes(spec, path))
-    found = chain(found, pull_policy_advice(spec, path) if has_claim(spec) else ())
-    return tuple(islice(found, values.MAX_WARNINGS))
+    warnings = chain(
+        _containers(spec, path), _placement(spec, path), _lists(spec, path), _volumes(spec, path)
+    )
+    if has_claim(spec):
+        warnings = chain(warnings, pull_policy_advice(spec, path))
+    return tuple(islice(warnings, values.MAX_WARNINGS))
 
 
 def pull_policy_advice(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
@@ -67,15 +70,18 @@ def _containers(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
 def _variables(container: core_pb2.Container, path: str) -> Iterator[str]:
     for index, _ in values.repeated(variable.name for variable in container.env):
         variable = container.env[index]
-        # `PATH: $(PATH):/opt` builds on the one before.
-        if f"$({variable.name})" not in variable.value or variable.value == f"$({variable.name})":
-            yield f"{path}.env[{index}]: it hides an earlier variable {variable.name!r}, {_LOST}"
+        # A variable such as `PATH: $(PATH):/opt` repeats the name on purpose, to extend the earlier value.
+        reference = f"$({variable.name})"
+        extends_earlier = reference in variable.value and variable.value != reference
+        if not extends_earlier:
+            yield f"{path}.env[{index}]: it hides an earlier variable {variable.name!r}, {_APPLY_KEEPS_ONE}"
 
 
 def _placement(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
     for key in sorted(spec.node_selector):
         yield from values.node_label(key, f"{path}.nodeSelector[{key}]", [spec.node_selector[key]])
-    nodes, place = spec.affinity.node_affinity, f"{path}.affinity.nodeAffinity"
+    nodes = spec.affinity.node_affinity
+    place = f"{path}.affinity.nodeAffinity"
     required = nodes.required_during_scheduling_ignored_during_execution
     yield from values.node_selector(required, f"{place}.requiredDuringSchedulingIgnoredDuringExecution")
     for index, each in enumerate(nodes.preferred_during_scheduling_ignored_during_execution):
@@ -100,7 +106,7 @@ def _lists(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
     for index, _ in values.repeated(secret.name for secret in spec.image_pull_secrets):
         yield f"{path}.imagePullSecrets[{index}].name: an earlier entry has the same name"
     for index, _ in values.repeated(alias.ip for alias in spec.host_aliases):
-        yield f"{path}.hostAliases[{index}].ip: an earlier entry has the same address, {_LOST}"
+        yield f"{path}.hostAliases[{index}].ip: an earlier entry has the same address, {_APPLY_KEEPS_ONE}"
     for index, alias in enumerate(spec.host_aliases):
         yield from values.address(alias.ip, f"{path}.hostAliases[{index}].ip")
     for index, server in enumerate(spec.dns_config.nameservers):
@@ -112,7 +118,9 @@ def _volumes(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
         claim = volume.ephemeral.volume_claim_template.spec
         place = f"{path}.volumes[{index}]"
         yield from values.fractional_bytes(claim.resources, f"{place}.ephemeral.volumeClaimTemplate.spec")
-        for first, second in pairwise(sorted(file.rstrip("/").split("/") for file in _files(volume))):
+        # After sorting, a path comes right before the paths that it contains.
+        split_paths = sorted(file.rstrip("/").split("/") for file in _files(volume))
+        for first, second in pairwise(split_paths):
             if second[: len(first)] == first:
                 yield f"volume {volume.name!r}: {'/'.join(first)!r} and {'/'.join(second)!r} overlap"
         for number, source in enumerate(volume.projected.sources):

@@ -39,10 +39,15 @@ def fractional_bytes(
     `path` leads to the container or the claim that has the resources.
     """
     is_claim = isinstance(resources, volumes_pb2.VolumeResourceRequirements)
+    byte_resources = ("storage",) if is_claim else ("memory", "ephemeral-storage")
     for field, amounts in (("limits", resources.limits), ("requests", resources.requests)):
-        for name in ("storage",) if is_claim else ("memory", "ephemeral-storage"):
+        for name in byte_resources:
             text = amounts.get(name)
-            if text and not check.amount("", text) and (value := quantity.parse(text)).denominator != 1:
+            if not text or check.amount("", text):
+                # The amount is missing, or it is invalid and validation reports it.
+                continue
+            value = quantity.parse(text)
+            if value.denominator != 1:
                 hint = "; m is a thousandth, Mi a mebibyte" if value < 1024 else ""
                 yield f"{path}.resources.{field}[{name}]: {text} is not a whole number of bytes{hint}"
 
@@ -73,8 +78,10 @@ def node_term(term: placement_pb2.NodeSelectorTerm, path: str) -> Iterator[str]:
 
 def address(text: str, path: str) -> Iterator[str]:
     """Yield a warning if the text is an IPv6 address that programs would write differently."""
-    if ":" in text and check.is_ip_address(text) and (usual := str(ipaddress.ip_address(text))) != text:
-        yield f"{path}: write {text} as {usual}"
+    if ":" in text and check.is_ip_address(text):
+        usual = str(ipaddress.ip_address(text))
+        if usual != text:
+            yield f"{path}: write {text} as {usual}"
 
 
 def block(text: str, path: str) -> Iterator[str]:

@@ -15,7 +15,7 @@ COMPLETE, PARTIAL, DAMAGED = "Complete", "Partial", "Damaged"
 PLANNED, SUCCEEDED = "Planned", "Succeeded"
 CLAIM, FOLDER, IMAGE = "Claim", "Folder", "Image"
 REPLACE, KEEP = "Replace", "Keep"
-#: Among what a copy may reach: it is not kept from anything.
+#: In a restore's `spec.reach`: the restored copy may connect to anything.
 REACH_ALL = "all"
 #: On a NetworkPolicy, such as that of a restored copy: with `"true"`, the egress rules of its pods also hold
 #: for connections to their own machine, except to port 53.
@@ -24,10 +24,10 @@ GUARD_MACHINE = "h9s.io/guard-machine"
 COPY_POLICY = "h9s-copy"
 #: On a stack's Service in a restored copy: the original's namespace. Other stacks do not get its names.
 COPY_OF = "h9s.io/copy-of"
-#: How the step of a copy's plan begins that says what it reaches.
+#: One step in the plan of a restored copy says what the copy can connect to. That step begins with this text.
 REACHES = "the copy reaches"
 HIDDEN_CLAIMS = "the server that restores is too old to list all claims that such a long plan would replace"
-#: The schedule of a target that has none.
+#: The value of `spec.schedule` for a target that gets no scheduled backups.
 NEVER = "never"
 #: The namespace of the targets' Secrets, and the name of the coordinator's Lease.
 NAMESPACE, LEASE = "h9s-system", "backups"
@@ -49,7 +49,7 @@ EXCLUDED = "velero.io/exclude-from-backup"
 BEFORE = "h9s.io/before-backup"
 #: On a pod: a shell command for when a backup has taken its volumes, or has failed to.
 AFTER = "h9s.io/after-backup"
-#: How Velero's annotations for the same begin.
+#: The prefixes of Velero's annotations that correspond to `BEFORE` and `AFTER`.
 VELERO_BEFORE, VELERO_AFTER = "pre.hook.backup.velero.io/", "post.hook.backup.velero.io/"
 
 _URL = re.compile(r"(/|s3:|rest:https?://|sftp://\w[\w.@:\[\]-]*/|sftp:\w[\w.@-]*:)[^\x00-\x1f\x7f]+")
@@ -117,8 +117,8 @@ def newest_first(backups: Iterable[ClusterBackup]) -> list[ClusterBackup]:
 
 def find_part(backup: ClusterBackup, namespace: str, name: str) -> BackupPart | None:
     """Return a backup's part with this namespace and name, whether or not it has arrived at the target."""
-    found = (part for part in backup.status.parts if (part.namespace, part.name) == (namespace, name))
-    return next(found, None)
+    matching = (part for part in backup.status.parts if (part.namespace, part.name) == (namespace, name))
+    return next(matching, None)
 
 
 def has_part(backup: ClusterBackup, namespace: str, name: str) -> bool:
@@ -129,11 +129,11 @@ def has_part(backup: ClusterBackup, namespace: str, name: str) -> bool:
 
 def problem_of(backup: ClusterBackup) -> str:
     """Return what is wrong with the backup, or "" if nothing is."""
-    name, status = backup.metadata.name, backup.status
-    if state := {PARTIAL: "is PARTIAL. It lacks", FAILED: "has failed:", DAMAGED: "is DAMAGED:"}.get(
-        status.phase
-    ):
-        return f"backup {name} {state} {status.message}"
+    name = backup.metadata.name
+    status = backup.status
+    bad_states = {PARTIAL: "is PARTIAL. It lacks", FAILED: "has failed:", DAMAGED: "is DAMAGED:"}
+    if status.phase in bad_states:
+        return f"backup {name} {bad_states[status.phase]} {status.message}"
     return f"the trial restore of {name} has failed: {status.trial.problem}" if status.trial.problem else ""
 
 
@@ -150,13 +150,16 @@ def removal_problem(backup: ClusterBackup, target: BackupTarget) -> str:
 def part_name(part: BackupPart) -> str:
     """Return what messages call a part of a backup, such as `claim shop/data`."""
     if part.type == IMAGE:
+        # The name is a digest. Messages show the first 12 digits after "sha256:".
         return f"image archive {part.name[7:19]}"
-    return f"{'volume' if '/' in part.name else 'claim'} {part.namespace}/{part.name}"
+    noun = "volume" if "/" in part.name else "claim"
+    return f"{noun} {part.namespace}/{part.name}"
 
 
 def problems(target: BackupTarget, now: float) -> dict[str, str]:
     """Return what is overdue or wrong, by topic: complete, proven, target, backup, cleanup."""
-    status, found = target.status, {}
+    status = target.status
+    overdue = {}
     for topic, last, due in (
         ("complete", status.last_complete_time, status.complete_due_time),
         ("proven", status.last_proven_time, status.proven_due_time),
@@ -164,6 +167,6 @@ def problems(target: BackupTarget, now: float) -> dict[str, str]:
         if 0 < due.seconds < now:
             age = human_duration(now - last.seconds)
             state = f"the last one is {age} old" if last.seconds else "there is none"
-            found[topic] = f"a {topic} backup is overdue: {state}"
+            overdue[topic] = f"a {topic} backup is overdue: {state}"
     others = {"target": status.message, "backup": status.backup_problem, "cleanup": status.cleanup_problem}
-    return found | {topic: problem for topic, problem in others.items() if problem}
+    return overdue | {topic: problem for topic, problem in others.items() if problem}

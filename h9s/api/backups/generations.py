@@ -14,34 +14,37 @@ from h9s.api.details import Fault
 
 #: The faults with which an apiserver refuses a call because a restore has replaced a cluster.
 RESTORE_FAULTS = (Fault.SERVER_REPLACED, Fault.CALLER_OUTDATED)
-#: How the message of an apiserver begins that knows of its successor. Clients of 0.4.0 look for this text.
+#: An apiserver's refusal begins with this text if a restored cluster has replaced its own. Clients of 0.4.0
+#: look for the text.
 REPLACED = "this server's cluster was replaced by one that was restored from a backup"
-#: The same for a caller of an earlier generation.
+#: The refusal begins with this text if the caller is of an earlier generation.
 OUTDATED = "the caller's certificate is from before this cluster was restored"
 
 _GENERATION = re.compile(r"h9s(?:-[0-9a-f]{16})?-restored-([0-9]+)")
 
 
 def restored_id(new_id: str, *, former_id: str, now_ms: int) -> str:
-    """Return the id of a cluster that is restored from a backup of `former_id`. Its generation is the higher
-    one even if the clock is wrong."""
+    """Return the id of a cluster that is restored from a backup of `former_id`. Its generation is higher
+    than the former one even if the clock is wrong."""
     return f"{new_id}-restored-{max(now_ms, of_cluster(former_id) + 1)}"
 
 
 def of_cluster(cluster_id: str) -> int:
     """Return the generation of the cluster with this id."""
-    return int(found[1]) if (found := _GENERATION.fullmatch(cluster_id)) else 0
+    match = _GENERATION.fullmatch(cluster_id)
+    return int(match[1]) if match else 0
 
 
 def certificate_names(cluster_id: str) -> list[str]:
     """Return the DNS names that this cluster adds to the certificates of its machines."""
-    return [f"h9s-restored-{generation}"] if (generation := of_cluster(cluster_id)) else []
+    generation = of_cluster(cluster_id)
+    return [f"h9s-restored-{generation}"] if generation else []
 
 
 @lru_cache(maxsize=4096)
 def of_certificate(certificate: bytes) -> int:
     """Return the last generation that the holder of a certificate (PEM) has been in."""
-    # Not at the top: commands start faster without.
+    # This is imported here, so that commands which do not need it start faster.
     from h9s.pki import dns_names_of
 
     return max(map(of_cluster, dns_names_of(certificate)), default=0)

@@ -15,8 +15,8 @@ _MORE = re.compile(r"and \d+ more")
 
 def replaced_claim(sentence: str) -> tuple[str, str] | None:
     """Return the namespace and name of the claim whose data the step replaces, or None for other steps."""
-    found = _REPLACE_DATA.match(sentence)
-    return (found[1], found[2]) if found else None
+    match = _REPLACE_DATA.match(sentence)
+    return (match[1], match[2]) if match else None
 
 
 def counts_more_steps(sentence: str) -> bool:

@@ -42,21 +42,24 @@ def data_of(pod: Pod) -> Iterator[str]:
         elif volume.HasField("nfs"):
             yield f"NFS {storage.nfs_export(volume.nfs)}"
         elif may_hold_data(volume.host_path.path):
+            # A host path counts as a claim if the pod has the claim for that folder or for one above it.
             path = PurePosixPath(host_folders.plain(volume.host_path.path))
-            ties = {host_folders.claim_name(str(each)) for each in (path, *path.parents)}
-            tie = min(ties.intersection(storage.claim_names(pod)), default="")
-            yield claim_place(tie) if tie else f"host path {volume.host_path.path}"
+            possible_claims = {host_folders.claim_name(str(each)) for each in (path, *path.parents)}
+            claim = min(possible_claims.intersection(storage.claim_names(pod)), default="")
+            yield claim_place(claim) if claim else f"host path {volume.host_path.path}"
 
 
 def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:
     """Return the other data of the pods that write to any of `restored`, or to a folder in one."""
     folders = tuple(f"{each.rstrip('/')}/" for each in restored)
-    found: set[str] = set()
+    other_data: set[str] = set()
     for pod in namespace_pods:
         own = set(data_of(pod))
         kept = {place for place in own if not f"{place}/".startswith(folders)}
-        found |= kept if kept != own else set()
-    return found
+        writes_to_restored = kept != own
+        if writes_to_restored:
+            other_data |= kept
+    return other_data
 
 
 def mixture(kept: Iterable[str]) -> str:

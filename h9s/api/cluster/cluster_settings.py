@@ -14,7 +14,8 @@ NAME = "cluster"
 #: A worker may not write the ClusterSettings. If it runs howbe-ingress, this annotation of its Node has its
 #: `MachineReport.shared` as JSON.
 REPORT_ANNOTATION = "h9s.io/machine-settings"
-#: There is a copy for each server. A bundle of all public authorities is much larger.
+#: The limit for the certificates of an ACME authority. It is low because the ClusterSettings hold a copy for
+#: each server. A bundle of all public authorities does not fit.
 MAX_CA_BYTES = 32 << 10
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----", re.ASCII)
 
@@ -50,11 +51,11 @@ def certificates_in(text: str) -> str:
     # Imported here, since it takes long and few clusters have an ACME authority of their own.
     from cryptography import x509
 
-    found = "".join(f"{block}\n" for block in _CERTIFICATE.findall(text.replace("\r\n", "\n")))
-    if len(found) > MAX_CA_BYTES:
+    certificates = "".join(f"{block}\n" for block in _CERTIFICATE.findall(text.replace("\r\n", "\n")))
+    if len(certificates) > MAX_CA_BYTES:
         raise ValueError(f"expected at most {MAX_CA_BYTES >> 10} KiB of certificates")
     try:
-        x509.load_pem_x509_certificates(found.encode())
+        x509.load_pem_x509_certificates(certificates.encode())
     except (ValueError, x509.InvalidVersion):
         raise ValueError("expected certificates in PEM format") from None
-    return found
+    return certificates

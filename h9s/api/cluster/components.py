@@ -20,8 +20,8 @@ NODE_SHUTDOWN = "NodeShutdown"
 #: The node condition that tells whether its container runtime answers. Missing if it always has. It is also
 #: the declared feature of a howbelet that keeps it current.
 RUNTIME_READY = "ContainerRuntimeReady"
-#: Its reason if not. Also that of the condition Ready of a pod which has failed and cannot be restarted
-#: therefore, and of a node that has no other pods.
+#: Its reason while the runtime does not answer. It is also the reason in the condition Ready of a failed pod
+#: that cannot be restarted without the runtime, and in that of a node that has only such pods.
 RUNTIME_UNAVAILABLE = "ContainerRuntimeUnavailable"
 #: The node condition that tells whether its howbe-proxy reports. Missing if none has ever reported.
 SERVICE_PROXY_READY = "ServiceProxyReady"

@@ -30,8 +30,12 @@ _MAJOR_AND_MINOR = re.compile(r"v?(\d{1,9})\.(\d{1,9})")
 
 def is_too_old(version: str) -> bool:
     """Return whether a version, such as `0.3.0`, `v0.3.0` or `0.3.0-5f1c0d9e`, is older than the previous
-    release. A text without a number is not, because a source tree that was never installed has none."""
-    given, previous = _numbers(version), _numbers(PREVIOUS_VERSION)
+    release.
+
+    A text without a version number is not too old: a source tree that was never installed has no number.
+    """
+    given = _numbers(version)
+    previous = _numbers(PREVIOUS_VERSION)
     return bool(given) and given < previous
 
 
@@ -44,5 +48,5 @@ def node_problem(node: Node) -> str:
 
 
 def _numbers(version: str) -> tuple[int, ...]:
-    found = _MAJOR_AND_MINOR.match(version)
-    return (int(found[1]), int(found[2])) if found else ()
+    match = _MAJOR_AND_MINOR.match(version)
+    return (int(match[1]), int(match[2])) if match else ()

@@ -78,7 +78,7 @@ UNIONS = _table(
     LifecycleHandler="exec httpGet sleep tcpSocket",
     PodDisruptionBudgetSpec="maxUnavailable minAvailable",
 )
-#: The messages that have those, and the types in the table that list them.
+#: The messages that have such sources or handlers, each with the type in the table that lists them.
 INLINE_UNIONS = {
     "PersistentVolumeSpec": "v1.PersistentVolumeSource",
     "Probe": "v1.ProbeHandler",
@@ -104,7 +104,8 @@ NOT_IN_MANIFESTS = _table(Condition="details", ContainerStateWaiting="volumePath
 #: Maps whose entries are merged one by one, although Kubernetes treats them as one value.
 MERGED_MAPS = _table(Scheduling="nodeSelector")
 
-#: Required by Kubernetes, but optional in h9s' OpenAPI. So is all in a status, and in types that h9s lacks.
+#: Required by Kubernetes, but optional in h9s' OpenAPI. So are all fields of a status, and all fields of
+#: types that h9s lacks.
 OPTIONAL_IN_OPENAPI = _table(
     ContainerResizePolicy="resourceName restartPolicy",
     ContainerRestartRule="action",
@@ -131,7 +132,7 @@ OPTIONAL_IN_OPENAPI = _table(
     ValidatingAdmissionPolicyBinding="spec",
     ValidatingAdmissionPolicyBindingSpec="policyName validationActions",
 )
-#: The other way round.
+#: Required in h9s' OpenAPI, although the table does not say so.
 REQUIRED_IN_OPENAPI = _table(
     Binding="target",
     ClaimRestoreSpec="claimName",

@@ -61,12 +61,13 @@ class Entry(NamedTuple):
 def types() -> dict[str, Entry]:
     """Return all types, by names such as `apps/v1.Deployment`."""
     text = "".join(Path(__file__).with_name(table).read_text("utf-8") for table in _TABLES)
-    found, version = {}, ""
+    entries = {}
+    version = ""
     for heading, name, atomic, lines in re.findall(r"\n(?:\[(.*)\]|(\w+)( atomic)?((?:\n .*)*))", text):
         version = heading or version
         if name:
-            found[f"{version}.{name}"] = Entry(bool(atomic), lines)
-    return found
+            entries[f"{version}.{name}"] = Entry(bool(atomic), lines)
+    return entries
 
 
 @cache
@@ -82,9 +83,13 @@ def parse_field(line: str, version: str) -> Field:
     shape = written[:2] if written.startswith((LIST, MAP)) else ""
     base = written.removeprefix(shape)
     full = base if base in SCALARS or "." in base else f"{version}.{base}"
-    marks = dict(word.partition("=")[::2] for word in words)
+    marks: dict[str, str] = {}
+    for word in words:
+        mark, _, value = word.partition("=")
+        marks[mark] = value
     keys = tuple(marks["keys"].split(",")) if "keys" in marks else ()
-    merge, patch = marks.get("merge", ""), marks.get("patch", "")
+    merge = marks.get("merge", "")
+    patch = marks.get("patch", "")
     return Field(int(number), name, shape, full, "required" in marks, merge, keys, patch)
 
 
@@ -93,10 +98,13 @@ def json_fields(type_name: str) -> dict[str, Field]:
     """Return the fields of a type in JSON, by name; none if Kubernetes has no such type."""
     if type_name not in types():
         return {}
-    found: dict[str, Field] = {}
+    by_name: dict[str, Field] = {}
     for field in fields_of(type_name):
-        found |= json_fields(field.type) if field.name == INLINE else {field.name: field}
-    return found
+        if field.name == INLINE:
+            by_name |= json_fields(field.type)
+        else:
+            by_name[field.name] = field
+    return by_name
 
 
 @cache
@@ -104,8 +112,11 @@ def type_of(message: str) -> str:
     """Return Kubernetes' type for the name of one of h9s' messages, or "" if there is none."""
     if message in TYPE_NAMES:
         return TYPE_NAMES[message]
-    preferred = (name for version in _STORED_VERSIONS if (name := f"{version}.{message}") in types())
-    return next(preferred, "") or next((name for name in types() if name.endswith(f"/v1.{message}")), "")
+    for version in _STORED_VERSIONS:
+        preferred = f"{version}.{message}"
+        if preferred in types():
+            return preferred
+    return next((name for name in types() if name.endswith(f"/v1.{message}")), "")
 
 
 def is_atomic(message: str) -> bool:
@@ -117,7 +128,8 @@ def is_atomic(message: str) -> bool:
 @cache
 def facts_of(field: FieldDescriptor) -> Field:
     """Return what Kubernetes says about a field of one of h9s' messages: nothing, if it has no such field."""
-    known = json_fields(type_of(field.full_name.split(".")[-2]))
+    message_name = field.full_name.split(".")[-2]
+    known = json_fields(type_of(message_name))
     return known.get(field.json_name) or Field(0, field.json_name)
 
 

@@ -63,7 +63,8 @@ def workload_of(pod: core_pb2.Pod) -> Workload | None:
 
     Single pods and Jobs have one only if they keep their version.
     """
-    metadata, owner = pod.metadata, eventual_controller_of(pod)
+    metadata = pod.metadata
+    owner = eventual_controller_of(pod)
     kind, name = ("Pod", metadata.name) if owner is None else (owner.kind, owner.name)
     if kind in ("Pod", "Job") and not keeps_version(pod):
         return None
@@ -76,12 +77,14 @@ def pin_key(pod: core_pb2.Pod) -> Key | None:
     if workload is None:
         return None
     labels = pod.metadata.labels
-    revision = labels.get("pod-template-hash") or labels.get("controller-revision-hash") or _programs(pod)
+    revision = (
+        labels.get("pod-template-hash") or labels.get("controller-revision-hash") or _programs_checksum(pod)
+    )
     readable = re.sub("[^a-z0-9]+", "-", workload.name.lower())[:50].strip("-") or "pin"
     return workload.namespace, f"{readable}-{_checksum(workload.kind, workload.name, revision)}"
 
 
-def _programs(pod: core_pb2.Pod) -> str:
+def _programs_checksum(pod: core_pb2.Pod) -> str:
     """Return a checksum of the pod's images, commands and variables.
 
     The checksum stands for the revision if the owner has none. The rest of a spec can differ from pod to pod.
@@ -93,19 +96,21 @@ def _programs(pod: core_pb2.Pod) -> str:
     return _checksum(*parts)
 
 
-def _template(pod: core_pb2.Pod) -> str:
+def _template_checksum(pod: core_pb2.Pod) -> str:
     """Return a checksum of what the pod has from its template, without the parts that controllers fill in."""
-    spec, metadata = copy.deepcopy(pod.spec), pod.metadata
+    spec = copy.deepcopy(pod.spec)
+    metadata = pod.metadata
     spec.node_name = spec.hostname = ""
     spec.ClearField("affinity")
     del spec.volumes[:], spec.scheduling_gates[:]
     for each in (*spec.init_containers, *spec.containers):
         del each.volume_mounts[:]
     marks = sorted((*metadata.labels.items(), *metadata.annotations.items()))
+    config_names = [each.config_map.name or each.secret.secret_name for each in pod.spec.volumes]
     return _checksum(
         spec.SerializeToString(deterministic=True).hex(),
         *(f"{key}={value}" for key, value in marks if key not in _NOT_OF_TEMPLATE),
-        *(name for each in pod.spec.volumes if (name := each.config_map.name or each.secret.secret_name)),
+        *filter(None, config_names),
     )
 
 
@@ -115,7 +120,8 @@ def _checksum(*parts: str) -> str:
 
 def new_pin(pod: core_pb2.Pod) -> ImagePin:
     """Return the pin of a pod that has one, without images."""
-    workload, key = workload_of(pod), pin_key(pod)
+    workload = workload_of(pod)
+    key = pin_key(pod)
     assert workload is not None, "only some pods have a pin"
     assert key is not None
     pin = ImagePin()
@@ -123,32 +129,32 @@ def new_pin(pod: core_pb2.Pod) -> ImagePin:
     pin.metadata.labels[WORKLOAD_LABEL] = _checksum(workload.kind, workload.name)
     if STACK_LABEL in pod.metadata.labels:
         pin.metadata.labels[STACK_LABEL] = pod.metadata.labels[STACK_LABEL]
-    pin.spec.workload_kind, pin.spec.workload_name = workload.kind, workload.name
+    pin.spec.workload_kind = workload.kind
+    pin.spec.workload_name = workload.name
     pin.spec.config_change = pod.metadata.annotations.get(CONFIG_CHANGE, "")
     pin.spec.restarted_at = pod.metadata.annotations.get(_RESTARTED_AT, "")
-    pin.spec.template_checksum = _template(pod)
+    pin.spec.template_checksum = _template_checksum(pod)
     return pin
 
 
 def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
     """Return the pin whose images a new pin takes over. `others` are its workload's pins, the latest first.
 
-    That is the latest if nobody has asked for the new revision: a restore has changed the template, or a
-    changed ConfigMap or Secret. After a rollback that has kept the marks of restarts, it is the one that last
-    had this template.
+    If nobody has asked for the new revision, the new pin inherits from the latest one. That is the case when
+    a restore has changed the template, or when a ConfigMap or Secret has changed. After a rollback that has
+    kept the annotations of restarts, the new pin inherits from the pin that last had the same template.
     """
-    own, last = new.spec, others[0].spec
-    if last.restored or own.config_change not in ("", last.config_change):
-        return others[0]
-    same = next((each for each in others if each.spec.template_checksum == own.template_checksum), None)
-    if same is None or same is others[0] or own.restarted_at != last.restarted_at:
+    own = new.spec
+    latest = others[0]
+    if latest.spec.restored or own.config_change not in ("", latest.spec.config_change):
+        return latest
+    earlier = next((each for each in others if each.spec.template_checksum == own.template_checksum), None)
+    if earlier is None or earlier is latest or own.restarted_at != latest.spec.restarted_at:
         return None
-    # With the same marks, the two revisions differ in something that the checksum leaves out.
-    has_same_marks = (same.spec.restarted_at, same.spec.config_change) == (
-        own.restarted_at,
-        own.config_change,
-    )
-    return None if has_same_marks else same
+    if earlier.spec.restarted_at == own.restarted_at and earlier.spec.config_change == own.config_change:
+        # The annotations are the same, so the two revisions differ in something that the checksum leaves out.
+        return None
+    return earlier
 
 
 def is_for(entry: PinnedImage, container: core_pb2.Container) -> bool:
@@ -205,8 +211,8 @@ def reports(
 def pin_states(images: StandbyImageSet | None, pin: Key | None = None) -> dict[Key, str]:
     """Return the state of each pin on a node: Present if the node has all its images, Failed if it cannot get
     one, and else Pulling."""
-    found: dict[Key, str] = {}
+    states: dict[Key, str] = {}
     for wanted, report in reports(images, pin):
         key = wanted.namespace, wanted.pin
-        found[key] = max(found.get(key, PRESENT), report.state or PULLING, key=STATES.index)
-    return found
+        states[key] = max(states.get(key, PRESENT), report.state or PULLING, key=STATES.index)
+    return states

@@ -13,7 +13,7 @@ from h9s.syntax.image_names import SANDBOX_REPOSITORY, is_reference, short_name
 
 FETCHING, LOADING, LOADED, KEPT, FAILED = STATES = ("Fetching", "Loading", "Loaded", "Kept", "Failed")
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
-#: So many nodes get an upload, and must have an archive before loading counts as done.
+#: This many nodes get an upload, and must have an archive before loading counts as done.
 COPIES = 2
 #: The most data in one message.
 CHUNK_BYTES = 1024 * 1024

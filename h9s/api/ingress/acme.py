@@ -23,7 +23,8 @@ ISSUED_ANNOTATION = "h9s.io/acme-certificate"
 HOSTS_ANNOTATION = "h9s.io/acme-hosts"
 #: On an Ingress, "false": h9s gets no certificates for it.
 ACME_ANNOTATION = "h9s.io/acme"
-#: On h9s-system, a label: whether nodes may get certificates. Without it: only if they have begun to.
+#: On the namespace h9s-system: a label that says whether nodes may get certificates. Without the label, they
+#: may only if they have already begun to get them.
 ACME_LABEL = "h9s.io/acme"
 _CERT_MANAGER = ("cert-manager.io/issuer", "cert-manager.io/cluster-issuer")
 _CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"

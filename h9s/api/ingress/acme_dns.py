@@ -23,12 +23,13 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-#: How messages name it.
+#: How messages name the Secret.
 SECRET = f"secret {NAMESPACE}/{DNS_SECRET}"
 DNS_PORT = 53
 _WAIT_SECONDS, _LONGEST_WAIT_SECONDS, _LONGEST_TTL = 600, 7200, 86_400
 _ADDRESS = re.compile(r"(?:\[(.+)\]|([^:]+))(?::([0-9]{1,5}))?")
-#: `auto` runs nslookup, `localzone` changes files of whichever machine orders, and for `ddns` see `rfc2136`.
+#: The providers of Lexicon that are not offered. `auto` runs nslookup, `localzone` changes files on whichever
+#: machine orders the certificate, and h9s' own `rfc2136` takes the place of `ddns`.
 _EXCLUDED = ("auto", "ddns", "localzone")
 _REQUIRED, _ALGORITHM = ("server", "key_name", "key_secret"), "key_algorithm"
 _ALGORITHMS = tuple(f"hmac-{name}" for name in ("md5", "sha1", "sha224", "sha256", "sha384", "sha512"))
@@ -57,16 +58,16 @@ class DnsSettings:
     provider: str = ""
     #: The provider's own entries, with the credentials.
     options: Mapping[str, str] = field(default_factory=dict, repr=False)
-    #: Hosts in these are proven by DNS; without any, all hosts.
+    #: The hosts in these domains are proven by DNS. If there are no domains, all hosts are.
     domains: tuple[str, ...] = ()
-    #: How the provider calls the zone of the records in it, if that has no SOA record.
+    #: The provider's name for the zone of the records. It is needed if that zone has no SOA record.
     zone: str = ""
-    #: They find zones and CNAMEs; without any, the machine's do.
+    #: The servers that are asked for zones and CNAMEs. By default, these are the machine's resolvers.
     resolvers: tuple[Server, ...] = ()
-    #: They must show a record before the authority is asked; without any, the zone's must.
+    #: The servers that must show a record before the authority is asked. By default, these are the zone's.
     nameservers: tuple[Server, ...] = ()
     wait_seconds: int = _WAIT_SECONDS
-    #: 0: the provider's default.
+    #: 0 stands for the provider's default.
     ttl: int = 0
     version: str = ""
     problem: str = ""
@@ -174,8 +175,8 @@ def server_at(text: str) -> Server:
     """Parse the address of a name server. Raises ValueError, whose message continues the name of an entry."""
     if is_ip(text):
         return Server(text)
-    if found := _ADDRESS.fullmatch(text):
-        server = Server(found[1] or found[2], int(found[3] or DNS_PORT))
+    if match := _ADDRESS.fullmatch(text):
+        server = Server(match[1] or match[2], int(match[3] or DNS_PORT))
         if is_ip(server.address) and 0 < server.port < 65536:
             return server
     raise ValueError("must name servers by IP address, as 192.0.2.1 or 192.0.2.1:5353")

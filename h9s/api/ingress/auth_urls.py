@@ -22,8 +22,8 @@ _URL = re.compile(
     r"(?::(?P<port>[0-9]{1,5}))?(?P<rest>[/?].*)?",
     re.ASCII | re.IGNORECASE,
 )
-#: What recipes tell a service about the request. Other headers or values could lead to another site at the
-#: service's address, or pose as another client.
+#: The headers, with their values, by which common snippets tell a sign-in service the truth about a request.
+#: Other headers or values could lead to another site at the service's address, or pose as another client.
 _TRUE_HEADERS = {
     "x-forwarded-host": r"\$(?:best_http_|http_)?host",
     "x-forwarded-proto": r"\$scheme",
@@ -51,8 +51,9 @@ class AuthUrl(NamedTuple):
     def service(self, domain: str) -> tuple[str, str] | None:
         """Return the namespace and the name of the Service, if the host is `NAME.NAMESPACE.svc`, with the
         cluster's domain or without."""
-        labels = self.host.split(".", 2)
-        return (labels[1], labels[0]) if labels[2:] in (["svc"], [f"svc.{domain}"]) else None
+        name, _, rest = self.host.partition(".")
+        namespace, _, suffix = rest.partition(".")
+        return (namespace, name) if suffix in ("svc", f"svc.{domain}") else None
 
     def is_own_host(self, ingress: networking_pb2.Ingress) -> bool:
         """Return whether the URL leads to a host of the Ingress itself."""
@@ -61,10 +62,11 @@ class AuthUrl(NamedTuple):
 
 def parse_auth_url(text: str) -> AuthUrl:
     """Parse the value of `auth-url`. Raises ValueError if it is invalid."""
-    found = _URL.fullmatch(text)
-    if found is None or not 0 < int(found["port"] or 1) < 2**16:
+    match = _URL.fullmatch(text)
+    if match is None or not 0 < int(match["port"] or 1) < 2**16:
         raise ValueError(f"expected an HTTP or HTTPS URL whose host is a name, an address or {REQUEST_HOST}")
-    scheme, host = found["scheme"].lower(), found["host"].lower()
+    scheme = match["scheme"].lower()
+    host = match["host"].lower()
     if host.startswith("$"):
         host = REQUEST_HOST
     elif scheme == "$scheme":
@@ -72,8 +74,8 @@ def parse_auth_url(text: str) -> AuthUrl:
     elif host.startswith("["):
         host = str(ipaddress.IPv6Address(host[1:-1]))
     is_https = scheme != "http"
-    port = int(found["port"] or (443 if is_https else 80))
-    return AuthUrl(is_https, host, port, "/" + (found["rest"] or "").removeprefix("/"))
+    port = int(match["port"] or (443 if is_https else 80))
+    return AuthUrl(is_https, host, port, "/" + (match["rest"] or "").removeprefix("/"))
 
 
 def allowed_auth_urls(namespace: meta_pb2.ObjectMeta) -> frozenset[str]:

@@ -1,11 +1,11 @@
-"""Where the backends of an Ingress lead, for howbe-ingress and for those who say what it does. Pure."""
+"""Where the backends of an Ingress lead, for howbe-ingress and for the code that explains it. Pure."""
 
 from __future__ import annotations
 
 from h9s._pb.networking_pb2 import Ingress, IngressBackend, ServiceBackendPort
 from h9s._pb.services_pb2 import Service, ServicePort
 
-#: Said of a Service. Other controllers may follow it.
+#: In a message, this follows the name of a Service. Other ingress controllers may support such a Service.
 NOT_FOLLOWED = "has the type ExternalName, which howbe-ingress does not follow"
 
 

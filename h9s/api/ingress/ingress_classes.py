@@ -16,8 +16,8 @@ CONTROLLER = "h9s.io/ingress"
 DEFAULT_CLASS = "howbe"
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 DEFAULT_CLASS_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
-#: On Nodes, followed by a port, since a machine may have several howbe-ingresses: the other classes that the
-#: one at this port serves without an IngressClass object, separated by commas.
+#: On Nodes, followed by the port of a howbe-ingress, since a machine may have several: the further classes
+#: that this howbe-ingress serves without an IngressClass object, separated by commas.
 NODE_CLASSES_PREFIX = "h9s.io/ingress-classes-"
 
 
@@ -32,7 +32,8 @@ def our_classes(classes: Iterable[IngressClass], names: Collection[str]) -> set[
     They include "" for Ingresses without a class, unless another controller's class is the default. The
     classes in `names` are served even without an IngressClass object.
     """
-    ours, foreign = {"", *names}, set()
+    ours = {"", *names}
+    foreign = set()
     for one in classes:
         if one.spec.controller == CONTROLLER:
             ours.add(one.metadata.name)
@@ -68,13 +69,13 @@ def announced_classes(nodes: Iterable[Node]) -> set[str]:
 
 def canary_annotation(ingress: Ingress) -> str:
     """Return the annotation that makes the Ingress a canary, or "". A misspelt value counts as true."""
-    found = (
+    keys = (
         key
         for key, text in ingress.metadata.annotations.items()
         if key.endswith("ingress.kubernetes.io/canary")
         and text.strip().lower() not in ("", "false", "f", "0")
     )
-    return min(found, default="")
+    return min(keys, default="")
 
 
 def why_unserved(

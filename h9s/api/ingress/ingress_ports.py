@@ -30,8 +30,8 @@ def ingress_ports(node: Node) -> set[int]:
         return {int(port) for port in re.findall(r"[0-9]{1,5}", announced)}
     # A Node that 0.3.0 or earlier has stored announces nothing. Its condition stays Unknown after
     # howbe-ingress was turned off.
-    found = conditions.get(node.status.conditions, INGRESS_CONTROLLER_READY)
-    return set(WEB_PORTS) if found is not None and found.status != "Unknown" else set()
+    condition = conditions.get(node.status.conditions, INGRESS_CONTROLLER_READY)
+    return set(WEB_PORTS) if condition is not None and condition.status != "Unknown" else set()
 
 
 def has_given_up_ports(node: Node) -> bool:
@@ -45,8 +45,10 @@ def taken_by_proxy(
     """Return a clause that names the proxy which publishes one of these ports at the nodes' addresses, or
     ""."""
     for service in sorted(filter(keeps_client_address, services), key=key_of):
-        own = "" if network is None else load_balancer_address(service, network)
-        is_at_nodes = not own or any(each.ip != own for each in service.status.load_balancer.ingress)
+        pool_address = "" if network is None else load_balancer_address(service, network)
+        is_at_nodes = not pool_address or any(
+            each.ip != pool_address for each in service.status.load_balancer.ingress
+        )
         taken = [
             each.port for each in service.spec.ports if each.port in ports and each.protocol in ("", "TCP")
         ]

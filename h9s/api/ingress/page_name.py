@@ -32,4 +32,5 @@ def certified_names(ingress: networking_pb2.Ingress | None, secret: config_pb2.S
 
 def is_valid_for(certificate: bytes, name: str) -> bool:
     """Return whether the certificate (PEM) has the name, or a wildcard for it."""
-    return not {name, f"*.{name.partition('.')[2]}"}.isdisjoint(map(str.lower, dns_names_of(certificate)))
+    wildcard = f"*.{name.partition('.')[2]}"
+    return any(each.lower() in (name, wildcard) for each in dns_names_of(certificate))

@@ -13,7 +13,8 @@ from h9s.programs.hangs.standstill import Trouble
 def hang_condition(hangs: Sequence[Hang]) -> Condition:
     """Return the condition that names these hangs. Its reason is the most urgent trouble among them."""
     troubles = {hang.trouble for hang in hangs}
-    # Only a disk needs a person, and a restart is already over.
+    # A blocked disk is the most urgent, because only a person can mend it. A hung process is the least
+    # urgent, because it has already been restarted.
     if Trouble.BLOCKED in troubles:
         reason = Trouble.BLOCKED
     elif Trouble.STALLED in troubles:

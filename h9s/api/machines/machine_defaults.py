@@ -11,8 +11,10 @@ from shlex import quote
 from h9s._pb.cluster_settings_pb2 import ClusterSettings, MachineDefaults, MachineReport
 
 FIELDS = tuple(MachineDefaults.DESCRIPTOR.fields_by_name)
-#: These only make sense together.
+#: These fields only make sense together.
 ACME_FIELDS = ("acme_email", "acme_server", "acme_ca")
+#: The groups of fields whose defaults change together. Each field outside ACME is a group of its own.
+_FIELD_GROUPS = (*((name,) for name in FIELDS if name not in ACME_FIELDS), ACME_FIELDS)
 _OPTIONS = {"ingress_classes": "ingress-class", "trusted_proxies": "trusted-proxy"}
 
 
@@ -38,7 +40,8 @@ def as_options(values: MachineDefaults, *, ca_file: str = "FILE") -> str:
         elif field.name == "acme_ca":
             words.append(f"--acme-ca-file {quote(ca_file)}")
         else:
-            words += [f"--{name} {quote(text)}" for text in ([value] if isinstance(value, str) else value)]
+            texts = [value] if isinstance(value, str) else value
+            words += [f"--{name} {quote(text)}" for text in texts]
     return " ".join(words)
 
 
@@ -64,7 +67,7 @@ def with_report(
             defaults.CopyFrom(_most_common([each.shared for each in servers]))
             defaults.SetInParent()
     elif before is not None:
-        for names in (*((name,) for name in FIELDS if name not in ACME_FIELDS), ACME_FIELDS):
+        for names in _FIELD_GROUPS:
             # A server without pods has no say about the Ingress.
             values = [only(each.shared, names) for each in servers if each.worker or names == ("vip",)]
             is_agreed = all(value == only(own.shared, names) for value in values)
@@ -80,6 +83,6 @@ def _most_common(servers: Sequence[MachineDefaults]) -> MachineDefaults:
     """
     addresses = [each.vip for each in servers if each.vip]
     ingresses = [only(each, set(FIELDS) - {"vip"}) for each in servers if each.ingress]
-    found = max(ingresses, key=ingresses.count, default=MachineDefaults())
-    found.vip = max(addresses, key=addresses.count, default="")
-    return found
+    defaults = max(ingresses, key=ingresses.count, default=MachineDefaults())
+    defaults.vip = max(addresses, key=addresses.count, default="")
+    return defaults

@@ -31,7 +31,8 @@ class Claimant(NamedTuple):
     @classmethod
     def of_agent(cls, agent: str) -> Claimant | None:
         """Return the machine that a user agent names, if it names one."""
-        parts = agent.partition(_PREFIX)[2].partition(" ")[0].split("/")
+        after_prefix = agent.partition(_PREFIX)[2]
+        parts = after_prefix.partition(" ")[0].split("/")
         return cls(*parts) if len(parts) == len(cls._fields) else None
 
     def refusal(self, first: str) -> UnavailableError:

@@ -1,4 +1,4 @@
-"""The words of a Maintenance, which asks for a round of reboots or a drill. Pure."""
+"""The actions, phases and steps of a Maintenance, which asks for a round of reboots or a drill. Pure."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from h9s._pb.maintenance_pb2 import Maintenance
 
 REBOOT, DRILL = "Reboot", "Drill"
-#: The phases. A new order has none.
+#: The phases. A new Maintenance has none.
 RUNNING, SUCCEEDED, CANCELLED, REFUSED, FAILED = "Running", "Succeeded", "Cancelled", "Refused", "Failed"
 #: The steps of both actions, those of a reboot, and those of a drill.
 CHECKING, PLANNING, RECOVERING = "Checking", "Planning", "Recovering"
@@ -36,7 +36,11 @@ def by_age(maintenances: Iterable[Maintenance], action: str = "") -> list[Mainte
 
 
 def latest(maintenances: Iterable[Maintenance], action: str) -> Maintenance | None:
-    """Return the last Maintenance with an outcome. A refusal counts only if nobody was there to read it."""
+    """Return the last Maintenance with an outcome.
+
+    A refusal counts only if the reboot window has made the Maintenance, which `not_after` shows. Otherwise
+    the person who asked has already seen the refusal.
+    """
     for maintenance in by_age(maintenances, action):
         phase = maintenance.status.phase
         if phase in (SUCCEEDED, FAILED) or (phase == REFUSED and maintenance.spec.HasField("not_after")):

@@ -8,12 +8,13 @@ from h9s.api.kinds import Kind, kind_of
 
 NAMESPACE = "h9s-system"
 #: The Lease of the machine that is being upgraded, and the ConfigMap that tells a machine to upgrade. The
-#: ConfigMaps with the parts of the wheel begin with it.
+#: ConfigMaps with the parts of the wheel have names that begin with this text.
 UPGRADE = "h9s-upgrade"
 #: Each machine takes the Lease for its own upgrade, and released versions give up if anybody else writes it
 #: just then. So `h9s upgrade --all` reserves it with this second Lease for the time between the machines.
 RESERVATION = f"{UPGRADE}-all"
-#: Holders take these Leases for a minute. The rest allows for a clock that is ahead.
+#: A Lease that ends further in the future than this is ignored. Holders take these Leases for only a minute,
+#: and the rest of the time allows for a clock that is ahead.
 _LONGEST_SECONDS = 600
 
 _CONFIG_MAP = kind_of(config_pb2.ConfigMap)

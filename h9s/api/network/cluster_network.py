@@ -111,7 +111,7 @@ def set_defaults(network: network_pb2.ClusterNetwork) -> None:
         try:
             spec.dns_address = str(IPv4Network(spec.service_cidr).network_address + _DNS_OFFSET)
         except ValueError:
-            # No range: validation names it.
+            # The service range is invalid, which validation reports.
             return
 
 
@@ -143,28 +143,29 @@ def address_range(text: str) -> range:
     first, dash, last = text.partition("-")
     try:
         if dash:
-            found = range(int(IPv4Address(first)), int(IPv4Address(last)) + 1)
+            addresses = range(int(IPv4Address(first)), int(IPv4Address(last)) + 1)
         else:
             block = IPv4Network(text)
-            found = range(int(block.network_address), int(block.broadcast_address) + 1)
+            addresses = range(int(block.network_address), int(block.broadcast_address) + 1)
     except ValueError:
-        found = range(0)
-    if not found:
+        addresses = range(0)
+    if not addresses:
         raise ValueError(
             f"{text!r} is not a range of IPv4 addresses such as 192.168.1.0/28 or 192.168.1.5-192.168.1.9"
         )
-    return found
+    return addresses
 
 
-def blocks(found: range) -> Iterator[IPv4Network]:
+def blocks(addresses: range) -> Iterator[IPv4Network]:
     """Return the fewest CIDR blocks that make up a range of addresses."""
-    return summarize_address_range(IPv4Address(found[0]), IPv4Address(found[-1]))
+    return summarize_address_range(IPv4Address(addresses[0]), IPv4Address(addresses[-1]))
 
 
 def name_server(text: str) -> tuple[str, int]:
     """Return the address and port of `192.0.2.1`, `192.0.2.1:5353`, `2001:db8::1` or `[2001:db8::1]:53`.
     Raises ValueError."""
-    host, port = text, "53"
+    host = text
+    port = "53"
     if text.startswith("[") and "]:" in text:
         host, _, port = text[1:].rpartition("]:")
     elif text.count(":") == 1:
@@ -175,7 +176,7 @@ def name_server(text: str) -> tuple[str, int]:
 
 
 def connects_pods(node: core_pb2.Node) -> bool:
-    """Return whether the node's pods use the transport. Others leave their pods' network to the runtime."""
+    """Return whether the node's pods use the transport. On other nodes, the runtime connects the pods."""
     return conditions.get(node.status.conditions, "NetworkUnavailable") is not None
 
 

@@ -60,7 +60,10 @@ class ServicesByPod:
     def __init__(self) -> None:
         #: By namespace: the names of labels in selectors, and how many selectors have just these.
         self._names: defaultdict[str, Counter[tuple[str, ...]]] = defaultdict(Counter)
-        self._found: defaultdict[tuple[str, tuple[tuple[str, str], ...]], dict[Key, None]] = defaultdict(dict)
+        #: By namespace and selector: the keys of the Services, as an ordered set.
+        self._services: defaultdict[tuple[str, tuple[tuple[str, str], ...]], dict[Key, None]] = defaultdict(
+            dict
+        )
 
     def on_change(self, old: services_pb2.Service | None, new: services_pb2.Service | None) -> None:
         """Record the change of a Service. `old` is None if it is new, and `new` is None if it is gone."""
@@ -69,29 +72,30 @@ class ServicesByPod:
         if new is not None and selects_pods(new):
             selector = _ordered(new.spec.selector)
             self._names[new.metadata.namespace][_names(selector)] += 1
-            self._found[new.metadata.namespace, selector][_key(new)] = None
+            self._services[new.metadata.namespace, selector][_key(new)] = None
 
     def of(self, namespace: str, labels: Mapping[str, str]) -> list[Key]:
         """Return the keys of the Services that select a pod with this namespace and these labels."""
-        found: list[Key] = []
+        keys: list[Key] = []
         for names in self._names.get(namespace, ()):
             values = tuple((name, labels[name]) for name in names if name in labels)
             if len(values) == len(names):
-                found += self._found.get((namespace, values), ())
-        return found
+                keys += self._services.get((namespace, values), ())
+        return keys
 
     def _remove(self, service: services_pb2.Service) -> None:
-        namespace, selector = service.metadata.namespace, _ordered(service.spec.selector)
+        namespace = service.metadata.namespace
+        selector = _ordered(service.spec.selector)
         names = self._names[namespace]
         names[_names(selector)] -= 1
         if not names[_names(selector)]:
             del names[_names(selector)]
         if not names:
             del self._names[namespace]
-        services = self._found[namespace, selector]
+        services = self._services[namespace, selector]
         del services[_key(service)]
         if not services:
-            del self._found[namespace, selector]
+            del self._services[namespace, selector]
 
 
 def _ordered(selector: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
@@ -178,15 +182,15 @@ def _keep_node_ports(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpe
     """
     by_name = {port.name: port.node_port for port in old.ports}
     by_number = {(port.port, port.protocol): port.node_port for port in old.ports}
-    said = {(port.node_port, port.protocol) for port in new.ports}
-    for known in (
+    taken = {(port.node_port, port.protocol) for port in new.ports}
+    for former_numbers in (
         [by_name.get(port.name, 0) for port in new.ports],
         [by_number.get((port.port, port.protocol), 0) for port in new.ports],
     ):
-        for port, number in zip(new.ports, known, strict=True):
-            if not port.node_port and (number, port.protocol) not in said:
+        for port, number in zip(new.ports, former_numbers, strict=True):
+            if not port.node_port and (number, port.protocol) not in taken:
                 port.node_port = number
-                said.add((number, port.protocol))
+                taken.add((number, port.protocol))
 
 
 def _drop_other_type(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpec) -> None:

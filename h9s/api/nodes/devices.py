@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 GPU = "nvidia.com/gpu"
-#: Before the name of a device that has no domain of its own.
+#: The prefix for the name of a device that has no domain of its own.
 PREFIX = "h9s.io/"
 
 

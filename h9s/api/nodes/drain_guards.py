@@ -29,14 +29,18 @@ def is_drain_guard(pod: Pod) -> bool:
 
 def new_drain_guard(node: Node) -> Pod:
     """Return the node's drain guard, with its status."""
-    drain_guard, name = Pod(), node.metadata.name
-    drain_guard.metadata.namespace, drain_guard.metadata.name = NAMESPACE, name_for(name)
+    drain_guard = Pod()
+    name = node.metadata.name
+    drain_guard.metadata.namespace = NAMESPACE
+    drain_guard.metadata.name = name_for(name)
     drain_guard.metadata.owner_references.append(new_controller_ref(node))
-    drain_guard.spec.node_name, drain_guard.spec.restart_policy = name, "Never"
+    drain_guard.spec.node_name = name
+    drain_guard.spec.restart_policy = "Never"
     drain_guard.spec.automount_service_account_token = False
     drain_guard.spec.containers.add(name="none", image="none", image_pull_policy="Never")
     set_defaults(drain_guard)
-    drain_guard.status.phase, drain_guard.status.reason = pods.SUCCEEDED, "DrainGuard"
+    drain_guard.status.phase = pods.SUCCEEDED
+    drain_guard.status.reason = "DrainGuard"
     drain_guard.status.message = (
         f"it never runs, and holds up a drain while replicated volumes need node {name}"
     )

@@ -14,11 +14,12 @@ from h9s.api import conditions
 from h9s.api.cluster import components
 
 LEASE_NAMESPACE = "kube-node-lease"
-#: As a kubelet renews its Lease. Within one period, all gateways show the same.
+#: How often a kubelet renews its Lease, and for how long. Within one period, all gateways show the same time.
 PERIOD_SECONDS, _LEASE_SECONDS = 10, 40
 #: A machine may only be restarting. No advice gives up its data before it has been away for this long.
 GIVE_UP_SECONDS = 600
-#: The leader and the howbelet keep these. Whoever writes other conditions may give them times too.
+#: The leader and the howbelet keep these conditions, so they always show the last heartbeat. Any other
+#: condition keeps the time that its writer has given it.
 _OWN_CONDITIONS = (
     *components.LIVENESS,
     components.MEMORY_PRESSURE,
@@ -55,12 +56,17 @@ def show_heartbeats(node: Node, now: float) -> None:
 
 def lease_of(node: Node, now: float) -> Lease:
     """Return the Lease that a kubelet would keep."""
-    lease, own = Lease(), node.metadata
+    lease = Lease()
+    node_metadata = node.metadata
     metadata = lease.metadata
-    metadata.namespace, metadata.name = LEASE_NAMESPACE, own.name
-    metadata.uid = str(uuid.uuid5(uuid.NAMESPACE_URL, f"{LEASE_NAMESPACE}/{own.uid}"))
-    metadata.creation_timestamp.CopyFrom(own.creation_timestamp)
-    metadata.owner_references.add(api_version="v1", kind="Node", name=own.name, uid=own.uid)
-    lease.spec.holder_identity, lease.spec.lease_duration_seconds = own.name, _LEASE_SECONDS
-    lease.spec.renew_time.FromSeconds(last_heartbeat(node, now) or own.creation_timestamp.seconds)
+    metadata.namespace = LEASE_NAMESPACE
+    metadata.name = node_metadata.name
+    metadata.uid = str(uuid.uuid5(uuid.NAMESPACE_URL, f"{LEASE_NAMESPACE}/{node_metadata.uid}"))
+    metadata.creation_timestamp.CopyFrom(node_metadata.creation_timestamp)
+    metadata.owner_references.add(
+        api_version="v1", kind="Node", name=node_metadata.name, uid=node_metadata.uid
+    )
+    lease.spec.holder_identity = node_metadata.name
+    lease.spec.lease_duration_seconds = _LEASE_SECONDS
+    lease.spec.renew_time.FromSeconds(last_heartbeat(node, now) or node_metadata.creation_timestamp.seconds)
     return lease

@@ -23,20 +23,21 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
     that runs no pods has no tunnel. Raises UnavailableError if the node has not reported any.
     """
     port = node.status.daemon_endpoints.kubelet_endpoint.port
-    own = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
-    if not own or not port:
+    internal_ip = next((each.address for each in node.status.addresses if each.type == "InternalIP"), "")
+    if not internal_ip or not port:
         raise UnavailableError(f"node {node.metadata.name!r} has not reported where its howbelet serves")
-    if ":" in own:
-        return [f"[{own}]:{port}"]
+    if ":" in internal_ip:
+        return [f"[{internal_ip}]:{port}"]
     if WIREGUARD_KEY in node.metadata.annotations and node.spec.pod_cidr:
-        return [f"{IPv4Network(node.spec.pod_cidr).network_address + 1}:{port}", f"{own}:{port}"]
-    return [f"{own}:{port}"]
+        tunnel_ip = IPv4Network(node.spec.pod_cidr).network_address + 1
+        return [f"{tunnel_ip}:{port}", f"{internal_ip}:{port}"]
+    return [f"{internal_ip}:{port}"]
 
 
 def address_of(node: core_pb2.Node) -> str:
     """Return the addresses of `addresses_of` as one name for gRPC, which tries them in their order."""
-    found = addresses_of(node)
-    return found[0] if len(found) == 1 else f"ipv4:{','.join(found)}"
+    addresses = addresses_of(node)
+    return addresses[0] if len(addresses) == 1 else f"ipv4:{','.join(addresses)}"
 
 
 def unreachable(node: core_pb2.Node, address: str, details: str) -> UnavailableError:

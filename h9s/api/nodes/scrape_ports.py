@@ -1,7 +1,8 @@
 """The port at which a howbelet answers Prometheus as a kubelet does.
 
 Kubernetes' clients look for it in a Node's `kubeletEndpoint`. All versions of h9s store the port of the
-howbelet's gRPC server in that field. So this one is stored in an annotation, and the REST API shows it there.
+howbelet's gRPC server in that field. So the port for Prometheus is stored in an annotation, and the REST API
+shows it in `kubeletEndpoint`.
 """
 
 from __future__ import annotations

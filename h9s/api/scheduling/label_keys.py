@@ -52,6 +52,7 @@ def pod_affinity_terms(spec: core_pb2.PodSpec) -> Iterator[tuple[str, placement_
 
 
 def _places(spec: core_pb2.PodSpec) -> Iterator[tuple[meta_pb2.LabelSelector, str, Sequence[str]]]:
+    """Yield each selector that can get requirements, with their operator and the keys of their labels."""
     for constraint in spec.topology_spread_constraints:
         if constraint.HasField("label_selector"):
             yield constraint.label_selector, "In", constraint.match_label_keys

@@ -87,22 +87,22 @@ def missing(quota: config_pb2.ResourceQuota, message: ApiObject) -> list[str]:
         return []
     if pods.has_own_resources(message.spec):
         return []
-    found = []
+    lacking = []
     for name in sorted(quota.spec.hard):
         part, _, resource = name.partition(".")
         if part not in ("requests", "limits"):
-            part, resource = "requests", name
+            part = "requests"
+            resource = name
         if resource not in _COMPUTE:
             continue
-        silent = [
-            container.name
-            for container in (*message.spec.init_containers, *message.spec.containers)
-            if resource
-            not in (container.resources.limits if part == "limits" else container.resources.requests)
-        ]
-        if silent:
-            found.append(f"{name} of {', '.join(silent)}")
-    return found
+        containers_without = []
+        for container in (*message.spec.init_containers, *message.spec.containers):
+            amounts = container.resources.limits if part == "limits" else container.resources.requests
+            if resource not in amounts:
+                containers_without.append(container.name)
+        if containers_without:
+            lacking.append(f"{name} of {', '.join(containers_without)}")
+    return lacking
 
 
 def in_scope(quota: config_pb2.ResourceQuota, message: ApiObject) -> bool:
@@ -192,7 +192,8 @@ def _is_leaving(pod: core_pb2.Pod) -> bool:
 
 
 def _usage_of_pod(pod: core_pb2.Pod) -> ResourceList:
-    # One that was evicted from a lost node stays until that is back, and its replacement needs its share.
+    # A pod that was evicted from a lost node stays until the node is back. It does not count, because its
+    # replacement needs its share of the quota.
     if pods.is_terminal(pod) or (pod.status.reason == pods.NODE_LOST and _is_leaving(pod)):
         return {}
     used: ResourceList = {"pods": Fraction(1)}
@@ -219,13 +220,14 @@ def _usage_of_service(service: services_pb2.Service) -> ResourceList:
     spec = service.spec
     if spec.type not in ("LoadBalancer", "NodePort"):
         return {}
-    balanced = spec.type == "LoadBalancer"
-    has_node_ports = not balanced or not (
+    is_load_balancer = spec.type == "LoadBalancer"
+    declines_node_ports = (
         spec.HasField("allocate_load_balancer_node_ports") and not spec.allocate_load_balancer_node_ports
     )
+    has_node_ports = not (is_load_balancer and declines_node_ports)
     ports = len(spec.ports) if has_node_ports else sum(port.node_port != 0 for port in spec.ports)
     return {
-        "services.loadbalancers": Fraction(balanced),
+        "services.loadbalancers": Fraction(1 if is_load_balancer else 0),
         "services.nodeports": Fraction(ports),
     }
 
@@ -237,7 +239,7 @@ def _has_scope(pod: core_pb2.Pod, scope: str) -> bool:
         return (pods.qos_class(pod) == "BestEffort") is (scope == BEST_EFFORT)
     if scope == PRIORITY_CLASS:
         return bool(pod.spec.priority_class_name)
-    return scope == CROSS_NAMESPACE_AFFINITY and _looks_elsewhere(pod)
+    return scope == CROSS_NAMESPACE_AFFINITY and _has_cross_namespace_affinity(pod)
 
 
 def _meets(pod: core_pb2.Pod, requirement: config_pb2.ScopedResourceSelectorRequirement) -> bool:
@@ -254,7 +256,7 @@ def _meets(pod: core_pb2.Pod, requirement: config_pb2.ScopedResourceSelectorRequ
     return bool(name)
 
 
-def _looks_elsewhere(pod: core_pb2.Pod) -> bool:
+def _has_cross_namespace_affinity(pod: core_pb2.Pod) -> bool:
     affinity = pod.spec.affinity
     for part in (affinity.pod_affinity, affinity.pod_anti_affinity):
         terms = [

@@ -23,7 +23,7 @@ IMAGE_CONDITION = "h9s.io/ImageDetails"
 DESCRIPTION_TYPE = "h9s.io/service-description"
 #: The keys of a ServiceDescription in its Secret, and of a StackRecord in its ConfigMap.
 DESCRIPTION_KEY, RECORD_KEY = "description-v1.json", "record-v1.json"
-#: Of each of them.
+#: The size limit of a ServiceDescription, and that of a StackRecord.
 MAX_BYTES = 128 * 1024
 RECORD_SUFFIX = "-stack-options"
 
@@ -61,8 +61,10 @@ def to_text(message: Stored) -> str:
 
 def from_text(cls: type[Stored], text: str | bytes) -> Stored:
     """Return the message in a JSON text, or an empty one if the text is damaged or too long."""
+    if len(text) > MAX_BYTES:
+        return cls()
     try:
-        return json_format.Parse(text, cls(), ignore_unknown_fields=True) if len(text) <= MAX_BYTES else cls()
+        return json_format.Parse(text, cls(), ignore_unknown_fields=True)
     except (json_format.ParseError, ValueError, TypeError, RecursionError):
         return cls()
 

@@ -99,9 +99,10 @@ def health_check(pod: core_pb2.Pod, container: str) -> dict[str, int] | None:
     """Return the settings with which the image's health check runs; None if it does not."""
     text = container_annotation(pod.metadata.annotations, HEALTH_CHECK, container)
     source, *settings = text.split(",")
+    if source != "image":
+        return None
     pairs = (each.partition("=") for each in settings)
-    found = {name: int(value) for name, _, value in pairs if value.isdecimal() and len(value) <= 9}
-    return found if source == "image" else None
+    return {name: int(value) for name, _, value in pairs if value.isdecimal() and len(value) <= 9}
 
 
 def dependencies(pod: core_pb2.Pod) -> dict[str, str]:
@@ -109,7 +110,8 @@ def dependencies(pod: core_pb2.Pod) -> dict[str, str]:
     if all(gate.name != DEPENDS_ON for gate in pod.spec.scheduling_gates):
         return {}
     entries = pod.metadata.annotations.get(DEPENDS_ON, "").split(",")
-    return {name: condition or STARTED for name, _, condition in (e.partition("=") for e in entries) if name}
+    pairs = (entry.partition("=") for entry in entries)
+    return {name: condition or STARTED for name, _, condition in pairs if name}
 
 
 def has_all_ports(service: services_pb2.Service) -> bool:

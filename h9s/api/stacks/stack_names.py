@@ -6,7 +6,8 @@ import hashlib
 import json
 import re
 
-#: With a network's name, the label of its members: for one that stacks share, and for a stack's own.
+#: The members of a network have a label that is one of these prefixes and the network's name. The first is
+#: for a network that stacks share, and the second for a stack's own network.
 SHARED_NETWORK, OWN_NETWORK = "shared-network.h9s.io/", "network.h9s.io/"
 #: Leaves room for endings such as `-node-ports` and a hash.
 _MAX_NAME = 48
@@ -20,5 +21,9 @@ def digest(value: object) -> str:
 def object_name(name: str) -> str:
     """Return a form of the name that every kind accepts: `my_db` becomes `my-db`."""
     plain = re.sub(r"[^a-z0-9-]", "-", name.lower()).strip("-")
-    plain = plain if plain[:1].isalpha() else f"x{plain}"
-    return plain if len(plain) <= _MAX_NAME else f"{plain[: _MAX_NAME - 9]}-{digest(name)}"
+    if not plain[:1].isalpha():
+        plain = f"x{plain}"
+    if len(plain) <= _MAX_NAME:
+        return plain
+    suffix = f"-{digest(name)}"
+    return plain[: _MAX_NAME - len(suffix)] + suffix

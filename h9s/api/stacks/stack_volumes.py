@@ -18,7 +18,7 @@ from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s.api.workloads import pods
 from h9s.syntax.image_names import SANDBOX_REPOSITORY
 
-#: On a Deployment or Job, and from there of its pods: the claim for the VOLUMEs of their images.
+#: On a Deployment or Job, and from there on its pods: the claim for the VOLUMEs of their images.
 IMAGE_VOLUMES = "h9s.io/image-volumes"
 #: On a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
 VOLUMES_FROM = "h9s.io/volumes-from"
@@ -47,14 +47,15 @@ HELPER_IMAGE = f"{SANDBOX_REPOSITORY}:1"
 #: A command that the howbelet runs for a container, whose image need not have tar. `pack PATH` writes an
 #: archive, and `unpack FOLDER` reads one. `list` names the VOLUMEs that end with the container.
 ARCHIVE, PACK, UNPACK, LIST = "/h9s/archive", "pack", "unpack", "list"
-#: `unpack` first writes the names that the volume has, each with a null byte, and this one if they are all.
+#: `unpack` first writes the names that the volume has, each followed by a null byte. If that list is
+#: complete, it ends with this name.
 END_OF_NAMES = "."
 #: `replace` writes a line, and reads an archive whose folder `TOP` becomes the content of the pod's claim.
 REPLACE, TOP = "replace", "files"
 #: In the refusal of a command that is unknown, or that the pod may not run.
 NOT_FOR_TRANSFER = "is not meant for this transfer of files"
 
-#: Desktops mount disks below /run/media.
+#: The host paths that hold no data. /run/media is not among them, because desktops mount disks there.
 _NO_DATA = re.compile(r"/(?:dev|proc|sys|(?:var/)?run(?!/media(?:/|$))|etc/localtime|etc/timezone)(?:/|$)")
 
 

@@ -46,7 +46,7 @@ def stopped(workload: M) -> M:
 def started(obj: M) -> M:
     """Return the object as it was before it was stopped.
 
-    If it has no valid record of its replicas, it gets one.
+    If its annotation has no valid number of replicas, it gets one replica.
     """
     if not is_stopped(obj):
         return obj

@@ -27,6 +27,7 @@ DIFFERS, ORPHANED, PLANNED = "Differs", "Orphaned", "Planned"
 SSH_KEY, KNOWN_HOSTS, AGE_KEY = "ssh-key", "known-hosts", "age-key"
 USERNAME, TOKEN, CA = "username", "token", "ca.crt"
 
+_MAX_URL_LENGTH = 1000
 _HOST = r"(?P<host>[a-zA-Z0-9][\w.-]*|\[[0-9a-fA-F:.]+\])"
 _USER, _PORT, _PATH = r"\w[\w.+-]*@", r"(?::(?P<port>[0-9]{1,5}))?", r"[\w~./][\w~./%+@-]*"
 _URLS = (f"https://{_HOST}{_PORT}/{_PATH}", f"ssh://{_USER}{_HOST}{_PORT}/{_PATH}", f"{_USER}{_HOST}:{_PATH}")
@@ -46,11 +47,12 @@ def remote_of(url: str) -> Remote:
     Raises InvalidError, whose message does not repeat the URL, because that may have a password.
     """
     is_ssh = not url.startswith("https:")
-    if len(url) <= 1000:
+    default_port = 22 if is_ssh else 443
+    if len(url) <= _MAX_URL_LENGTH:
         for pattern in _URLS:
-            if found := re.fullmatch(pattern, url, re.ASCII):
-                port = found.groupdict().get("port") or (22 if is_ssh else 443)
-                return Remote(found["host"].strip("[]"), int(port), is_ssh)
+            if match := re.fullmatch(pattern, url, re.ASCII):
+                port = match.groupdict().get("port") or default_port
+                return Remote(match["host"].strip("[]"), int(port), is_ssh)
     if re.match(r"https://[^/]*@", url):
         raise InvalidError(
             "must not contain a user or password: provide them with --username and --token-file"
@@ -75,7 +77,10 @@ def is_paused(sync: Sync) -> bool:
 
 
 def open_request(sync: Sync) -> SyncRequest:
-    """Return the request that is not answered yet, or an empty one. An undo can bring an old one back."""
+    """Return the request that is not answered yet, or an empty one.
+
+    Only a higher number counts as new, because an undo can bring an old request back.
+    """
     return sync.spec.request if sync.spec.request.number > sync.status.answered_request else SyncRequest()
 
 

@@ -23,7 +23,8 @@ from h9s.api.volumes import storage
 
 #: On a stack's claim, and on its volume until the data has moved: the folder of a machine that it stands for.
 FOLDER = "h9s.io/host-folder"
-#: On a volume: the folder whose place it has taken. Unlike a claim, a namespace's editor cannot write it.
+#: On a volume: the folder whose place it has taken. A namespace's editor can write claims, but not
+#: volumes.
 ADOPTED_FOLDER = "h9s.io/adopted-folder"
 #: On a folder's claim: `SERVICE=NODE,...`, the services that use that path on another node. Without a
 #: node, a service runs anywhere.
@@ -41,8 +42,9 @@ MISSING, EMPTY, FILLED, ON_NETWORK, UNKNOWN = "Missing", "Empty", "Filled", "Sha
 _PREFIX = "host-"
 _LONGEST_NAME = 54
 _ENGINES = ("/docker.sock", "/podman.sock", "/containerd.sock")
-#: Applications have folders of their own in these, but they themselves are the system's.
+#: These folders belong to the system, but applications have folders of their own below them.
 _SYSTEM_ROOTS = re.compile(r"/|/(etc|tmp|usr|usr/local|usr/share|var|var/cache|var/lib|var/tmp)")
+#: These paths belong to the system, with everything below them.
 _SYSTEM_TREES = re.compile(
     r"""/(
         bin|boot|dev|lib(32|64)?|proc|sbin|snap|sys|(var/)?run(?!/media(/|$))|tmp/\.X11-unix|var/(lock|log)
@@ -93,11 +95,13 @@ def data_paths(spec: PodSpec) -> dict[str, bool]:
                 paths[volume.name] = path
     if not paths:
         return {}
-    found: dict[str, bool] = {}
+    is_written: dict[str, bool] = {}
     for container in (*spec.init_containers, *spec.containers):
-        for mount in (each for each in container.volume_mounts if each.name in paths):
-            found[paths[mount.name]] = found.get(paths[mount.name], False) or not mount.read_only
-    return found
+        for mount in container.volume_mounts:
+            if mount.name in paths:
+                path = paths[mount.name]
+                is_written[path] = is_written.get(path, False) or not mount.read_only
+    return is_written
 
 
 def mounts(spec: PodSpec, folder: str) -> bool:
@@ -119,17 +123,19 @@ def possible_claims(pod: Pod) -> set[str]:
     does not have its claim among its volumes."""
     if STACK_LABEL not in pod.metadata.labels:
         return set()
-    found = set()
+    claim_names = set()
     for path in data_paths(pod.spec):
         parts = path.split("/")
-        found |= {claim_name("/".join(parts[:end])) for end in range(2, len(parts) + 1)}
-    return found
+        claim_names |= {claim_name("/".join(parts[:end])) for end in range(2, len(parts) + 1)}
+    return claim_names
 
 
 def folder_of(claim: PersistentVolumeClaim) -> str:
     """Return the path that the claim stands for; "" for an ordinary claim."""
     path = claim.metadata.annotations.get(FOLDER, "")
-    return path if path and claim_name(path) == claim.metadata.name and path == plain(path) else ""
+    if path and claim_name(path) == claim.metadata.name and path == plain(path):
+        return path
+    return ""
 
 
 def node_of(claim: PersistentVolumeClaim) -> str:
@@ -182,19 +188,22 @@ def is_for(claim: PersistentVolumeClaim, labels: Mapping[str, str]) -> bool:
 def mount_adopted(spec: PodSpec, claim: PersistentVolumeClaim) -> None:
     """Put the claim in the place of its folder and of all parts of it, in place."""
     folder = folder_of(claim)
-    parts = {
-        each.name: path.removeprefix(folder).lstrip("/")
-        for each in spec.volumes
-        if each.HasField("host_path") and is_inside(path := plain(each.host_path.path), folder)
-    }
-    if not parts:
+    # For each volume that is the folder or a part of it, find its path within the folder.
+    sub_paths: dict[str, str] = {}
+    for volume in spec.volumes:
+        if volume.HasField("host_path"):
+            path = plain(volume.host_path.path)
+            if is_inside(path, folder):
+                sub_paths[volume.name] = path.removeprefix(folder).lstrip("/")
+    if not sub_paths:
         return
-    name = next(iter(parts))
+    # One volume for the claim replaces all of these volumes, and takes the name of the first.
+    name = next(iter(sub_paths))
     for container in (*spec.init_containers, *spec.containers):
-        for mount in (each for each in container.volume_mounts if each.name in parts):
-            mount.sub_path = "/".join(filter(None, (parts[mount.name], mount.sub_path)))
+        for mount in (each for each in container.volume_mounts if each.name in sub_paths):
+            mount.sub_path = "/".join(filter(None, (sub_paths[mount.name], mount.sub_path)))
             mount.name = name
     for index in reversed(range(len(spec.volumes))):
-        if spec.volumes[index].name in parts:
+        if spec.volumes[index].name in sub_paths:
             del spec.volumes[index]
     spec.volumes.add(name=name).persistent_volume_claim.claim_name = claim.metadata.name

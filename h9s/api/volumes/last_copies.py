@@ -32,7 +32,8 @@ def kept_on(records: Iterable[ReplicatedVolume], node: str) -> list[ReplicatedVo
 def can_do_without(record: ReplicatedVolume, node: str, usable: Collection[str]) -> bool:
     """Return whether another of the usable nodes has a copy that can be promoted.
 
-    Current is not enough: a copy stays so when its node is lost or reboots while the peer is away too.
+    The state Current is not enough. A copy keeps that state if its node is lost or reboots while the peer is
+    away too.
     """
     return not record.status.restored and any(
         replication.is_proven(each)

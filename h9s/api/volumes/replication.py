@@ -1,4 +1,4 @@
-"""Replicated volumes: the words of their records, and what nodes offer.
+"""Replicated volumes: the states and phases in their records, and what nodes offer.
 
 `h9s.api.volumes.replication_records` has the changes of a record, and says why they are safe.
 """
@@ -40,7 +40,7 @@ RAN_FULL = "VolumeFull"
 #: setting, because DRBD 8.4 connects exactly two nodes.
 COPY_COUNT = 2
 
-#: Below the node ports and the kernel's ephemeral ports. Each volume of the cluster has one.
+#: Each replicated volume has one of these ports. They are below the node ports and the ephemeral ports.
 PORTS = range(17400, 18400)
 
 #: The states of a copy.
@@ -71,9 +71,9 @@ LARGEST_BYTES = 15 << 40
 class Offer(NamedTuple):
     """What a node says about copies."""
 
-    #: Why it takes none; "" if it does.
+    #: Why the node takes no copies; "" if it takes them.
     problem: str = ""
-    #: What they may take of its disk without causing DiskPressure.
+    #: How much of the node's disk copies may take without causing DiskPressure.
     free_bytes: int = 0
     #: The numbers in `PORTS` that other programs use as the minor number of a DRBD device.
     foreign_ports: tuple[int, ...] = ()
@@ -103,18 +103,20 @@ class Offer(NamedTuple):
 
 
 def offer_of(node: core_pb2.Node) -> Offer:
-    """Return the node's offer. One that is missing or damaged has a problem, and so has that of a node that
-    is too old."""
+    """Return the node's offer.
+
+    The result has a `problem` if the annotation is missing or damaged, or if the node is too old.
+    """
     if too_old := releases.node_problem(node):
         return Offer(f"it {too_old}")
     try:
-        found = json.loads(node.metadata.annotations.get(NODE_OFFER, ""))
+        document = json.loads(node.metadata.annotations.get(NODE_OFFER, ""))
         return Offer(
-            str(found.get("problem", "")),
-            int(found.get("free_bytes", 0)),
-            tuple(map(int, found.get("foreign_ports", ()))),
-            tuple(map(str, found.get("unknown", ()))),
-            str(found.get("fence_problem", "")),
+            str(document.get("problem", "")),
+            int(document.get("free_bytes", 0)),
+            tuple(map(int, document.get("foreign_ports", ()))),
+            tuple(map(str, document.get("unknown", ()))),
+            str(document.get("fence_problem", "")),
         )
     except (ValueError, TypeError, AttributeError, OverflowError):
         return Offer("it has not reported its room for replicated volumes")
@@ -128,12 +130,16 @@ def is_replicated(volume: volumes_pb2.PersistentVolume) -> bool:
 def refusal(claim: volumes_pb2.PersistentVolumeClaim, *, size_bytes: int = 0) -> str:
     """Return why the claim cannot have a replicated volume of this size, or else of the size that it
     requests; "" if it can."""
-    for mode in sorted({"ReadWriteMany", "ReadOnlyMany"}.intersection(claim.spec.access_modes)):
+    shared_modes = {"ReadWriteMany", "ReadOnlyMany"}.intersection(claim.spec.access_modes)
+    if shared_modes:
+        mode = min(shared_modes)
         return (
             f"a replicated volume can be used on only one node at a time, not {mode}: choose ReadWriteOnce, "
             "or NFS"
         )
-    if (size_bytes or byte_count(claim.spec.resources.requests.get("storage") or "0")) > LARGEST_BYTES:
+    if not size_bytes:
+        size_bytes = byte_count(claim.spec.resources.requests.get("storage") or "0")
+    if size_bytes > LARGEST_BYTES:
         return f"a replicated volume can be at most {format_bytes(LARGEST_BYTES)}"
     if claim.spec.volume_mode == "Block":
         return "a replicated volume cannot have volumeMode Block"
@@ -141,8 +147,10 @@ def refusal(claim: volumes_pb2.PersistentVolumeClaim, *, size_bytes: int = 0) ->
 
 
 def grows_by_itself(claim: volumes_pb2.PersistentVolumeClaim) -> bool:
-    """Return whether the claim's volume grows as it fills, because a Compose file gives its volumes no
-    size."""
+    """Return whether the claim's volume grows as it fills.
+
+    That is the default in a stack, because a Compose file gives its volumes no size.
+    """
     default = "true" if STACK_LABEL in claim.metadata.labels else "false"
     return claim.metadata.annotations.get(AUTO_GROW, default) == "true"
 
@@ -161,7 +169,8 @@ def resync_rate(storage_class: volumes_pb2.StorageClass) -> int:
 
 def volume_bytes(requested: int) -> int:
     """Return the size of a volume for a request: whole mebibytes."""
-    return max(-(-requested // _MIB) * _MIB, _SMALLEST)
+    mebibytes = (requested + _MIB - 1) // _MIB
+    return max(mebibytes * _MIB, _SMALLEST)
 
 
 def copy_on(record: ReplicatedVolume, node: str) -> VolumeCopy | None:

@@ -49,7 +49,8 @@ _EPOCH_GAP = 10**6
 #: The failure of a copy that is set aside instead of removed: a person may have wanted its old content.
 #: Records store this value, and howbelets of all versions compare it as a whole. So it never changes.
 ROLLED_BACK = "its machine was rolled back"
-#: With a node's name, the Lease in which it keeps the counter of its disk (`kubelet.replication.rollbacks`).
+#: A node keeps the counter of its disk (`kubelet.replication.rollbacks`) in a Lease whose name is this prefix
+#: and the node's name.
 DISK_LEASE_PREFIX = "h9s-disk-"
 
 
@@ -71,6 +72,7 @@ def with_link(record: ReplicatedVolume, link: str) -> ReplicatedVolume:
 
 
 def _with_peer_met(record: ReplicatedVolume) -> ReplicatedVolume:
+    """Record that the copies have met, by clearing `from_zeros` in place. Return the same record."""
     for each in record.status.copies:
         each.from_zeros = False
     return record
@@ -85,17 +87,19 @@ def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedV
     own = _copy(changed, node)
     own.public_key = public_key
     if node == record.status.primary and not record.status.formatted:
-        own.state, own.from_zeros = CURRENT, True
+        own.state = CURRENT
+        own.from_zeros = True
     return changed
 
 
 def proven(record: ReplicatedVolume, node: str, attachment: str) -> ReplicatedVolume:
     """Record that the primary has seen that the copy on this node has every confirmed write."""
     changed = next_epoch(record)
-    found = _copy(changed, node)
-    found.state, found.attachment = CURRENT, attachment
-    found.ClearField("stale_since")
-    # An older howbelet opens the link without noting that.
+    volume_copy = _copy(changed, node)
+    volume_copy.state = CURRENT
+    volume_copy.attachment = attachment
+    volume_copy.ClearField("stale_since")
+    # A proven peer has met the primary. An older howbelet does not record that when it opens the link.
     return changed if node == record.status.primary else _with_peer_met(changed)
 
 
@@ -110,9 +114,9 @@ def fenced(record: ReplicatedVolume, now: Timestamp) -> ReplicatedVolume:
 def failed(record: ReplicatedVolume, node: str, why: str, now: Timestamp) -> ReplicatedVolume:
     """Record that the copy on this node is never used again, unless a person promotes it."""
     changed = next_epoch(record)
-    found = _copy(changed, node)
-    found.failure = why
-    _make_stale(changed, found, now)
+    volume_copy = _copy(changed, node)
+    volume_copy.failure = why
+    _make_stale(changed, volume_copy, now)
     return changed
 
 
@@ -122,7 +126,7 @@ def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> Replicat
     Return None if that changes nothing, as for a last copy.
     """
     changed = next_epoch(record)
-    # A retired copy may be recalled.
+    # Retired copies count too, because they may be recalled.
     everything = (*changed.status.copies, *changed.status.retired)
     own = [each for each in everything if each.node_name == node and each.public_key and not each.failure]
     if not own or len(everything) == 1 or record.status.restored:
@@ -137,7 +141,8 @@ def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> Replicat
 def handed_over(record: ReplicatedVolume) -> ReplicatedVolume:
     """Record that the primary has stopped writing, and leaves its place to the successor."""
     changed = next_epoch(record)
-    changed.status.primary, changed.status.successor = record.status.successor, ""
+    changed.status.primary = record.status.successor
+    changed.status.successor = ""
     return changed
 
 
@@ -161,10 +166,10 @@ def with_new_copy(record: ReplicatedVolume, node: str, copy_id: str, address: st
 def retired(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume:
     """Retire the copy on this node, to make room for another."""
     changed = next_epoch(record)
-    found = _copy(changed, node)
-    _make_stale(changed, found, now)
-    changed.status.retired.append(found)
-    changed.status.copies.remove(found)
+    volume_copy = _copy(changed, node)
+    _make_stale(changed, volume_copy, now)
+    changed.status.retired.append(volume_copy)
+    changed.status.copies.remove(volume_copy)
     if node == record.status.primary:
         changed.status.primary = ""
     return changed
@@ -206,12 +211,17 @@ def promoted_by_hand(record: ReplicatedVolume, node: str, now: Timestamp) -> Rep
     everything.remove(chosen)
     for other in everything:
         _make_stale(changed, other, now)
-    chosen.state, chosen.attachment, chosen.failure = CURRENT, "", ""
+    chosen.state = CURRENT
+    chosen.attachment = ""
+    chosen.failure = ""
     chosen.ClearField("stale_since")
     del status.copies[:], status.retired[:]
     status.copies.append(chosen)
     status.retired.extend(everything)
-    status.primary, status.successor, status.link, status.forced = node, "", CLOSED, True
+    status.primary = node
+    status.successor = ""
+    status.link = CLOSED
+    status.forced = True
     return changed
 
 
@@ -224,29 +234,30 @@ def promote_all_command(node: str) -> str:
 def waits_for(record: ReplicatedVolume, node: str, ready: Collection[str]) -> bool:
     """Return whether the volume is unavailable until this node returns, or a person gives it up in favor of
     the copy on one of the `ready` nodes."""
-    status, left = record.status, peer_of(record, node)
+    status = record.status
+    other_copy = peer_of(record, node)
     if status.phase != UNAVAILABLE or status.restored or copy_on(record, node) is None:
         return False
-    if left is None or left.node_name not in ready or left.state == NEW:
+    if other_copy is None or other_copy.node_name not in ready or other_copy.state == NEW:
         return False
     if status.primary == node:
-        return not (status.successor and is_proven(left))
-    return left.attachment != left.report.attachment and status.link != CLOSED
+        return not (status.successor and is_proven(other_copy))
+    return other_copy.attachment != other_copy.report.attachment and status.link != CLOSED
 
 
 def _copy(record: ReplicatedVolume, node: str) -> VolumeCopy:
-    found = copy_on(record, node)
-    assert found is not None
-    return found
+    volume_copy = copy_on(record, node)
+    assert volume_copy is not None
+    return volume_copy
 
 
-def _make_stale(record: ReplicatedVolume, found: VolumeCopy, now: Timestamp) -> None:
-    found.attachment = ""
-    if found.state == CURRENT:
-        found.state = STALE
-    if not found.HasField("stale_since"):
-        found.stale_since.CopyFrom(now)
-    if record.status.successor == found.node_name:
+def _make_stale(record: ReplicatedVolume, volume_copy: VolumeCopy, now: Timestamp) -> None:
+    volume_copy.attachment = ""
+    if volume_copy.state == CURRENT:
+        volume_copy.state = STALE
+    if not volume_copy.HasField("stale_since"):
+        volume_copy.stale_since.CopyFrom(now)
+    if record.status.successor == volume_copy.node_name:
         record.status.successor = ""
     if record.status.link == OPEN:
         record.status.link = CLOSING
@@ -288,30 +299,41 @@ def newest_memory(record: ReplicatedVolume) -> RememberedStatus:
 def awaited_nodes(record: ReplicatedVolume) -> list[str]:
     """Return the nodes that have yet to report, or that lack a copy which may have had the data.
 
-    In that case, the data may have moved on to nodes that nobody knows of.
+    If such a copy is gone, the data may have moved on to nodes that nobody knows of.
     """
-    newest, reports = newest_memory(record), record.status.remembered
-    return [
-        each.node_name
-        for each in newest.copies
-        if each.node_name not in reports
-        or (not reports[each.node_name].epoch and (each.state == CURRENT or each.node_name == newest.primary))
-    ]
+    newest = newest_memory(record)
+    reports = record.status.remembered
+    awaited = []
+    for each in newest.copies:
+        if each.node_name not in reports:
+            awaited.append(each.node_name)
+            continue
+        lacks_copy = not reports[each.node_name].epoch
+        may_have_had_data = each.state == CURRENT or each.node_name == newest.primary
+        if lacks_copy and may_have_had_data:
+            awaited.append(each.node_name)
+    return awaited
 
 
 def recovered(record: ReplicatedVolume) -> ReplicatedVolume | None:
     """Return the record as the copies remember it, or None while any node is awaited."""
     newest = newest_memory(record)
-    return None if awaited_nodes(record) or not newest.copies else _as_remembered(record, newest)
+    if awaited_nodes(record) or not newest.copies:
+        return None
+    return _as_remembered(record, newest)
 
 
 def _as_remembered(record: ReplicatedVolume, memory: RememberedStatus) -> ReplicatedVolume:
     changed = copy.deepcopy(record)
     sizes = (each.size_bytes for each in record.status.remembered.values())
-    changed.spec.size_bytes, changed.spec.port = max((record.spec.size_bytes, *sizes)), memory.port
+    changed.spec.size_bytes = max((record.spec.size_bytes, *sizes))
+    changed.spec.port = memory.port
     status = changed.status
-    status.epoch, status.primary, status.successor = memory.epoch + _EPOCH_GAP, memory.primary, ""
-    status.link, status.formatted = memory.link, memory.formatted
+    status.epoch = memory.epoch + _EPOCH_GAP
+    status.primary = memory.primary
+    status.successor = ""
+    status.link = memory.link
+    status.formatted = memory.formatted
     status.restored = status.forced = False
     status.remembered.clear()
     del status.copies[:], status.retired[:]

@@ -52,7 +52,7 @@ class Share(NamedTuple):
 def share_of(volume: volumes_pb2.Volume) -> Share:
     """Return the share of a volume. All its fields are empty for a volume of another type."""
     source, secret, text = (volume.csi.volume_attributes.get(key, "") for key in ATTRIBUTES)
-    options = tuple(option for each in text.split(",") if (option := each.strip()))
+    options = tuple(each.strip() for each in text.split(",") if each.strip())
     return Share(source, secret, options, volume.csi.read_only or "ro" in options)
 
 

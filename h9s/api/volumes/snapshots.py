@@ -118,13 +118,17 @@ def predates_cluster_restore(obj: SnapshotOrRestore, revision: int) -> bool:
     It may have been carried out long ago, and must not be again. `revision` is the cluster's present
     revision.
     """
-    return not is_over(obj) and revision - int(obj.metadata.resource_version or revision) >= REVISION_GAP
+    if is_over(obj):
+        return False
+    written_at = int(obj.metadata.resource_version or revision)
+    return revision - written_at >= REVISION_GAP
 
 
 def with_phase(obj: _Either, phase: str, message: str = "") -> _Either:
     """Return a copy of the snapshot or restore in this phase."""
     changed = copy.deepcopy(obj)
-    changed.status.phase, changed.status.message = phase, message
+    changed.status.phase = phase
+    changed.status.message = message
     return changed
 
 
@@ -143,7 +147,7 @@ def outlasts_nodes(restore: ClaimRestore) -> bool:
     """Return whether the restore goes on if a node is lost.
 
     It then has all its data and no pods, and other claims of the same BackupRestore may have their new
-    volumes already. To fail would leave them with data of two different times.
+    volumes already. A failure would leave the claims with data of two different times.
     """
     return restore.status.phase == BINDING and restore.status.backup.stopped
 

@@ -42,6 +42,11 @@ HOSTNAME_LABEL = "kubernetes.io/hostname"
 WAIT_FOR_FIRST_CONSUMER = "WaitForFirstConsumer"
 ONE_POD_ONLY = "ReadWriteOncePod"
 
+#: An ext4 has blocks of this size, and one inode for each 16 KiB.
+_BLOCK_BYTES = 4096
+_BYTES_PER_INODE = 16384
+_SPARE_BYTES = 16 << 20
+
 
 def ephemeral_claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
     """Return the name of the claim that is made for an ephemeral volume of a pod."""
@@ -68,8 +73,10 @@ def moved_class(claim: volumes_pb2.PersistentVolumeClaim) -> str:
 
     The annotation does not count in a copy of the claim's manifest, which lacks the restored volume.
     """
-    annotations, name = claim.metadata.annotations, claim.spec.volume_name
-    return annotations.get(MOVED_TO_CLASS, "") if name and annotations.get(RESTORED_VOLUME) == name else ""
+    annotations = claim.metadata.annotations
+    volume_name = claim.spec.volume_name
+    has_restored_volume = bool(volume_name) and annotations.get(RESTORED_VOLUME) == volume_name
+    return annotations.get(MOVED_TO_CLASS, "") if has_restored_volume else ""
 
 
 def needed_bytes(claim: volumes_pb2.PersistentVolumeClaim) -> int:
@@ -79,11 +86,11 @@ def needed_bytes(claim: volumes_pb2.PersistentVolumeClaim) -> int:
 
 
 def room_for(size_bytes: int, files: int) -> int:
-    """Return the size of an ext4 that takes so much data with room to spare.
-
-    A file wastes up to a block, and there is an inode for each 16 KiB.
-    """
-    return max(size_bytes + files * 4096, files * 16384) * 5 // 4 + (16 << 20)
+    """Return the size of an ext4 that takes this much data, with a quarter and `_SPARE_BYTES` to spare."""
+    # Each file wastes up to a block, and needs an inode.
+    for_data = size_bytes + files * _BLOCK_BYTES
+    for_inodes = files * _BYTES_PER_INODE
+    return max(for_data, for_inodes) * 5 // 4 + _SPARE_BYTES
 
 
 def declared_class(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.PersistentVolume) -> str | None:
@@ -133,9 +140,8 @@ def with_class(
 
 def is_local_path(volume: volumes_pb2.PersistentVolume) -> bool:
     """Return whether the built-in provisioner has made the volume."""
-    return volume.metadata.annotations.get(
-        PROVISIONED_BY, ""
-    ) in LOCAL_PATH_PROVISIONERS and volume.spec.HasField("local")
+    provisioner = volume.metadata.annotations.get(PROVISIONED_BY, "")
+    return provisioner in LOCAL_PATH_PROVISIONERS and volume.spec.HasField("local")
 
 
 def refers_to(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.PersistentVolumeClaim) -> bool:

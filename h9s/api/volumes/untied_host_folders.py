@@ -19,9 +19,10 @@ def has_one_pod(workload: ApiObject) -> bool:
     """
     if isinstance(workload, Job):
         return workload.spec.parallelism <= 1
-    return (
-        not isinstance(workload, DaemonSet) and getattr(getattr(workload, "spec", None), "replicas", 1) <= 1
-    )
+    if isinstance(workload, DaemonSet):
+        return False
+    spec = getattr(workload, "spec", None)
+    return getattr(spec, "replicas", 1) <= 1
 
 
 def untied_paths(

@@ -25,6 +25,8 @@ VARIABLE = re.compile(r"\$([1-9]|request_uri\b|host\b|scheme\b)")
 _MAX_TEXT_LENGTH = 1024
 #: HAProxy counts milliseconds in 31 bits.
 _MAX_TIMEOUT_SECONDS = 24 * 86_400
+#: The default of nginx's `proxy-read-timeout`.
+_DEFAULT_READ_SECONDS = 60
 _PROTOCOLS = {"HTTP": "http", "AUTO_HTTP": "http", "HTTPS": "https", "GRPC": "h2", "GRPCS": "h2-tls"}
 #: The texts that Go reads as booleans.
 _BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
@@ -137,7 +139,12 @@ def annotations_of(
     allowed: tuple[str, ...] = reader.get("whitelist-source-range", parse_ranges, (), closes=True)
     read_timeout = reader.get("proxy-read-timeout", _timeout, 0)
     send_timeout = reader.get("proxy-send-timeout", _timeout, 0)
-    permanent, temporal = _redirect(reader, "permanent", 301), _redirect(reader, "temporal", 302)
+    idle_timeout = 0
+    if read_timeout or send_timeout:
+        # HAProxy has one time-out for both directions, so the longer one counts.
+        idle_timeout = max(read_timeout or _DEFAULT_READ_SECONDS, send_timeout)
+    permanent = _redirect(reader, "permanent", 301)
+    temporal = _redirect(reader, "temporal", 302)
     backend = BackendOptions(
         allowed=reader.get("allowlist-source-range", parse_ranges, allowed, closes=True),
         denied=reader.get("denylist-source-range", parse_ranges, (), closes=True),
@@ -150,13 +157,12 @@ def annotations_of(
         forwarded_prefix=reader.get("x-forwarded-prefix", _template, ""),
         max_body_bytes=reader.get("proxy-body-size", parse_size, 0),
         connect_timeout=reader.get("proxy-connect-timeout", _timeout, 0),
-        # HAProxy has one time-out for both directions. That for reading is 60 s by default.
-        idle_timeout=max(read_timeout or 60, send_timeout) if read_timeout or send_timeout else 0,
+        idle_timeout=idle_timeout,
         cookie=_cookie(reader),
         protocol=_PROTOCOLS.get(reader.get("backend-protocol", _one_of(*_PROTOCOLS), ""), ""),
         is_logged=reader.get("enable-access-log", _boolean, True),
     )
-    found = Annotations(
+    parsed = Annotations(
         backend=backend,
         ssl_redirect=reader.get("ssl-redirect", _boolean, True),
         force_ssl_redirect=reader.get("force-ssl-redirect", _boolean, False),
@@ -165,21 +171,22 @@ def annotations_of(
         or f"{NGINX_PREFIX}rewrite-target" in values,
         header_bytes=reader.get("proxy-buffer-size", parse_size, 0),
     )
-    # Canaries do not get here.
+    # Canaries are left out earlier. The annotation is read only so that it is not reported as unsupported.
     reader.get("canary", _boolean, False)
     reader.report_unread()
-    asked, way_out = [*protections.protections_in(reader.unread), *inherited], ""
+    asked = [*protections.protections_in(reader.unread), *inherited]
+    way_out = ""
     if reader.is_closed:
         cause = "; ".join(message for _, message in reader.problems)
     elif protections.in_force(ingress, asked):
         cause, way_out = protections.explain(ingress, asked)
         reader.problems.append((protections.UNAPPLIED, f"{cause}; {way_out}"))
     else:
-        return replace(found, problems=tuple(reader.problems))
-    found = replace(
-        found, closed_because=cause, way_out=way_out, host_protection=protections.host_protection(ingress)
+        return replace(parsed, problems=tuple(reader.problems))
+    parsed = replace(
+        parsed, closed_because=cause, way_out=way_out, host_protection=protections.host_protection(ingress)
     )
-    return replace(found.closed(), problems=tuple(reader.problems))
+    return replace(parsed.closed(), problems=tuple(reader.problems))
 
 
 class _Reader:
@@ -209,18 +216,18 @@ class _Reader:
 
     def report(self, message: str, *, closes: bool) -> None:
         self.is_closed |= closes
-        self.problems.append(
-            ("BadAnnotation", f"{message}; {'all requests get 503' if closes else 'it is ignored'}")
-        )
+        consequence = "all requests get 503" if closes else "it is ignored"
+        self.problems.append(("BadAnnotation", f"{message}; {consequence}"))
 
     def report_unread(self) -> None:
         names = {key.removeprefix(NGINX_PREFIX): key for key in sorted(self.unread)}
         if not names:
             return
         message = f"these annotations have no effect: {', '.join(names)}"
-        if protecting := [
+        protecting = [
             name for name, key in names.items() if protections.surely_refuses(key, self.unread[key])
-        ]:
+        ]
+        if protecting:
             self.is_closed = True
             message = f"all requests get 503, because {', '.join(protecting)} cannot protect them; {message}"
         self.problems.append(("UnsupportedAnnotations", message))
@@ -229,12 +236,15 @@ class _Reader:
 def _auth(reader: _Reader, secret: str) -> BasicAuth | None:
     realm = reader.get("auth-realm", _realm, "")
     kind = reader.get("auth-secret-type", _one_of("auth-file", "auth-map"), "auth-file", closes=True)
-    has_type, has_secret = reader.has("auth-type"), reader.has("auth-secret")
+    has_type = reader.has("auth-type")
+    has_secret = reader.has("auth-secret")
     if has_type != has_secret:
         reader.report("auth-type and auth-secret must be used together", closes=True)
     reader.get("auth-type", _one_of("basic"), "", closes=True)
-    is_name = _matching(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?", "a Secret in the namespace of the Ingress")
-    name = reader.get("auth-secret", lambda _: is_name(secret), "", closes=True)
+    parse_name = _matching(
+        r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?", "a Secret in the namespace of the Ingress"
+    )
+    name = reader.get("auth-secret", lambda _: parse_name(secret), "", closes=True)
     return BasicAuth(name, kind == "auth-map", realm) if name else None
 
 
@@ -254,7 +264,9 @@ def _external_auth(reader: _Reader) -> ExternalAuth | None:
     signin = reader.get("auth-signin", lambda text: auth_annotations.parse_signin(text, parameter), "")
     always_sets_cookies = reader.get("auth-always-set-cookie", _boolean, False)
     url = reader.get("auth-url", auth_annotations.parse_url, None, closes=True)
-    return url and ExternalAuth(url, method, signin, tuple(headers.items()), names, always_sets_cookies)
+    if url is None:
+        return None
+    return ExternalAuth(url, method, signin, tuple(headers.items()), names, always_sets_cookies)
 
 
 def _redirect(reader: _Reader, kind: str, default_code: int) -> Redirect | None:
@@ -267,7 +279,7 @@ def _redirect(reader: _Reader, kind: str, default_code: int) -> Redirect | None:
 def _cookie(reader: _Reader) -> Cookie | None:
     if not reader.get("affinity", _one_of("cookie"), ""):
         return None
-    # A client always stays with its pod, and gets another one if that fails.
+    # Both modes have the same effect: a client stays with its pod, and gets another pod if that one fails.
     reader.get("affinity-mode", _one_of("persistent", "balanced"), "")
     name = _matching(r"[\w.-]{1,128}", "letters, digits, '_', '.' and '-'")
     path = _matching(r"/[!-:<-~]{0,512}", "a path")

@@ -87,14 +87,15 @@ def parse_snippet(text: str) -> dict[str, str]:
         raise ValueError(f"expected at most {16 * _MAX_LENGTH} characters")
     headers: dict[str, str] = {}
     while text := _COMMENT.sub("", text, count=1):
-        found = _SET_HEADER.match(text)
-        if found is None or len(headers) == _MAX_HEADERS:
+        match = _SET_HEADER.match(text)
+        if match is None or len(headers) == _MAX_HEADERS:
             raise ValueError(f"expected only lines `proxy_set_header NAME VALUE;`, at most {_MAX_HEADERS}")
-        name, value = found[1], found[2] or found[3] or found[4] or ""
-        # Recipes take away the length of the body, which is never sent.
+        name = match[1]
+        value = match[2] or match[3] or match[4] or ""
+        # Common snippets clear Content-Length. The body is never sent, so such a line can be skipped.
         if value or name.lower() not in _FRAMING:
             headers[_header_name(name)] = parse_template(value)
-        text = text[found.end() :]
+        text = text[match.end() :]
     return headers
 
 
@@ -109,8 +110,8 @@ def _url_template(text: str) -> str:
     return quote(parse_template(text), safe="%/:?#[]@!$&'()*+,;={}")
 
 
-def _variable(found: re.Match[str]) -> str:
-    name = found[1] or found[2] or ""
+def _variable(match: re.Match[str]) -> str:
+    name = match[1] or match[2] or ""
     name = _SYNONYMS.get(name, name)
     if name not in _VARIABLES:
         raise ValueError(f"${name[:60]} is not one of the variables ${', $'.join(_VARIABLES)}")

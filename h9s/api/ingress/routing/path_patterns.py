@@ -66,15 +66,19 @@ def pattern_of(path: str) -> Pattern:
 
 def literal_of(path: str) -> str:
     """Return the plain text at the beginning of a regular expression, in lower case."""
-    found = _LITERAL.match(path.removeprefix("(?i)").removeprefix("^")[:MAX_LENGTH])
-    assert found is not None
-    return found[0].replace("\\", "").lower()
+    match = _LITERAL.match(path.removeprefix("(?i)").removeprefix("^")[:MAX_LENGTH])
+    assert match is not None
+    return match[0].replace("\\", "").lower()
 
 
 def _check_tokens(text: str) -> bool:
     """Raise PatternError unless the expression is accepted, and return whether it has a `|` outside all
     groups."""
-    position, depth, groups, copies = 0, 0, 0, 1
+    position = 0
+    depth = 0
+    groups = 0
+    # An upper limit for how often PCRE writes out any part of the expression.
+    copies = 1
     previous: str | None = None
     has_alternatives = False
     while position < len(text):
@@ -94,7 +98,8 @@ def _check_tokens(text: str) -> bool:
             depth -= 1
         if token[0] == "|" and depth == 0:
             has_alternatives = True
-        position, previous = token.end(), token.lastgroup
+        position = token.end()
+        previous = token.lastgroup
     if groups > _MAX_GROUPS or copies * len(text) > _MAX_EXPANDED_LENGTH:
         raise PatternError("it has too many groups, or repeats them too often")
     return has_alternatives

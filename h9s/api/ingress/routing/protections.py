@@ -27,7 +27,7 @@ FOR_A_CONTROLLER = re.compile(
     r"|(projectcontour\.io|contour\.heptio\.com|ingress\.pomerium\.io|appprotect\.f5\.com)/.*"
     r"|zalando\.org/(skipper|aws)-.*|haproxy\.router\.openshift\.io/.*|traefik\.frontend\..*"
 )
-#: Their own controllers ignore these on a Service.
+#: These annotations count only on an Ingress. The controllers that they are for ignore them on a Service.
 _ONLY_FOR_INGRESSES = re.compile(r"nginx\..*|.*/router\..*")
 
 # The following patterns are for the part of a key after its slash.
@@ -49,12 +49,15 @@ _MAY_REFUSE = re.compile(
     r"|policy|allowed_.*|allow_any_authenticated_user|tls_downstream_client_ca_secret"
     r"|skipper-(filter|predicate|routes)"
 )
-#: These list objects that are defined elsewhere, and can do anything.
+#: These annotations list objects that are defined elsewhere. Such an object can do anything.
 _REFERS = re.compile(r"(router|service)\.middlewares|plugins(\.konghq\.com)?|policies|plugin-config-name")
 #: These choose where requests come in, which may be a private address or port.
 _ENTRY_POINTS = re.compile(r".*entry-?points|listen-ports(-ssl)?|(.*-balancer-)?scheme|ingress\.class")
 _SNIPPET = re.compile(r".*snippet.*|config-(backend|frontend).*")
 
+#: The values that turn a protection off.
+_OFF = ("", "false", "none")
+#: The usual names of entry points that everybody can reach.
 _PUBLIC = re.compile(r"web|https?|(web[-_]?)?(in)?secured?|ssl|tls|80|443|internet-facing|contour|howbe")
 _REFUSING_CODE = re.compile(r"\b(deny|internal|auth_\w+|ssl_verify_client|return\s+4\d\d)\b")
 _DOUBTFUL_CODE = re.compile(
@@ -78,14 +81,16 @@ def surely_refuses(key: str, text: str) -> bool:
     """Return whether an annotation of an Ingress is so plainly a protection that nobody can call it
     harmless."""
     name = key.rpartition("/")[2]
-    found = _REFUSING_CODE.search(text) if "snippet" in name else _REFUSES.fullmatch(name)
-    return bool(found and re.fullmatch(_COMMON, key))
+    refusal = _REFUSING_CODE.search(text) if "snippet" in name else _REFUSES.fullmatch(name)
+    return bool(refusal and re.fullmatch(_COMMON, key))
 
 
 def protections_in(annotations: Mapping[str, str]) -> list[Protection]:
     """Return the protections that these annotations ask for."""
     keys = sorted(filter(FOR_A_CONTROLLER.fullmatch, annotations))
-    return [Protection(name, key) for key in keys for name in _names(key, annotations[key].strip())]
+    return [
+        Protection(name, key) for key in keys for name in _protection_names(key, annotations[key].strip())
+    ]
 
 
 def protections_of_service(service: Service) -> list[Protection]:
@@ -97,13 +102,14 @@ def protections_of_service(service: Service) -> list[Protection]:
     ]
 
 
-def _names(key: str, text: str) -> Iterator[str]:
+def _protection_names(key: str, text: str) -> Iterator[str]:
+    """Yield the name of each protection that one annotation asks for."""
     name = key.rpartition("/")[2].lower()
     items = [each.strip() for each in text.split(",", _MAX_NAMED) if each.strip()]
     if _REFERS.fullmatch(name):
         yield from (_plain(name, each) for each in items)
     elif name == "router.tls.options":
-        # They may ask for client certificates. The default ones also hold without this annotation.
+        # TLS options may ask for client certificates. The default options also hold without this annotation.
         yield from (_plain(name, f"tls:{each}") for each in items if each != "default")
     elif _ENTRY_POINTS.fullmatch(name):
         if not any(_PUBLIC.fullmatch(word[0]) for word in re.finditer(r"[\w.-]+", text.lower())):
@@ -111,11 +117,7 @@ def _names(key: str, text: str) -> Iterator[str]:
     elif _SNIPPET.fullmatch(name):
         if _REFUSING_CODE.search(text) or _DOUBTFUL_CODE.search(text):
             yield _hashed(name, text)
-    elif (_REFUSES.fullmatch(name) or _MAY_REFUSE.fullmatch(name)) and text.lower() not in (
-        "",
-        "false",
-        "none",
-    ):
+    elif (_REFUSES.fullmatch(name) or _MAY_REFUSE.fullmatch(name)) and text.lower() not in _OFF:
         yield _hashed(name, text)
 
 
@@ -152,8 +154,10 @@ def explain(ingress: Ingress, protections: Sequence[Protection]) -> tuple[str, s
 
 
 def host_protection(ingress: Ingress) -> str:
-    """Return the annotation of a closed Ingress whose protection also holds for others of its hosts, or
-    ""."""
+    """Return the annotation with which a closed Ingress protects its whole hosts, or "".
+
+    Such a protection also holds for other Ingresses of these hosts.
+    """
     for key, text in sorted(ingress.metadata.annotations.items()):
         is_for_host = key.endswith(("/auth-tls-secret", "/server-snippet", "/server-snippets"))
         if is_for_host and (surely_refuses(key, text) or in_force(ingress, protections_in({key: text}))):

@@ -47,7 +47,8 @@ class ServiceBackend(NamedTuple):
     """A port of a Service.
 
     `ingress` names an Ingress whose annotations need a backend of its own. A sign-in service has a `protocol`
-    if that is not the Service's. One outside the cluster has no namespace, and its host as `service`.
+    if its protocol differs from the Service's. A sign-in service outside the cluster has no namespace, and
+    `service` is its host.
     """
 
     namespace: str
@@ -144,24 +145,24 @@ def rules_of(
     """
     ours = served_ingresses(ingresses, classes, names)
     chosen = [one for one in ours if not canary_annotation(one)]
-    asked = {
+    annotations_by_ingress = {
         key_of(one): annotations_of(one, filter(None, map(services.get, service_keys_of(one))))
         for one in chosen
     }
-    collected = _RuleCollector(services, asked)
+    collector = _RuleCollector(services, annotations_by_ingress)
     for ingress in chosen:
-        collected.add(ingress)
+        collector.add(ingress)
     for ingress in chosen:
-        collected.add_default(ingress)
-    collected.close_protected_hosts(chosen)
-    collected.add_sign_in_services(chosen, namespaces, domain)
-    collected.add_www_redirects()
+        collector.add_default(ingress)
+    collector.close_protected_hosts(chosen)
+    collector.add_sign_in_services(chosen, namespaces, domain)
+    collector.add_www_redirects()
     return Rules(
-        routes=collected.routes,
-        certificates=tuple(collected.certificates),
-        problems=tuple(collected.problems),
+        routes=collector.routes,
+        certificates=tuple(collector.certificates),
+        problems=tuple(collector.problems),
         ingresses=tuple(key_of(one) for one in ours),
-        origins=collected.origins,
+        origins=collector.origins,
     )
 
 
@@ -184,7 +185,8 @@ class _RuleCollector:
 
     def add(self, ingress: networking_pb2.Ingress) -> None:
         """Add an Ingress's certificates and rules."""
-        key, spec = key_of(ingress), ingress.spec
+        key = key_of(ingress)
+        spec = ingress.spec
         for reason, message in self._annotations[key].problems:
             self._problem(key, reason, message)
         for tls in spec.tls:
@@ -198,30 +200,29 @@ class _RuleCollector:
     def add_default(self, ingress: networking_pb2.Ingress) -> None:
         """Add an Ingress's default backend, for the other paths at its hosts and for hosts without an
         Ingress."""
-        key, spec = key_of(ingress), ingress.spec
+        key = key_of(ingress)
+        spec = ingress.spec
         if spec.HasField("default_backend"):
-            origin, destination = (
-                Origin(key, self._annotations[key]),
-                self._service_backend(key, spec.default_backend),
-            )
+            origin = Origin(key, self._annotations[key])
+            destination = self._service_backend(key, spec.default_backend)
             for host in dict.fromkeys([*(rule.host.lower() for rule in spec.rules), ""]):
                 self._claim(Match(host, "/", exact=False), origin, destination, is_default=True)
 
     def close_protected_hosts(self, ingresses: Iterable[networking_pb2.Ingress]) -> None:
         """Close the paths that another Ingress of their namespace wants to protect with its whole host."""
-        asking = {
+        protector_by_host = {
             (one.metadata.namespace, rule.host.lower()): one.metadata.name
             for one in ingresses
             if self._annotations[key_of(one)].host_protection
             for rule in one.spec.rules
         }
         for match, origin in self.origins.items():
-            other = asking.get((origin.ingress[0], match.host))
-            if other and not origin.annotations.backend.is_closed and not _is_challenge(match.path):
-                protection = self._annotations[origin.ingress[0], other].host_protection.removeprefix(
+            protector = protector_by_host.get((origin.ingress[0], match.host))
+            if protector and not origin.annotations.backend.is_closed and not _is_challenge(match.path):
+                protection = self._annotations[origin.ingress[0], protector].host_protection.removeprefix(
                     NGINX_PREFIX
                 )
-                message = f"requests for {match.host or '*'} get 503: ingress {other!r} has {protection}"
+                message = f"requests for {match.host or '*'} get 503: ingress {protector!r} has {protection}"
                 self._close(match, "ClosedHost" if protection == "auth-tls-secret" else UNAPPLIED, message)
 
     def add_sign_in_services(
@@ -232,14 +233,16 @@ class _RuleCollector:
     ) -> None:
         """Find the backend of each `auth-url`, and close the routes for which there is none."""
         by_key = {key_of(one): one for one in ingresses}
-        known = {one.metadata.name: one.metadata for one in namespaces or ()}
+        namespace_by_name = {one.metadata.name: one.metadata for one in namespaces or ()}
         by_host: dict[str, dict[Match, tuple[Origin, ServiceBackend | None]]] = defaultdict(dict)
         for match, origin in self.origins.items():
             by_host[match.host][match] = origin, self.routes[match]
         for match, origin in self.origins.items():
             if (auth := origin.annotations.backend.external_auth) is None:
                 continue
-            ingress, url, namespace = by_key[origin.ingress], auth.url, known.get(origin.ingress[0])
+            ingress = by_key[origin.ingress]
+            url = auth.url
+            namespace = namespace_by_name.get(origin.ingress[0])
             try:
                 if namespaces is not None and (namespace is None or is_confined(namespace)):
                     allowed = allowed_auth_urls(namespace) if namespace else ()
@@ -251,7 +254,8 @@ class _RuleCollector:
                     host = match.host if url.host == REQUEST_HOST else url.host
                     asks = _routed_service(url, origin.ingress[0], by_host[host])
                 else:
-                    # Not by the rules for that host: whoever may make an Ingress could claim it.
+                    # The request does not follow the rules for that host, because whoever may make an
+                    # Ingress could claim the host.
                     asks = ServiceBackend("", url.host, url.port, protocol=VERIFIED if url.is_https else "")
             except _NoServiceError as error:
                 self._close(match, "BadAuthURL", f"{error}; requests for {match.host or '*'} get 503")
@@ -259,7 +263,8 @@ class _RuleCollector:
                 self.origins[match] = origin._replace(asks=asks)
 
     def _named_service(self, url: AuthUrl, key: Key) -> ServiceBackend:
-        service, name = self._services.get(key), f"service {key[1]!r} in namespace {key[0]!r}"
+        service = self._services.get(key)
+        name = f"service {key[1]!r} in namespace {key[0]!r}"
         if service is None:
             raise _NoServiceError(f"auth-url: there is no {name}")
         if service.spec.type == "ExternalName":
@@ -288,6 +293,7 @@ class _RuleCollector:
     def _add_path(self, ingress: Key, host: str, path: networking_pb2.HTTPIngressPath) -> None:
         annotations = NO_ANNOTATIONS if _is_challenge(path.path) else self._annotations[ingress]
         match = match_of(host, path.path, path.path_type)
+        # The message says why the path is not accepted. It stays empty for a valid path.
         message = ""
         if len(match.path) > MAX_PATH_LENGTH:
             message = f"a path has {len(match.path)} characters; the limit is {MAX_PATH_LENGTH}"
@@ -314,23 +320,35 @@ class _RuleCollector:
     def _claim(
         self, match: Match, origin: Origin, destination: ServiceBackend | None, *, is_default: bool = False
     ) -> None:
+        """Give the match to this origin, unless an earlier rule holds it.
+
+        A later rule wins only if it protects a Service that the earlier rule leaves open.
+        """
         options = origin.annotations.backend
         if holder := self.origins.get(match):
-            held = self.routes[match]
-            is_same_service = held is not None and destination is not None and held[:2] == destination[:2]
+            held_destination = self.routes[match]
+            is_same_service = (
+                held_destination is not None
+                and destination is not None
+                and held_destination.namespace == destination.namespace
+                and held_destination.service == destination.service
+            )
             wins = is_same_service and options.protects and not holder.annotations.backend.protects
             if wins or not is_default:
                 message = f"{match.host or '*'}{match.path} is already used by another Ingress or rule"
-                self._problem((holder if wins else origin).ingress, "DuplicatePath", message)
+                loser = holder if wins else origin
+                self._problem(loser.ingress, "DuplicatePath", message)
             if not wins:
                 return
         if destination is not None and options != BackendOptions():
             destination = destination._replace(ingress=origin.ingress[1])
-        self.routes[match], self.origins[match] = destination, origin
+        self.routes[match] = destination
+        self.origins[match] = origin
 
     def _service_backend(self, ingress: Key, backend: networking_pb2.IngressBackend) -> ServiceBackend | None:
         if not backend.HasField("service"):
-            kind, name = backend.resource.kind, backend.resource.name
+            kind = backend.resource.kind
+            name = backend.resource.name
             self._problem(ingress, "BadBackend", f"a backend must be a service, not {kind} {name!r}")
             return None
         wanted = backend.service
@@ -367,13 +385,21 @@ def _routed_service(
     path = url.path_and_query.partition("?")[0]
 
     def rank(match: Match) -> tuple[int, bool]:
-        """Rank a match as scripts.lua does, but take a regular expression to match if its plain beginning
-        does."""
+        """Return the length with which the rule matches the path, or 0, and whether the rule is a regular
+        expression.
+
+        scripts.lua ranks rules in the same way. But here a regular expression counts as matching if its
+        literal beginning matches.
+        """
         if match.exact:
-            return MAX_PATH_LENGTH + 1 if match.path == path else 0, False
+            length = MAX_PATH_LENGTH + 1 if match.path == path else 0
+            return length, False
         if match.regex:
-            return len(match.path) if path.lower().startswith(pattern_of(match.path).literal) else 0, True
-        return len(match.path.rstrip("/")) if f"{path}/".startswith(match.path) else 0, False
+            may_match = path.lower().startswith(pattern_of(match.path).literal)
+            length = len(match.path) if may_match else 0
+            return length, True
+        length = len(match.path.rstrip("/")) if f"{path}/".startswith(match.path) else 0
+        return length, False
 
     best = max(routes, key=rank, default=None)
     # The rule for "/" is that of the application, which may answer any path with 200.
@@ -400,7 +426,8 @@ def match_of(host: str, path: str, path_type: str) -> Match:
         return Match(host.lower(), text, exact=True)
     if path_type != "Prefix":
         text = text.rstrip("*")
-    return Match(host.lower(), "/" + text.strip("/") + "/" if text.strip("/") else "/", exact=False)
+    elements = text.strip("/")
+    return Match(host.lower(), f"/{elements}/" if elements else "/", exact=False)
 
 
 def _is_challenge(path: str) -> bool:
