@@ -75,6 +75,9 @@ def messages(descriptor: Descriptor) -> st.SearchStrategy[Message]:
     if descriptor.full_name == "h9s.v1.FieldsV1":
         texts = ["{}", '{"f:data":{".":{},"f:ü":{}}}', r'{"f:ports":{"k:{\"port\":80}":{}}}']
         return st.builds(cls, raw=st.sampled_from(texts).map(str.encode))
+    if descriptor.full_name == "h9s.v1.JSONObject":
+        texts = ["{}", '{"type":"object"}', '{"enum":[1,null,"ü"],"properties":{"a":{}}}']
+        return st.builds(cls, raw=st.sampled_from(texts).map(str.encode))
     if cls is Struct:
         return structs
     return some_of(manifest_fields(descriptor)).flatmap(
@@ -86,6 +89,8 @@ def messages(descriptor: Descriptor) -> st.SearchStrategy[Message]:
 
 def some_of(fields: Sequence[FieldDescriptor]) -> st.SearchStrategy[list[FieldDescriptor]]:
     """A few fields: with all of them an object would be too large to be made often."""
+    if not fields:
+        return st.just([])
     return st.lists(st.sampled_from(list(fields)), max_size=4, unique_by=lambda field: field.name)
 
 
