@@ -371,7 +371,7 @@ class Condition(_message.Message):
     @_builtins.property
     def details(self) -> Global___ConditionDetails:
         """What the message says, for h9s' own programs. Manifests do not have it, so a status keeps the form that it
-        has in Kubernetes. It is unset if a version up to 0.4.0 or a client of the REST API wrote the condition.
+        has in Kubernetes. It is unset if a version up to 0.4.0 or a client of the REST API created the condition.
         """
 
     def __init__(

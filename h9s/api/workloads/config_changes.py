@@ -8,12 +8,12 @@ from typing import Any, TypeAlias
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s.api.kinds import ApiObject
 
-#: A Deployment, StatefulSet or DaemonSet with this annotation set to `"true"` rolls out whenever the data of
-#: a ConfigMap or Secret that its variables or volumes use changes.
+#: On a Deployment, StatefulSet or DaemonSet: if it is `"true"`, the workload rolls out whenever the data of a
+#: ConfigMap or Secret that its variables or volumes use changes.
 ROLLOUT_ON_CHANGE = "h9s.io/rollout-on-change"
-#: In this annotation of such a workload, h9s records the versions that it has last seen. Only h9s writes it.
+#: On a workload with `rollout-on-change`: the versions that h9s has last seen. Only h9s writes it.
 CONFIG_VERSIONS = "h9s.io/config-versions"
-#: In this annotation of the pod template, h9s records the last change for which it has replaced the pods.
+#: On a pod template: the last change for which `rollout-on-change` has replaced the pods. h9s writes it.
 CONFIG_CHANGE = "h9s.io/config-change"
 
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet

@@ -6,7 +6,7 @@ The texts here are those of 0.4.0. Its clients and gateways search them, so this
 from __future__ import annotations
 
 from random import Random
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -113,7 +113,7 @@ async def test_a_sign_in_at_the_previous_release_gets_its_fault(error, fault):
             return SignInResponse(error=error)
         return AskProviderResponse(error=error)
 
-    sessions = Sessions(SimpleNamespace(rng=Random(0), call_leader=answer, call_any=answer))
+    sessions = Sessions(Mock(rng=Random(0), call_leader=answer, call_any=answer))
     assert (await sessions.sign_in("code", RequestInfo())).fault == fault
     assert (await sessions.ask_provider(AskProviderRequest(step="refresh"))).fault == fault
 
