@@ -27,6 +27,7 @@ from h9s.machine.checks.certificates import (
     replica_certificate,
 )
 from h9s.machine.checks.clocks import is_synchronized
+from h9s.machine.checks.clones import clone_findings
 from h9s.machine.checks.cluster_network import (
     ignored_settings,
     openness_findings,
@@ -43,7 +44,6 @@ from h9s.machine.checks.editors import editor_findings, read_access
 from h9s.machine.checks.engine import ask_engine, engine_address, engine_findings
 from h9s.machine.checks.finding import Check, has_fault
 from h9s.machine.checks.firewall import examine_firewalls
-from h9s.machine.checks.identity import identity_findings
 from h9s.machine.checks.kernel import kernel_findings, look_at_kernel
 from h9s.machine.checks.local_hangs import cure, find_local_hangs
 from h9s.machine.checks.machine_files import MachineFiles
@@ -122,7 +122,7 @@ async def examine(files: MachineFiles, *, clock: Clock) -> list[Check]:
 
 
 async def _identity(files: MachineFiles, clock: Clock) -> list[Check]:
-    findings = await asyncio.to_thread(identity_findings, files, clock=clock)
+    findings = await asyncio.to_thread(clone_findings, files, clock=clock)
     return [Check("identity", "", tuple(findings))] if findings else []
 
 

@@ -20,7 +20,7 @@ _DEVICES = Path("/sys/class/net")
 _ETHERNET = "1"
 
 
-def identity_findings(files: MachineFiles, *, clock: Clock) -> list[Verdict]:
+def clone_findings(files: MachineFiles, *, clock: Clock) -> list[Verdict]:
     """Return warnings about what clones and rollbacks have left here, and about a clone with this machine's
     address. The call blocks."""
     try:

@@ -27,7 +27,7 @@ def stored(**spec: Any) -> ClaimRestore:
 
 
 @pytest.mark.parametrize("mode", snapshots.TRANSITIONS)
-def test_an_order_without_a_mode_gets_it_when_it_is_created_or_updated(mode: str):
+def test_a_restore_without_a_mode_gets_it_when_it_is_created_or_updated(mode: str):
     old, new = ClaimRestore(spec=ClaimRestoreSpec(claim_name="data", **SPECS[mode])), stored(**SPECS[mode])
     assert new.spec.mode == mode
     assert not restore_errors(old) + restore_errors(new) + update_errors(new, old)
@@ -51,7 +51,7 @@ def test_each_phase_is_reached_and_is_the_turn_of_exactly_one_program(mode: str)
     assert STEPS[mode].keys() == table.keys() - of_nodes
 
 
-def test_an_order_cannot_leave_its_table():
+def test_a_restore_cannot_leave_its_table():
     move = snapshots.with_phase(stored(**SPECS["Move"]), "Stopping")
     assert snapshots.advanced(move).status.phase == "Reading"
     with pytest.raises(RefusedError, match="phase Stopping does not lead to Binding"):
