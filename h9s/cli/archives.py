@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     Extract = Callable[[tarfile.TarFile, tarfile.TarInfo], object]
 
 T = TypeVar("T")
+#: How many received chunks may wait for the thread that unpacks them.
 _CHUNKS_AHEAD = 16
 _READ_BYTES = 64 * 1024
 _WRITE_BYTES = 256 * 1024
@@ -153,6 +154,7 @@ class RemoteContainer:
             container=self.name,
             command=command,
             stdin=stdin,
+            # If the call ended while this side still writes, gRPC would drop the unread responses.
             keep_open=stdin,
         )
         return await self.client.exec(start)
@@ -278,6 +280,7 @@ class _CallReader(io.RawIOBase):
 
 
 def _wait_for(work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
+    """Run `work` in the event loop from another thread, and block that thread until it returns."""
     return asyncio.run_coroutine_threadsafe(work, loop).result()
 
 
@@ -288,6 +291,7 @@ async def _receive(call: Call, chunks: asyncio.Queue[bytes]) -> tuple[int, str]:
         result = await _wait_for_exit(call, chunks.put)
         await chunks.put(b"")
     except BaseException:
+        # The queue may be full. Empty it, so that the end mark fits without waiting.
         while not chunks.empty():
             chunks.get_nowait()
         chunks.put_nowait(b"")
@@ -382,4 +386,6 @@ def _require_below(root: Path, path: Path) -> None:
 
 
 def _relative_path(name: str, path: str) -> str:
+    """Return the `path` of a member relative to `name`, the file or directory that is being copied. For that
+    file or directory itself, the result is "."."""
     return posixpath.relpath(posixpath.normpath(path), name)

@@ -124,6 +124,7 @@ class ClusterView:
     def size(self) -> int:
         """The number of replicas that the cluster should have."""
         expected = max((len(answer.replicas) for answer in self._answered()), default=0)
+        # If no answer lists the members, assume one replica for each address that was asked.
         return expected or len(self.answers)
 
     @property
@@ -210,6 +211,8 @@ def _elected_components(
     name: str, leases: Sequence[coordination_pb2.Lease], now: float
 ) -> Iterator[Component]:
     """Yield the schedulers or controller managers: one leads, the others stand by."""
+    # The Lease with the component's name says who leads. Each process also renews a Lease of its own, which
+    # has that name as a label.
     elections = [lease for lease in leases if lease.metadata.name == name]
     holder = elections[0].spec.holder_identity if elections else ""
     leads = bool(holder) and is_renewed(elections[0], now)
@@ -233,7 +236,7 @@ def _gateway_component(gateway: ApiEndpoint) -> Component:
 
 
 def is_renewed(lease: coordination_pb2.Lease, now: float) -> bool:
-    """Return whether the holder of the Lease has renewed it in time."""
+    """Return whether the holder of the Lease has renewed it in time, with a margin of one second."""
     return now - lease.spec.renew_time.ToSeconds() <= lease.spec.lease_duration_seconds + 1
 
 
@@ -260,6 +263,7 @@ def _node_components(node: core_pb2.Node) -> Iterator[Component]:
 
 
 def _shortages(node: core_pb2.Node) -> str:
+    """Describe the node's pressure conditions, such as MemoryPressure. Return "" if none is true."""
     short = [one for one in node.status.conditions if one.type.endswith("Pressure") and one.status == "True"]
     return "; ".join(f"{one.type}: {one.message}" for one in short)
 
@@ -365,6 +369,7 @@ def _to_dict(answer: cluster_pb2.ClusterStatusResponse) -> dict[str, Any]:
 
 
 def _with_numbers(value: Any) -> Any:
+    """Turn every string of digits into a number. Protobuf's JSON writes 64-bit integers as strings."""
     if isinstance(value, dict):
         return {name: _with_numbers(item) for name, item in value.items()}
     if isinstance(value, list):

@@ -23,6 +23,7 @@ def explain(error: H9sError, servers: tuple[str, ...], certificate: bytes, *, no
             f"the servers at {', '.join(servers)} do not belong to the cluster in this configuration: their "
             "certificate is signed by another CA. If the cluster was recreated, use its new howbectl.yaml"
         )
+    # If the error names all servers already, do not list them again.
     named = error.details.get("servers", "").split(", ")
     if all(server in named for server in servers):
         return f"{error.message}; `howbectl why servers` shows which servers are failing, and what to do"
@@ -34,7 +35,9 @@ def _renewal_advice(certificate: bytes) -> str:
     try:
         holder = Identity.of_certificate(certificate)
     except InvalidError:
+        # The certificate cannot be read, so give the advice for users, with a placeholder for the name.
         holder = Identity("NAME", ROLE_USER)
+    # All certificates of `howbectl login` have this name.
     if holder.name == BEARER_NAME:
         return "Run `howbectl login` again"
     if holder.role == ROLE_USER:

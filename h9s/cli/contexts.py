@@ -19,8 +19,8 @@ DEFAULT = "default"
 
 
 def load_config(path: Path, name: str | None) -> ClientConfig:
-    """Load the configuration of a context; None means the current one, "" the file's own cluster.
-    Raises UsageError."""
+    """Load the configuration of a context. None means the current one. So does "", except in a file of
+    `howbectl login`, where it means the file's own cluster. Raises UsageError."""
     config = ClientConfig.load(path)
     if name == "" and config.login:
         return config
@@ -53,6 +53,7 @@ def find_context(config: ClientConfig, name: str) -> Context:
 
 def set_context(config: ClientConfig, name: str, changes: Mapping[str, str]) -> ClientConfig:
     """Return the configuration with a context added or changed."""
+    # Only the namespace of the implicit context changes, so the file needs no list of contexts.
     if not config.contexts and name == DEFAULT and "config" not in changes:
         return replace(config, namespace=changes.get("namespace") or config.namespace)
     contexts = dict(list_contexts(config))

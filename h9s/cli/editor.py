@@ -25,6 +25,7 @@ def edit_until_accepted(text: str, write: Callable[[str], T], *, name: str) -> T
         head = _HEAD + "".join(f"# {line}\n" for line in refusal.splitlines())
         edited = click.edit(head + text, extension=".yaml", editor=os.environ.get("KUBE_EDITOR")) or ""
         content = without_comments(edited)
+        # An empty file, or no change since the editor opened, means that the user gives up.
         if not content.strip() or content == without_comments(text):
             if refusal:
                 raise CommandError(

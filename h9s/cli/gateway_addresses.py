@@ -73,7 +73,8 @@ def _usual_addresses(replicas: Iterable[cluster_pb2.Replica]) -> dict[Address, s
 
 
 def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_pb2.ClusterNetwork) -> str:
-    """Return the address of `--vip`, which belongs to no Service, or "" if there is none."""
+    """Return the cluster's virtual address (`--vip`), or "" if there is none. Machines also hold the
+    addresses of LoadBalancer Services, so it is the held address that is in none of their pools."""
     pools = cluster_network.ranges_of(network).load_balancers
     held = held_addresses(leases)
     return next(
@@ -88,6 +89,7 @@ def choose_contexts(
     usual = _usual_addresses(replicas)
     # Users who start the processes themselves may choose other ports.
     is_usual = usual.keys() >= set(ready)
+    # Use the machine's local address, which forwards to all gateways.
     if local or (is_usual and all(host == LOCAL_API_HOST for host, _ in usual)):
         base_port = min(port for _, port in usual or ready) - GATEWAY_OFFSET
         return {name: f"{LOCAL_API_HOST}:{base_port + LOCAL_API_OFFSET}"}

@@ -69,7 +69,8 @@ def carry_out(
     timeout: float,
     output: str | None,
 ) -> None:
-    """Do what the options say. Only the result goes to the standard output."""
+    """Start, follow or cancel a reboot or a drill, as the options say. The plan and the progress go to
+    stderr, and only the result to stdout."""
     is_new_request = dry_run or bool(spec.machines)
     if [status, cancel, is_new_request].count(True) > 1:
         raise UsageError(
@@ -105,7 +106,8 @@ def carry_out(
 
 
 async def _show_plan(client: Client, request: Maintenance) -> list[str]:
-    """Print the plan for each machine, and return their names. Raises H9sError if one is refused."""
+    """Print the plan for each machine, and return their names. Raises H9sError if one is refused. With
+    --if-required, a refusal is only a warning, since that machine may need no reboot."""
     spec, names = request.spec, []
     async for name, plan, _, refusal in plan_turns(client, request):
         names.append(name)
@@ -128,6 +130,7 @@ async def _find(client: Client, action: str) -> Maintenance:
     requests = maintenance.by_age((await client.list(Maintenance)).items, action)
     if not requests:
         raise CommandError(f"the cluster has no record of a {action.lower()}")
+    # For drills, prefer the last one with an outcome to a later one that was refused or cancelled.
     last = maintenance.latest(requests, action) if action == maintenance.DRILL else None
     # Choose by the last write, not by age. A request that was refused during a round of reboots is newer than
     # that round, but has ended before it.

@@ -58,6 +58,7 @@ def _store_impersonation(ctx: click.Context, param: click.Parameter, value: Any)
     if not all(value if isinstance(value, tuple) else [value]):
         raise click.BadParameter("it is empty", ctx, param)
     field = param.name or ""
+    # --as-group may stand both before and after the command's name, so its values add up.
     setattr(session, field, getattr(session, field) + value if isinstance(value, tuple) else value)
 
 
@@ -147,6 +148,7 @@ class HowbectlCommand(click.Command):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, with a field manager that is named after it."""
         session = ctx.find_object(Session)
+        # Only the first word counts, so `set image` writes as `howbectl-set`.
         if session is not None and ctx.parent is not None and ctx.parent.parent is None:
             session.field_manager = f"howbectl-{self.name}"
         return super().invoke(ctx)

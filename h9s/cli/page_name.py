@@ -30,8 +30,8 @@ async def set_name(client: Client, name: str) -> str:
 
 
 async def named_address(client: Client, address: str, *, is_fixed: bool) -> tuple[str, str]:
-    """Return the "host:port" for a link, and a note about its certificate, or "". `is_fixed` says that the
-    user has chosen the address."""
+    """Return the "host:port" for a link, and a note about its certificate, or "". The page's name replaces
+    the host if it has a valid certificate, unless `is_fixed` says that the user has chosen the address."""
     try:
         ingress, _ = await client.look_up(Ingress, PAGE_INGRESS, NAMESPACE)
         secret = None if ingress is None else (await client.look_up(Secret, PAGE_SECRET, NAMESPACE))[0]

@@ -62,11 +62,13 @@ def _operations(steps: Iterable[Step]) -> list[api_pb2.Operation]:
     if custom := sorted({kind_of(step.message).kind for step in changing if kind_of(step.message).is_custom}):
         print_warning(f"the plan lacks what operators would do about: {', '.join(custom)}")
     writes = []
+    # Pruned objects come first, then the writes in the order of creation.
     for step in sorted(
         changing, key=lambda each: (each.action is not Action.PRUNE, operations.creation_order(each.message))
     ):
         if kind_of(step.message).is_custom or kind_of(step.message).kind == "CustomResourceDefinition":
             continue
+        # An existing object that is not updated is pruned, or deleted and created again.
         if step.action is not Action.UPDATE and step.before is not None:
             writes.append(operations.delete(step.before))
         if step.action is not Action.PRUNE:
@@ -189,4 +191,5 @@ def _declared(obj: ApiObject) -> tuple[object, ...]:
     content: Any = copy.deepcopy(obj)
     content.ClearField("metadata")
     is_deleted = metadata.HasField("deletion_timestamp")
+    # The generation changes with the spec. For a kind without a generation, the content is compared.
     return metadata.uid, is_deleted, dict(metadata.labels), annotations, metadata.generation or content

@@ -219,6 +219,7 @@ def howbectl() -> None:
     """
 
 
+# Every command has the global options, but only the help of howbectl itself lists them all.
 for _option in howbectl.params:
     if isinstance(_option, click.Option):
         _option.hidden = False

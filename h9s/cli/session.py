@@ -175,6 +175,7 @@ class Session:
 
             tokens = self._tokens = TokenFile(config, clock=self.clock)
             config = replace(config, id_token=lambda: tokens.current().id_token)
+        # With --server, the configuration is no longer that of its file, so it gets no path.
         return replace(config, servers=tuple(self.server.split(",")), path=None) if self.server else config
 
     def run(self, work: Callable[[Client], Coroutine[Any, Any, T]], runner: Runner | None = None) -> T:

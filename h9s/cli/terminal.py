@@ -68,6 +68,7 @@ def read_chunks(descriptor: int) -> asyncio.Queue[bytes]:
     chunks: asyncio.Queue[bytes] = asyncio.Queue(maxsize=_CHUNKS_AHEAD)
 
     def read() -> None:
+        # Any value that is not empty starts the loop.
         data = b"more"
         while data:
             try:

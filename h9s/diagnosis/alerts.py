@@ -59,6 +59,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
         ]:
             cause = "; ".join(each.message or each.type for each in faults)
             return of_node(obj, snapshot)._replace(cause=cause)
+        # Only the claim of a replicated volume has this condition, which describes its copies.
         case PersistentVolumeClaim() if copies := condition(obj, replication.CONDITION):
             state = "" if copies.status == "True" else f"its volume is {copies.reason}"
             cause = ": ".join(filter(None, (state, copies.message)))
@@ -86,6 +87,7 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
 
 
 def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
+    """Return a workload's problem, or None if the wanted pods are ready and all its active pods are well."""
     wanted, ready, updated, _ = counts_of(workload)
     own = pods_of(workload, snapshot)
     ready = max(ready - stale_ready_count(own, snapshot), 0)
@@ -109,6 +111,8 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
 
 
 def _of_job(job: Job, snapshot: Snapshot) -> Verdict | None:
+    """Return a Job's problem: it has failed, cannot run its pods, or has none for a known cause. A Job that
+    retries, or whose pod is not ready, may still complete."""
     verdict = of_job(job, snapshot)
     if condition(job, "Failed", "True"):
         return verdict._replace(cause=f"it has failed: {verdict.cause}", is_final=True)

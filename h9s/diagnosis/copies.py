@@ -60,6 +60,7 @@ class Copies:
             claim = self._claims.get((volume.spec.claim_ref.namespace, volume.spec.claim_ref.name))
             if claim is None or not storage.refers_to(volume, claim):
                 yield volume, Verdict("idle", ONLY_COPY, "has no claim, and its only copy is there")
+            # A claim that a pod controls is deleted with that pod anyway, so it is not reported.
             elif (owner := controller_of(claim)) is None or owner.kind != "Pod":
                 folder = f"({volume.spec.host_path.path}) " if host_folders.is_folder(volume) else ""
                 yield (

@@ -42,6 +42,7 @@ def with_full_claims(verdict: Verdict, pods: Iterable[Pod], snapshot: Snapshot) 
 
 
 def _ran_full(namespace: str, name: str, snapshot: Snapshot) -> Event | None:
+    # `warnings` needs an object. One with only the name spares reading the claims if there is no event.
     named = PersistentVolumeClaim(metadata=ObjectMeta(namespace=namespace, name=name))
     for event in snapshot.warnings(named):
         if event.reason == replication.RAN_FULL and snapshot.is_recent(event.last_timestamp, _RECENT_SECONDS):

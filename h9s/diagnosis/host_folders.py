@@ -37,6 +37,7 @@ def folder_problem(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
         return Verdict("warning", "Not tied", cause, step)
     if names_its_node(template.spec):
         return None
+    # A tie is a claim that stands for a host folder, and keeps its services on that folder's machine.
     for claim in filter(host_folders.is_tie, claims):
         node = host_folders.services_apart(claim).get(obj.metadata.labels[SERVICE_LABEL])
         if node and host_folders.is_for(claim, template.metadata.labels):

@@ -46,6 +46,7 @@ def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
             return None
         problems = [*_without_controller(ingress, snapshot), *_closed(ingress, snapshot)]
     else:
+        # The user may not see the classes or nodes, so guess from the name whether howbe-ingress is meant.
         is_ours = ingress_classes.class_of(ingress) in ("", ingress_classes.DEFAULT_CLASS)
         problems = list(_closed(ingress, snapshot)) if is_ours else []
         if not ingress.status.load_balancer.ingress:
@@ -92,6 +93,7 @@ def lacks_controller(
 
 
 def _without_controller(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
+    """Yield a warning if the Ingress needs howbe-ingress, and none is known to work."""
     classes = snapshot.find(IngressClass)
     nodes = snapshot.find(Node)
     if not lacks_controller(ingress, classes, nodes, has_address=bool(ingress.status.load_balancer.ingress)):
@@ -122,6 +124,7 @@ def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
 
     services = filter(None, (snapshot.get(Service, *key) for key in service_keys_of(ingress)))
     annotations = annotations_of(ingress, services)
+    # A stack's Ingress was made from the labels of a Traefik router.
     is_router = STACK_LABEL in ingress.metadata.labels
     step = f"fix it: {command('edit', ingress)}"
     if is_router:
@@ -149,7 +152,8 @@ def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
 
 
 def _denies_everybody(options: BackendOptions) -> bool:
-    """Return whether the denied address ranges cover all allowed ones."""
+    """Return whether the denied address ranges cover all allowed ones. Without allowed ranges, only IPv4 is
+    considered. Allowed IPv6 ranges count as covered only if `::/0` is denied."""
 
     def merged(ranges: Iterable[str]) -> list[IPv4Network]:
         return list(collapse_addresses(IPv4Network(each) for each in ranges if ":" not in each))

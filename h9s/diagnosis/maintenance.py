@@ -33,6 +33,7 @@ def planned_absence(machine: str, snapshot: Snapshot) -> Verdict | None:
     if not snapshot.may_read(Query(Maintenance)):
         return None
     for request in filter(maintenance.is_active, snapshot.find(Maintenance)):
+        # It is the turn of the first of the remaining machines.
         if request.status.remaining[:1] != [machine]:
             continue
         ends = request.status.since.seconds + request.spec.cut_seconds + maintenance.ANSWER_SECONDS

@@ -91,10 +91,13 @@ def _of_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
 
 
 def _is_ready(endpoint: Endpoint) -> bool:
+    """Return whether an endpoint is ready. One without the condition `ready` counts as ready."""
     return endpoint.conditions.ready or not endpoint.conditions.HasField("ready")
 
 
 def _selected(service: Service, snapshot: Snapshot) -> list[Pod]:
+    """Return the active pods that the Service selects. Only the pods with the rarest of its labels are
+    compared with the whole selector."""
     namespace, labels = service.metadata.namespace, service.spec.selector
     selector = Selector.from_spec(labels)
     text = str(selector)
@@ -189,10 +192,12 @@ def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snaps
     ]
     selected = _selected(service, snapshot) if policies else ()
     selecting: dict[str, NetworkPolicy] = {}
+    # A Service that also forwards unlisted ports may be in use even if the listed ones are closed.
     closed = [] if stack_labels.has_all_ports(service) else ports
     # One pod is checked for each set of labels. A port stays in `closed` if it is closed on all of them.
     for pod in {tuple(sorted(pod.metadata.labels.items())): pod for pod in selected}.values():
         own = [each for selector, each in policies if selector.matches(pod.metadata.labels)]
+        # No policy applies to this pod, so clients can reach the Service through it.
         if not own or pod.spec.host_network:
             return _READY
         selecting |= {each.metadata.name: each for each in own}
@@ -224,6 +229,7 @@ def _opens(allowed: NetworkPolicyPort, port: EndpointSlicePort, pod: Pod) -> boo
         declared = (each for container in pods.all_containers(pod) for each in container.ports)
         return any((each.name, each.container_port) == (name, port.port) for each in declared)
     first = allowed.port.int_value
+    # A rule that names no port opens all ports of its protocol.
     return not first or first <= port.port <= (allowed.end_port or first)
 
 
@@ -263,6 +269,7 @@ def of_ingress(ingress: Ingress, snapshot: Snapshot) -> Verdict:
         return problem or Verdict("idle", "Unknown", "you are not allowed to see its Services")
     verdicts = [_of_backend(ingress, each, snapshot) for each in backends_of(ingress)]
     if problem:
+        # `worst` takes the first among equals, so a warning about the Ingress goes before its backends.
         verdicts.insert(0 if problem.is_unwell else len(verdicts), problem)
     for name in filter(None, (each.secret_name for each in spec.tls)):
         named = str(FieldRequirement("metadata.name", True, name))

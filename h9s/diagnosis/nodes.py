@@ -84,6 +84,7 @@ def _of_conditions(node: Node, snapshot: Snapshot) -> Verdict:
         return Verdict("warning", "Shut down", "its machine is shut down", f"start {name} again", evidence)
     hung = of_hung_processes(node)
     if hung is not None and ready.status == "Unknown":
+        # `is_final` means that the hang is over, so its advice would not help with the node's silence.
         step = doctor if hung.is_final else hung.next_step
         return Verdict("error", "Not ready", f"{_silence(ready, snapshot)}; {hung.cause}", step, evidence)
     if ready.status != "True":
@@ -141,6 +142,7 @@ def bad_conditions(node: Node, *, has_ingress: bool = False) -> list[Condition]:
 
 
 def _rank(found: Condition) -> int:
+    """Return the sort key of a bad condition: its place in `_PROBLEMS`, with unknown ones after those."""
     keys = list(_PROBLEMS)
     if found.type == components.PROCESS_HUNG:
         # A hang explains other faults, such as a silent proxy. But one that is over must not hide them.

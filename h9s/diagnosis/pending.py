@@ -22,6 +22,7 @@ _CHECK_SCHEDULER = "check that a scheduler is running: `howbectl cluster status`
 
 def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
     """Try the pod as the scheduler does. If the user sees too little for that, quote the scheduler."""
+    # The pod of a stack's service waits for the services in its `depends_on`.
     if needed := stack_labels.dependencies(pod):
         why = command("why", pod, f"stack/{pod.metadata.labels.get(stack_labels.STACK_LABEL, 'NAME')}")
         return Verdict(
@@ -72,6 +73,7 @@ def _unschedulable(verdict: Verdict, detail: str) -> Verdict:
 
 
 def _untried(pod: Pod, snapshot: Snapshot) -> Verdict:
+    """Judge a pod that the scheduler has neither placed nor found unschedulable."""
     # A pod with this condition has had scheduling gates. Nothing records when they were removed, so its age
     # does not show how long it has waited.
     if condition(pod, "PodScheduled", "False") or snapshot.is_recent(
@@ -85,6 +87,7 @@ def _untried(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 
 def _second_writer(pod: Pod, snapshot: Snapshot) -> Verdict | None:
+    """Return a verdict if the pod needs its volume to itself, and another pod writes to it and will stay."""
     if not writers.is_sole_writer(pod):
         return None
     return writers.of_second_writer(pod, snapshot.find(Pod, pod.metadata.namespace))
@@ -111,6 +114,7 @@ def _tried(pod: Pod, snapshot: Snapshot) -> Verdict:
     from h9s.diagnosis.scheduling import change_after, failed_constraints, plain_summary
 
     result = state.try_pod(pod)
+    # The result is the name of the node that the pod would get.
     if isinstance(result, str):
         return verdict._replace(next_step=f"it fits on {result} now; if it stays pending, {_CHECK_SCHEDULER}")
     nodes = () if result.cause else tuple((each.node, failed_constraints(each)) for each in result.rejections)

@@ -128,6 +128,7 @@ def _with_evidence(pod: Pod, snapshot: Snapshot) -> Verdict:
         why_not_ready(pod),
         *(f"container {each.name}: {count(each.restart_count, 'restart')}" for each in restarted),
     ]
+    # If the verdict lists what each node lacks, the scheduler's events would add nothing.
     events = () if verdict.nodes else quoted(_warnings(pod, snapshot))
     own = (f"pod {pod.metadata.name}: {fact}" for fact in facts if fact)
     return verdict._replace(evidence=(*own, *events, *verdict.evidence))
@@ -138,14 +139,14 @@ def _warnings(pod: Pod, snapshot: Snapshot) -> list[Event]:
     node = pod.spec.node_name
     skipped = {"FailedScheduling", "NodeNotReady"} if node else set()
     if node and not (pods.is_on_lost_node(pod) or snapshot.is_down(node)):
-        # Its advice would replace data that is back.
+        # The node is back with its data, so this event's advice to restore a backup is outdated.
         skipped.add("VolumeInBackup")
     return [each for each in snapshot.warnings(pod) if each.reason not in skipped]
 
 
 def _why_it_waits(pod: Pod, container: _Container, reason: str, snapshot: Snapshot) -> Details:
-    """Return the details of the last failure to start the container or its sandbox, if that had this
-    reason."""
+    """Return the details of the last failure to start the container or its sandbox, if that had this reason.
+    ImagePullBackOff is the pause after an ErrImagePull, so it has the details of that."""
     for details in map(Details.of_event, snapshot.warnings(pod)):
         if details.waiting and details.container in ("", container.status.name):
             is_current = details.waiting == ("ErrImagePull" if reason == "ImagePullBackOff" else reason)
@@ -215,6 +216,8 @@ def _containers(pod: Pod) -> Iterator[_Container]:
 
 
 def _node_lost(pod: Pod, snapshot: Snapshot, cause: str) -> Verdict:
+    """Return the error for a pod whose node does not work. The next step is the node's, if the user sees that
+    the node is unwell."""
     name = pod.spec.node_name
     if (node := snapshot.get(Node, "", name)) and (verdict := of_node(node, snapshot)).is_unwell:
         # The node's own cause is not used. It counts the seconds, so the verdicts on all its pods would
@@ -341,6 +344,8 @@ def _obstacle(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict | 
 
 
 def _keeps_restarting(status: ContainerStatus, snapshot: Snapshot) -> bool:
+    """Return whether a running container has restarted more than once, and has not yet run long enough to
+    count as healthy."""
     runs_again = status.state.HasField("running") and status.last_state.HasField("terminated")
     if status.restart_count <= 1 or not runs_again:
         return False
@@ -364,6 +369,8 @@ def _was_interrupted(pod: Pod, status: ContainerStatus, snapshot: Snapshot) -> b
 
 
 def _crash(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdict:
+    """Return the verdict on a container that has ended badly. If the howbelet stopped its last run because a
+    probe or hook failed, that is the cause."""
     spec, status, _ = container
     end = _last_end(status)
     verdict = _ending(pod, container, end, snapshot, is_past=False)
@@ -478,6 +485,7 @@ def _unless_overdue(waiting: Verdict, pod: Pod, snapshot: Snapshot) -> Verdict:
     """Return the verdict `waiting`, as a warning if the wait has taken too long. Nothing else ends the wait
     for an init container or a readiness gate."""
     ready = condition(pod, "Ready")
+    # A pod that is meant to end, such as a Job's, has no limit for its start.
     may_end = pod.spec.restart_policy in ("Never", "OnFailure")
     if may_end or not ready or snapshot.is_recent(ready.last_transition_time, _LONGEST_START):
         return waiting

@@ -39,6 +39,8 @@ def no_match_hint(
     import difflib
 
     def nearness(entry: tuple[tuple[str, str], ...]) -> tuple[int, float, int]:
+        """Return the sort key: the fewest wrong labels first, then the most similar values, then the most
+        pods."""
         likeness = sum(difflib.SequenceMatcher(None, wanted[key], value).ratio() for key, value in entry)
         return len(entry), -likeness, -lacking[entry]
 
@@ -111,6 +113,7 @@ def _blocking_init_container(pod: core_pb2.Pod) -> core_pb2.ContainerStatus | No
 def _container(
     status: core_pb2.ContainerStatus, spec: core_pb2.Container | None, events: Sequence[core_pb2.Event]
 ) -> str:
+    """Return why a container is not ready. `spec` is None for an init container."""
     state = status.state
     subject = f"container {status.name}"
     if state.HasField("terminated"):

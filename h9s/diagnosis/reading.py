@@ -55,13 +55,14 @@ class Reader:
         run: Callable[[Callable[[], Any]], Awaitable[Any]] = _directly,
         kept: dict[Query, Sequence[ApiObject]] | None = None,
     ) -> None:
-        """Prepare a look. `kept` has lists that are known to be current, and those that are read are added to
-        it."""
+        """Begin with an empty snapshot. `kept` is a cache: it has lists that are known to be current, and
+        those that are read are added to it."""
         self._kept = kept
         self._client, self._revision, self._run = client, revision, run
         self._snapshot = Snapshot(now or client.clock.wall(), asks_scheduler=asks_scheduler)
         #: The lists that are forbidden or damaged. Verdicts do without them.
         self.refusals: dict[Query, H9sError] = {}
+        # This becomes False once the user has been refused the status of the servers.
         self._sees_servers = True
 
     async def diagnose(self, objects: Sequence[ApiObject]) -> list[Verdict]:
@@ -157,6 +158,7 @@ class Reader:
         return merged
 
     async def _list(self, query: Query) -> Sequence[ApiObject]:
+        """Read one list, and note in the snapshot whether the user sees it. A refused list has no objects."""
         if self._kept and query in self._kept:
             self._snapshot.lists[query] = True
             return self._kept[query]

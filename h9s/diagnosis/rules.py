@@ -71,6 +71,7 @@ def state_of(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     if isinstance(obj, Pod):
         return with_full_claims(of_pod(obj, snapshot), [obj], snapshot)
+    # All custom kinds share one Python class, so class and name would not tell their objects apart.
     key = obj.metadata.uid if isinstance(obj, CustomObject) else identity_of(obj)
     return snapshot.remembered(key, lambda: _judge(obj, snapshot))
 

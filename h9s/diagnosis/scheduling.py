@@ -34,6 +34,7 @@ _SPARED = (
     "of lower priority that it cannot preempt: pods whose workload sets nodeName, or that were created "
     "before the cluster was upgraded to support priorities"
 )
+#: The node condition, such as MemoryPressure, for the key of each taint that it causes.
 _PRESSURES = {taint.key: condition for condition, taint in taints.PRESSURE_TAINTS.items()}
 #: By filter: the verb for one node and for several, and what follows it before the reason's subject.
 _PLAIN = {
@@ -103,6 +104,7 @@ def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> st
     # No change moves a pod away from its data, or a DaemonSet's pod to another node.
     unchangeable_filters = {"pod", "volumes", "nodeAffinity" if owner and owner.kind == "DaemonSet" else ""}
     ranked = sorted(refusal.rejections, key=lambda each: sum(map(_cost, _distinct(each.reasons))))
+    # For each combination of reasons, keep the node on which they cost the least to remove.
     closest: dict[tuple[str, ...], NodeRejection] = {}
     for each in ranked:
         if unchangeable_filters.isdisjoint(reason.filter for reason in each.reasons):
@@ -126,6 +128,8 @@ def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> s
     older = {pod.spec.node_name: pod for pod in active if controller_of(pod) != controller_of(waiting)}
     tried = [pod for node, pod in older.items() if node][:_CANDIDATES]
     for old in tried:
+        # Remove the old pod from the state, try the new one, and put the old one back. `try_pod` returns a
+        # node's name if the pod fits.
         state.observe(old, None)
         fits = isinstance(state.try_pod(waiting), str)
         state.observe(None, old)
@@ -229,6 +233,8 @@ def _mend(pod: Pod, reason: Reason, *, is_writer: bool) -> str:
 
 
 def _relax(pod: Pod, name: str) -> str:
+    """Remove from the pod what the filter `name` objects to, and return what a user would do instead. Return
+    "" for a filter that cannot be relaxed."""
     if name == "topologySpread":
         pod.spec.ClearField("topology_spread_constraints")
         return "set whenUnsatisfiable: ScheduleAnyway in the pod's topology spread constraints"
@@ -245,6 +251,8 @@ def _relax(pod: Pod, name: str) -> str:
 
 
 def _lower_request(pod: Pod, shortage: Shortage) -> str:
+    """Lower the pod's request in place to what the node has free, and return what a user would do. If the
+    node is full of pods, the pod stays as it is."""
     name, requested, free, allocatable = shortage
     missing = _amount(name, requested - free, math.ceil)
     left = _amount(name, max(free, 0), math.floor)

@@ -36,6 +36,7 @@ def of_servers(
         return {}
     newest = best_informed(answers)
     by_name = {each.replica_id: each for each in answers}
+    # A member is silent if it has not answered, and the best informed server does not see it work either.
     silent = {each.id for each in newest.replicas if each.id not in by_name and not _takes_part(each, newest)}
     voters = {each.id for each in newest.replicas if each.voter}
     verdicts = {}
@@ -73,8 +74,8 @@ def _of_answer(answer: ClusterStatusResponse) -> Verdict:
 
 
 def _takes_part(member: Replica, witness: ClusterStatusResponse) -> bool:
-    """Return whether a member works although it has not answered. A user may reach only some of the
-    servers."""
+    """Return whether a member works although it has not answered, according to the server `witness`. A user
+    may reach only some of the servers."""
     return member.connected and (member.caught_up if witness.role == "leader" else bool(witness.leader_id))
 
 

@@ -80,12 +80,16 @@ class Snapshot:
         self._verdicts: dict[Hashable, tuple[Verdict, tuple[Hashable, ...]]] = {}
         #: For each term, the keys of the verdicts that have read it.
         self._readers: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
+        #: The times at which a cached verdict may change. Each of them is a term too.
         self._deadlines: set[float] = set()
         #: What the running rule has read, and what it was refused.
         self._read: set[Hashable] = set()
         self._unseen: set[str] = set()
+        #: The scheduler's state. It is built when a rule first asks for it, and then follows the changes.
         self._scheduler: SchedulingState | None = None
+        #: The classes whose changes affect where a pod fits. Until `_scheduler` is built, only pods count.
         self._scheduled_classes: tuple[type[Any], ...] = (Pod,)
+        #: Whether an object of those classes has changed since the last `advance`.
         self._may_place_otherwise = False
         #: The names of the nodes that are not ready.
         self._down: set[str] = set()
@@ -109,6 +113,7 @@ class Snapshot:
                 self._index[term][identity] = obj
                 if term in self._readers:
                     self._outdate(term)
+        # No verdict can depend on this new object by name, so it only needs a verdict of its own.
         if old is None and not deleted and identity not in self._readers:
             self.outdated[identity] = None
         else:
@@ -223,6 +228,8 @@ class Snapshot:
         return any(map(self.lists.get, wider)) or self.lists.get(query, False)
 
     def _is_unread(self, query: Query) -> bool:
+        """Return whether neither this list nor the one without selectors has been asked for. If that one is
+        forbidden, this one is not tried."""
         return query not in self.lists and Query(query.cls, query.namespace) not in self.lists
 
     def find(
@@ -237,6 +244,7 @@ class Snapshot:
         """Return the objects that the user sees in a namespace, or in all if that is "". `by` is one of the
         indexes of `_terms`."""
         self.sees(Query(cls, namespace, fields, labels))
+        # Build the index by label when it is first needed.
         if by[:1] == ("label",) and (cls, namespace) not in self._labelled:
             self._labelled.add((cls, namespace))
             for identity, obj in self._index.get((cls, namespace, ()), {}).items():

@@ -43,6 +43,7 @@ class ServiceState:
 def of_stack(stack: Subject, snapshot: Snapshot) -> Verdict:
     """Judge a stack by the worst object with its label. Raises NotFoundError."""
     verdict = snapshot.remembered(stack, lambda: _of_members(stack, snapshot))
+    # No object has the stack's label, and no list was forbidden.
     if verdict.state is State.UNKNOWN and not verdict.unseen:
         raise NotFoundError(f"there is no stack {stack.name} in namespace {stack.namespace}")
     return verdict
@@ -53,7 +54,7 @@ def of_service(workload: Workload, snapshot: Snapshot) -> Verdict:
     verdict = diagnose(workload, snapshot)
     if verdict.is_unwell or is_stopped(workload):
         return verdict
-    # A one-off that serves is a Job that never completes.
+    # A one-off service is a Job. If it runs a server, it never completes, and would always look busy.
     is_serving = verdict.level == "busy" and is_up(workload, snapshot)
     return rolled_back(workload) or (verdict._replace(level="ok") if is_serving else verdict)
 
@@ -160,6 +161,8 @@ def _own_pods(workload: Workload, snapshot: Snapshot) -> list[Pod]:
 
 
 def _runs_for(pod: Pod, workload: Workload) -> bool:
+    """Return whether a pod of the stack counts for this service. A deleted pod counts only while it is stuck
+    on a lost node, and never for a Job."""
     if _service_of(pod) != _service_of(workload):
         return False
     if pod.metadata.HasField("deletion_timestamp"):

@@ -13,6 +13,8 @@ from h9s._pb.meta_pb2 import Condition
 from h9s.api import conditions
 from h9s.api.kinds import ApiObject, kind_of
 
+#: `error` and `warning` need somebody's attention. `busy` is work in progress, such as a start. `idle` is no
+#: fault, but the subject does no work or its state is unknown.
 Level = Literal["error", "warning", "busy", "ok", "idle"]
 #: The worst first.
 LEVELS: tuple[Level, ...] = ("error", "warning", "busy", "ok", "idle")
@@ -83,9 +85,11 @@ class Verdict(NamedTuple):
     """How well something is. `cause` and `next_step` are clauses, so that other sentences can quote them."""
 
     level: Level
+    #: A few words for the state, such as `Not ready`.
     label: str
     cause: str = ""
     next_step: str = ""
+    #: The facts that support the cause.
     evidence: tuple[str, ...] = ()
     #: The objects that lead from the subject to the cause.
     chain: tuple[Subject, ...] = ()

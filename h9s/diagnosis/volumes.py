@@ -77,6 +77,7 @@ def _of_pending_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdi
     storage_class = snapshot.get(StorageClass, "", class_name) if class_name else None
     is_reported_missing = bool(events) and Details.of_event(events[0]).fault == Fault.NOT_FOUND
     step = "create the claim with a class from `howbectl get storageclasses`, or add a volume that matches it"
+    # The class is missing, or the user may not list classes. In that case only the event can tell.
     is_class_unseen = class_name and not storage_class
     if is_class_unseen and (is_reported_missing or snapshot.sees(Query(StorageClass))):
         return Verdict("error", "Pending", f"the StorageClass “{class_name}” does not exist", step, evidence)
@@ -143,6 +144,8 @@ def last_resort(pod: Pod, snapshot: Snapshot) -> str:
     held = volumes_on_its_node(pod, snapshot)
     deletion = f"`howbectl delete node {name}`, then `howbectl delete pvc -n {namespace} {' '.join(held)}`"
     step = f"discard the data ({deletion})"
+    # No data is tied to the node. Deleting the node then helps only a StatefulSet, which waits for its old
+    # pod to go, and is advised only if no replicated volume is known to need the node.
     if not held:
         owner = controller_of(pod)
         is_awaited = owner and owner.kind == "StatefulSet" and is_deleted(pod)
@@ -200,6 +203,8 @@ def of_waiting_volumes(node: Node, snapshot: Snapshot) -> Verdict | None:
 
 
 def _of_copies(phase: str, message: str) -> Verdict:
+    """Judge a replicated volume by its phase. A message makes it a warning at least, unless the volume is
+    being deleted."""
     level = _PHASES.get(phase, "busy")
     if message and level != "error" and phase != "Deleting":
         level = "warning"
@@ -214,6 +219,7 @@ def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
     if phase == "Failed":
         return Verdict("error", phase, cause, BACK_UP)
     if cause:
+        # These two topics mean that a complete backup, or one with a trial restore, is overdue.
         label = "Overdue" if problems.keys() & {"complete", "proven"} else "Problem"
         return Verdict("error" if "complete" in problems else "warning", label, cause, BACK_UP)
     return Verdict("ok", phase) if phase else Verdict("busy", "Pending")

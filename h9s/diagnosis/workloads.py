@@ -88,6 +88,8 @@ def pods_of(workload: Replicated | Job, snapshot: Snapshot) -> list[Pod]:
 
 
 def _creators(workload: ApiObject, snapshot: Snapshot) -> Sequence[ApiObject]:
+    """Return the direct owners of a workload's pods: a Deployment's ReplicaSets, or else the workload
+    itself."""
     return snapshot.owned(ReplicaSet, workload) if isinstance(workload, Deployment) else [workload]
 
 
@@ -152,6 +154,7 @@ def _as_warning(
     )
     if not is_stuck:
         return trouble._replace(level="warning")
+    # A new pod finds no node. The old pods may be all that is in its way.
     if trouble.nodes and isinstance(workload, Deployment) and counts.ready >= counts.wanted:
         # This is imported here, because most commands end sooner without it.
         from h9s.diagnosis.scheduling import room_for_rollout
@@ -164,7 +167,8 @@ def _as_warning(
 def _with_next_step(
     verdict: Verdict, workload: Replicated, active: Sequence[Pod], counts: Counts, snapshot: Snapshot
 ) -> Verdict:
-    """Return the verdict with what a person can do: see to a delay, or undo a rollout that is stuck."""
+    """Return the verdict with a next step. If it has none, that of a waiting pod or of the last warning is
+    used. A stuck rollout also gets the advice to roll back."""
     if not verdict.next_step and (delay := delay_of(active, snapshot) or _last_warning(workload, snapshot)):
         cause = "; ".join(filter(None, (verdict.cause, delay.cause)))
         detail = None if verdict.detail is None else delay.cause
@@ -254,6 +258,8 @@ def _updated_pods(workload: Replicated, active: Sequence[Pod], snapshot: Snapsho
 
 
 def _is_stranded(pod: Pod, workload: Replicated) -> bool:
+    """Return whether a pod on a lost node holds up its replacement, which needs its name, its node or its
+    claim."""
     return pod.status.reason == pods.NODE_LOST and (
         isinstance(workload, StatefulSet | DaemonSet)
         or any(each.HasField("persistent_volume_claim") for each in pod.spec.volumes)
@@ -299,6 +305,7 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
             "busy",
             "Starting",
             readiness_text(ready, wanted),
+            # The cause has only the numbers, so there is no detail to quote.
             detail="",
         )
     if ready > wanted:

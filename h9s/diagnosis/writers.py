@@ -23,7 +23,8 @@ WAIT_FOR_PREDECESSOR = "wait until the other pod that writes to its volume has s
 
 
 def is_sole_writer(pod: Pod) -> bool:
-    """Return whether the pod must not run beside another one that uses its data."""
+    """Return whether the pod must not run beside another one that uses its data. That holds if it has a claim
+    for the VOLUMEs of its images, or a stack has labelled it as the writer of a volume."""
     claim = pod.metadata.annotations.get(IMAGE_VOLUMES)
     has_image_volumes = claim is not None and bool(volume_of_claim(pod.spec, claim))
     return has_image_volumes or has_writer_label(pod.metadata.labels)

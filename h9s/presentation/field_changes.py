@@ -145,8 +145,8 @@ def _joined(path: str, key: str, *, bracket: bool) -> str:
 
 
 def _keyed(before: Sequence[Any], after: Sequence[Any]) -> tuple[dict[Any, Any], dict[Any, Any]] | None:
-    """Return two lists as maps, by a field that identifies their items, or by index if they have the same
-    length."""
+    """Return two lists of objects as maps, by a field that identifies their items, or else by index if they
+    have the same length. Return None if neither works, so that the lists are compared as a whole."""
     if not all(isinstance(item, Mapping) for item in (*before, *after)):
         return None
     for name in _ITEM_KEYS:
@@ -162,6 +162,7 @@ def _escaped(value: Any) -> str:
 
 
 def _shown(value: Any) -> str:
+    """Return a value as one line without control characters, cut to a limited length."""
     plain = isinstance(value, str) and value and value.isprintable()
     text = value if plain else json.dumps(value, ensure_ascii=False, sort_keys=True)
     if not text.isprintable():

@@ -87,7 +87,8 @@ class Path:
         return path
 
     def find(self, document: Any, root: Any = None) -> list[Any]:
-        """Return all values at the path; none if there is no such field."""
+        """Return all values at the path; none if there is no such field. The path starts at `document`, or at
+        `root` if it begins with `$`."""
         found = [root if self.from_root else document]
         for number, step in enumerate(self.steps):
             if number in self.recursive:
@@ -236,11 +237,13 @@ def _searches(part: _Part | _Step) -> int:
 def _parse_path(text: str, position: int) -> tuple[Path, int]:
     """Parse the path at a position; return it and the position after it."""
     from_root = text.startswith("$", position)
+    # Skip a leading `$` or `@`.
     position += text.startswith(("$", "@"), position)
     steps: list[_Step] = []
     recursive: set[int] = set()
     while position < len(text) and text[position] in ".[":
         if text.startswith("..", position):
+            # Skip only the first dot. The second one begins the step that is searched for.
             recursive.add(len(steps))
             position += 1
         step, end = _parse_step(text, position)

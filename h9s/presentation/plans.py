@@ -60,7 +60,7 @@ def sentence(finding: PlanFinding) -> str:
 
 
 def headline(loss: PlanOutcome) -> str:
-    """Return what becomes of the servers and of the pods as a whole."""
+    """Return the first line about a loss: how many servers are left, and how many pods have each fate."""
     fates = Counter(each.fate for each in loss.pods)
     pods = ", ".join(f"{fates[fate]} {_FATE_WORDS[fate]}" for fate in FATES if fates[fate]) or "none lost"
     majority = "a majority" if 2 * loss.voters_left > loss.voters else "no majority"

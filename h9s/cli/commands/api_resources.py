@@ -50,6 +50,7 @@ def api_resources_command(
         click.echo("".join(f"{kind.resource}\n" for kind in kinds), nl=False)
         return
     header = [] if no_headers else [["NAME", "SHORTNAMES", "APIVERSION", "NAMESPACED", "KIND", "CATEGORIES"]]
+    # Only `-o wide` shows the last column, CATEGORIES.
     click.echo(align(row if output else row[:-1] for row in [*header, *map(_row, kinds)]), nl=False)
 
 

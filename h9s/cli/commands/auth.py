@@ -77,6 +77,8 @@ def _can_i(
 def _parse_access(
     session: Session, arguments: Sequence[str], subresource: str, warnings: list[str], *, everywhere: bool
 ) -> RequestInfo:
+    """Return the request that the arguments describe, and append any doubts about it to `warnings`. With
+    `everywhere`, the request is for all namespaces. Raises UsageError."""
     if len(arguments) not in (2, 3) or not all(arguments):
         raise UsageError("specify a verb and a kind, such as `auth can-i list pods`, or use --list")
     verb, subject, *rest = arguments

@@ -47,6 +47,7 @@ def autoscale_command(
     howbectl autoscale deployment web --min=2 --max=10 --cpu=50%
     """
     (workload, *others) = parse_named_arguments(arguments, session.kinds)
+    # Only a custom kind has a declared version.
     version = workload.kind.declared_version
     if version is not None and not version.subresources.HasField("scale"):
         raise UsageError(f"{workload.kind.plural} have no replicas to scale")

@@ -33,7 +33,9 @@ def _deciding(name: str, decision: str, *, help: str) -> HowbectlCommand:  # noq
 
         async def work(client: Client) -> list[tuple[ApiObject, str]]:
             found = await gather_bounded(
-                get_object(client, CertificateSigningRequest, each.rpartition("/")[2], "") for each in names
+                # An argument is NAME or KIND/NAME.
+                get_object(client, CertificateSigningRequest, each.rpartition("/")[2], "")
+                for each in names
             )
             return await update_objects(
                 client, found, change, session=session, done=decision.lower(), subresource="approval"

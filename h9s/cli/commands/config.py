@@ -71,6 +71,7 @@ def _get_contexts(session: Session, names: tuple[str, ...], output: str | None, 
     rows = [] if no_headers else [["CURRENT", "NAME", "CLUSTER", "NAMESPACE"]]
     for name, context in shown.items():
         star = "*" if name == contexts.current_context(config) else ""
+        # A context without `config` is for the cluster of the configuration file itself.
         cluster = context.config or str(session.find_config())
         rows.append([star, name, cluster, context.namespace or ("" if context.config else config.namespace)])
     click.echo(align(rows), nl=False)

@@ -69,6 +69,7 @@ class FileSpec:
 def parse_file_spec(text: str) -> FileSpec:
     """Parse `PATH`, `POD:PATH` or `NAMESPACE/POD:PATH`. Raises UsageError."""
     pod, colon, path = text.partition(":")
+    # A local path may contain a colon, as in `./a:b` or `C:\data`.
     if not colon or pod.startswith((".", "/")) or Path(text).drive:
         if not text:
             raise UsageError("a path must not be empty")

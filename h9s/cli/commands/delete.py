@@ -88,6 +88,7 @@ def delete_command(
     if filenames:
         if arguments or query.selects or all_of_kind:
             raise UsageError("-f cannot be used with kinds, names, selectors or --all")
+        # Each argument is paired with its own query, because manifests may name different namespaces.
         wanted = arguments_of_manifests(filenames, session)
     else:
         wanted = [(argument, query) for argument in _parse_arguments(session, arguments, query, all_of_kind)]

@@ -66,6 +66,7 @@ def describe_command(
             click.echo(nothing_found(found, query.namespace), err=True)
         related = await gather_bounded(read_related(client, message, revision) for message in objects)
         texts = [describe(message, each, session.now) for message, each in zip(objects, related, strict=True)]
+        # The diagnosis judges ages and deadlines by the time of the described state.
         then = point.time or (await _time_of(client, revision) if revision else session.now)
         for index, verdict in enumerate(await Reader(client, revision=revision, now=then).diagnose(objects)):
             if verdict.cause:

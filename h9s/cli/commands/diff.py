@@ -112,6 +112,7 @@ def diff_command(
         last = await revision_at(client, end)
         if last and last < first:
             raise UsageError(f"--to is revision {last}, --from is revision {first}: --to must not be earlier")
+        # Revision 0 means now. The replica that answers may lag behind, so do not go below `first`.
         if not last:
             last = (await client.cluster_status()).revision
             last = max(first, last)
@@ -160,6 +161,7 @@ def _diff_manifests(session: Session, filenames: Sequence[str], options: ApplyOp
 
 
 def _keys(wanted: Sequence[ObjectArgument], namespace: str) -> list[api_pb2.ObjectKey]:
+    """Return the keys whose history is compared. An empty key stands for all objects."""
     if not wanted:
         return [api_pb2.ObjectKey()]
     return [key_of(argument.kind, argument.name, namespace) for argument in wanted]
@@ -168,6 +170,7 @@ def _keys(wanted: Sequence[ObjectArgument], namespace: str) -> list[api_pb2.Obje
 def _is_shown(
     change: ObjectChange, namespace: str | None, wanted: Sequence[ObjectArgument], everything: bool
 ) -> bool:
+    """Return whether to print a change. Leases and Events need --all, unless the arguments name them."""
     if namespace and not wanted and change.key.namespace != namespace:
         return False
     return bool(wanted) or everything or (change.key.group, change.key.kind) not in FREQUENT_KINDS

@@ -210,13 +210,15 @@ async def _drain(
         click.echo(f"pod/{pod.metadata.name} stays for now: {message}; {again}", err=True)
 
     await evict_pods(client, verdict.pods_to_evict, draining, on_evicted=evicted, on_delayed=refused)
+    # The node has copies of replicated volumes: `spared` ones can do without it, and `last` ones cannot.
     if copies.spared or copies.last:
         await _switch_over(client, name, draining)
     click.echo(f"node/{name} drained{remark}")
 
 
 async def _switch_over(client: Client, name: str, draining: DrainOptions) -> None:
-    """Wait for the volumes that can leave the node, and say what its absence will mean."""
+    """Wait until the replicated volumes that can do without the node are served by their other copy. Then
+    warn of the claims that have only one copy, or none, while the node is off."""
 
     def tell(claims: str) -> None:
         click.echo(f"waiting for the volumes of {claims} to switch over", err=True)

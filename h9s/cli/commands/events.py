@@ -52,6 +52,7 @@ def events_command(
     howbectl events -A --types=Warning -w
     """
     subject = parse_object_argument([about], session.kinds) if about else None
+    # An object without a namespace does not say in which namespace its events are.
     everywhere = all_namespaces or (subject is not None and not subject.kind.namespaced)
     wanted_types = {name.strip().lower() for name in types.split(",") if name.strip()}
     query = Query("" if everywhere else session.namespace, field_selector=_selector(subject))

@@ -138,6 +138,7 @@ def get_command(
         objects = [replace(each, objects=_sort(each.objects, sort_by)) for each in objects]
         show = _printer(session, style, given_format, single=_is_single(wanted))
         if not watch_only:
+            # The second argument is `final`: these results are the whole output.
             show(objects, not watch and not missing, "ADDED" if output_watch_events else "")
         if missing and not ignore_not_found:
             for error in missing:
@@ -181,6 +182,7 @@ def _sort(objects: Sequence[ApiObject], path: str | None) -> tuple[ApiObject, ..
 
 
 def _is_single(wanted: Sequence[ObjectArgument]) -> bool:
+    """Return whether the user has named exactly one object, which is then printed without a list."""
     return len(wanted) == 1 and bool(wanted[0].name)
 
 

@@ -39,6 +39,7 @@ def history_command(
     """
     wanted = parse_object_argument(arguments, session.kinds)
     key = key_of(wanted.kind, wanted.name, session.namespace)
+    # Ask for one change more than is shown, to learn whether there are older ones.
     found = session.run(lambda client: client.history.revisions(key, limit=limit + 1 if limit else 0))
     changes = found.changes[:limit] if limit else found.changes
     if not changes:

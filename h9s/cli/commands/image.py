@@ -140,10 +140,12 @@ def _list(session: Session) -> None:
     rows = [["IMAGE", "ID", "PLATFORMS", "SIZE", "NODES", "AGE", "MISSING ON"]]
     for image in sorted(images, key=lambda image: image.spec.image):
         spec, spread = image.spec, distribution(image, nodes)
+        # `kept` nodes have the archive but cannot run the image, and `away` nodes are not ready.
         missing = spread.failed | spread.pending | spread.kept | dict.fromkeys(spread.away, "not ready")
         rows.append(
             [
                 spec.image,
+                # The 12 digits after `sha256:`, as Docker shows them.
                 ",".join(each.id[7:19] for each in spec.platforms),
                 loaded_images.platforms_text(spec),
                 loaded_images.size_text(spec.size_bytes),

@@ -40,6 +40,7 @@ def kubeconfig_command(session: Session, local: bool, address: str | None, name:
     config = replace(session.config, namespace=session.namespace)
     if not config.certificate:
         raise UsageError("the current configuration has no certificate, and gateways require one")
+    # `login` has the gateways of `howbectl login`. --server has cleared the path.
     if config.login and config.path is None:
         raise UsageError("--server is for apiservers; use --address for a gateway")
     if config.login and not local:

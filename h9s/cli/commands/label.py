@@ -34,7 +34,8 @@ if TYPE_CHECKING:
 
 
 def metadata_command(name: str, *, field: str, done: str, undone: str, help: str) -> HowbectlCommand:  # noqa: A002
-    """Make a command that changes the labels or annotations of objects."""
+    """Make a command that changes the labels or annotations of objects. `field` is their name in the
+    metadata. `done` is the verb that is printed if a key was set, and `undone` if keys were only removed."""
 
     @command(name, help=help)
     @objects_argument("KIND NAME... KEY=VALUE... KEY-...")

@@ -77,6 +77,8 @@ def login_command(
             "specify a gateway of the cluster, such as `howbectl login cluster.example.com:7404`"
         )
     gateways = Gateways(addresses, ca.read() if ca else trusted)
+    # The apiservers require a client certificate, so the gateway signs one with the sign-in. It gives no
+    # rights: only the ID token that is sent with it counts.
     key, request = make_csr(BEARER_NAME)
     fields = {"certificateSigningRequest": request.decode()}
     if device:

@@ -162,6 +162,7 @@ class _Printer:
         has_prefix: bool,
     ) -> None:
         self._has_prefix = has_prefix
+        # Once an ended run has been printed under a heading, the logs that follow get headings too.
         self._has_headings = False
         self._client = client
         self._session = session
@@ -230,6 +231,8 @@ class _Printer:
             async for response in self._client.logs(request):
                 _write(b"", [response.data])
             return
+        # To drop the lines before `_start`, timestamps are requested, and removed again unless the user wants
+        # them. Without `_start` none are added, so nothing must be removed.
         lines = LogLines(keep_timestamps=request.timestamps or not self._start, since=self._start)
         request.timestamps |= bool(self._start)
         async for response in self._client.logs(request):
@@ -240,6 +243,7 @@ class _Printer:
         """Follow a log. If the connection breaks, continue through another replica without losing or
         repeating a line."""
         lines = LogLines(keep_timestamps=request.timestamps, since=self._start)
+        # The timestamps tell which lines of a resumed stream were printed already.
         request.timestamps = True
         clock = self._session.clock
         broken_since: float | None = None
@@ -306,7 +310,8 @@ class LogLines:
     def resume(self, now: float) -> int | None:
         """Prepare for a new stream after one broke at `now` (seconds since 1970).
 
-        Returns how many seconds back the new stream must begin; None means at the beginning.
+        Returns how many seconds back the new stream must begin. None means that no line was printed yet, so
+        the original request can be repeated.
         """
         self._partial = b""
         self._resumed_at = max(self._resumed_at, self._last)

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 _NONE = "the cluster has no OpenID Connect provider: use `howbectl oidc set` to add one"
+# With `keeps`, an option that is left out is None, so the stored value stays.
 _option = partial(setting_option, Oidc, keeps=True)
 _file = partial(_option, type=click.File("rb"), metavar="FILE")
 

@@ -67,6 +67,7 @@ def rebalance_command(
     howbectl rebalance --max-moves 3
     howbectl rebalance --auto 10m
     """
+    # The first value is `after`, which only --auto sets. A `max_moves` of 0 means no limit.
     setting = Rebalancing(0.0, max_moves or 0, single_replicas, with_volumes)
     namespace = session.explicit_namespace or ""
     if auto is not None and (dry_run or namespace):
@@ -94,6 +95,7 @@ def _seconds(text: str) -> float:
 
 
 async def _save(client: Client, setting: Rebalancing | None) -> None:
+    """Save the setting for automatic rebalancing. None turns it off."""
     from h9s.client.cluster.settings import save_settings
 
     await save_settings(client, Rebalancing, setting)
@@ -114,6 +116,7 @@ async def rebalance(
     rebalancer = await read()
     moved = failed = 0
     max_moves = setting.max_moves or math.inf
+    # `search` yields None for each pod that has no better node.
     while (move := next(filter(None, rebalancer.search()), None)) and moved + failed < max_moves:
         line = f"{_title(move.pod)}: {move.pod.spec.node_name} -> {move.node} ({move.why})"
         if dry_run:

@@ -113,6 +113,8 @@ def _without_server_fields(message: ApiObject) -> ApiObject:
 
 
 def _require_valid(message: ApiObject, kind: Kind) -> None:
+    """Raise InvalidError if the object fails the validation for a new object. This does not ask the
+    cluster."""
     complete = copy.deepcopy(message)
     defaults.set_defaults(complete)
     if field_errors := validation.validate_create(complete) or _schema_errors(complete, kind):
@@ -123,6 +125,8 @@ def _require_valid(message: ApiObject, kind: Kind) -> None:
 
 
 def _schema_errors(message: ApiObject, kind: Kind) -> list[FieldError]:
+    """Return where a custom object violates its schema; nothing for a built-in one. This normalizes `message`
+    in place first."""
     version = kind.declared_version
     if version is None or not isinstance(message, CustomObject):
         return []

@@ -129,6 +129,8 @@ def _status(session: Session, arguments: tuple[str, ...], selector: str, watch: 
 
 
 async def _follow(client: Client, argument: ObjectArgument, namespace: str, *, watch: bool) -> None:
+    """Print the progress of a rollout until it is complete, or only once without `watch`. Raises RefusedError
+    if it has failed or cannot be followed, and NotFoundError if the workload is gone."""
     last_message = last_cause = ""
     kind: Any = argument.kind.message
 
@@ -172,6 +174,7 @@ async def _follow(client: Client, argument: ObjectArgument, namespace: str, *, w
                 await explain(current)
                 return
             explaining = asyncio.create_task(keep_explaining(current))
+            # Nobody reads this task's result, so an error of the cluster in it is only logged.
             abandon(explaining)
             try:
                 current = await anext(states)

@@ -99,7 +99,7 @@ class TaintChanges:
 
     @property
     def done(self) -> str:
-        """The word for the change."""
+        """The verb that is printed after the change."""
         if self.wanted and self.removed:
             return "modified"
         return "tainted" if self.wanted else "untainted"

@@ -54,6 +54,7 @@ def web_command(session: Session, local: bool, address: str | None, set_name: st
         return
 
     async def make_link(client: Client) -> tuple[str, str]:
+        # The first context has the address of a gateway that answers. Its name is not needed.
         chosen = given or next(iter((await find_contexts(client, "", local=local)).values()))
         chosen, note = await page_name.named_address(client, chosen, is_fixed=local or given is not None)
         return sign_in_link(chosen, (await client.sessions.create_link()).code), note

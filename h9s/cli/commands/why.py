@@ -53,6 +53,7 @@ def why_command(
     howbectl why server/m1      whether it answers, stalls or lacks disk space
     howbectl why pods           all unhealthy pods
     """
+    # This accepts both `KIND NAME` and `KIND/NAME`. Stacks and servers are not kinds of the API.
     kind, *names = "/".join(arguments).split("/")
     # The number of objects that the user has named. Those are shown even if they are healthy.
     named = 0
@@ -96,7 +97,8 @@ def _print_documents(verdicts: _Found, output: str, *, named: int) -> None:
 
 
 def _print_text(session: Session, verdicts: _Found, unwell: _Found, *, brief: bool) -> None:
-    """Print the verdicts in `unwell`. If there are none, print the others, which are still starting."""
+    """Print the verdicts in `unwell`, which includes named objects even if they are healthy. If there are
+    none, print the others, which are still starting."""
     shown = unwell or verdicts
     has_logs = any(verdict.log for _, verdict in shown)
     logs = session.run(lambda client: _logs(client, shown)) if has_logs else {}
@@ -118,6 +120,8 @@ async def _logs(client: Client, found: _Found) -> dict[Subject, list[str]]:
 
 
 async def _everything(client: Client, session: Session, all_namespaces: bool) -> _Found:
+    """Return all that is unwell or starting, the servers first. Without -n, this covers the cluster, or else
+    the user's own namespace if that is all they may see."""
     reader = Reader(client)
     namespace = session.explicit_namespace or ""
     if all_namespaces:

@@ -76,6 +76,7 @@ def _why(
         reason = why_not_ready(pod, events.get(pod.metadata.uid, ()))
         if reason and is_ready and service.spec.publish_not_ready_addresses:
             reasons.append(f"published although {reason}")
+        # The slice has not caught up with the pod's status yet.
         elif reason and is_ready:
             reasons.append(f"about to leave: {reason}")
         elif not is_ready:
@@ -121,6 +122,7 @@ def _why_missing(pod: core_pb2.Pod, events: Sequence[core_pb2.Event]) -> str:
 
 
 def _missing_port(port: services_pb2.ServicePort) -> str:
+    """Say that a pod lacks the named port that a port of the Service targets."""
     protocol = port.protocol or "TCP"
     service_port = port.name or port.port
     return f"declares no {protocol} port named {port.target_port.string_value!r} (port {service_port})"

@@ -61,6 +61,7 @@ def _backend_endpoints(backend: networking_pb2.IngressBackend, related: Related)
     """Return the ready endpoints of a backend, or why there are none."""
     if backend.HasField("resource"):
         return NONE
+    # The user may not list the Services or the EndpointSlices.
     if related.forbidden - {"events"}:
         return UNKNOWN
     wanted = backend.service
@@ -91,6 +92,7 @@ def _backend_endpoints(backend: networking_pb2.IngressBackend, related: Related)
 
 
 def _port_references(port: services_pb2.ServicePort) -> list[networking_pb2.ServiceBackendPort]:
+    """Return the ways in which a backend can refer to this port: by its number, and by its name."""
     return [
         networking_pb2.ServiceBackendPort(number=port.port),
         *([networking_pb2.ServiceBackendPort(name=port.name)] if port.name else []),

@@ -40,6 +40,8 @@ def describe_node(description: Description, node: core_pb2.Node) -> None:
 
 
 def _add_offer(section: Section, offer: replication.Offer) -> None:
+    """Add whether the node takes copies of replicated volumes, and the copies on its disk that no record
+    names."""
     if offer.refusal:
         section.add("Takes No Copies", offer.refusal)
     else:
@@ -68,6 +70,7 @@ def _add_pods(section: Section, pods: Sequence[core_pb2.Pod], node: core_pb2.Nod
     allocatable = node_resources(node)
     rows = []
     for pod in sorted(pods, key=lambda pod: (pod.metadata.namespace, pod.metadata.name)):
+        # While a pod is resized, the larger of its old and new requests counts.
         requested = cpu_and_memory_requests(on_its_node(pod))
         rows.append(
             [

@@ -21,6 +21,7 @@ def describe_role(description: Description, role: rbac_pb2.Role | rbac_pb2.Clust
 def rule_rows(rules: Iterable[rbac_pb2.PolicyRule], *, merge: bool = False) -> list[list[str]]:
     """Return a row for each resource or URL of each rule. With `merge`, the rows are sorted, and one row has
     all verbs."""
+    # Each entry has the first three columns of `RULE_HEADER`, and the verbs.
     entries: list[tuple[tuple[str, str, str], Sequence[str]]] = []
     for rule in rules:
         names = f"[{' '.join(rule.resource_names)}]"

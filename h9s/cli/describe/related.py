@@ -204,6 +204,7 @@ class _Reader:
         kind = kind_of(self._message).kind
         about = f"involvedObject.kind={kind},involvedObject.name={metadata.name}"
         found = await self._list(core_pb2.Event, fields=about)
+        # Leave out the events of an earlier object with the same name. An event need not name a uid.
         return [event for event in found if event.involved_object.uid in ("", metadata.uid)]
 
     async def pods(self) -> list[core_pb2.Pod]:

@@ -59,6 +59,7 @@ def change_to_dict(change: ObjectChange, *, show_secrets: bool = False) -> dict[
     """Return a change for -o yaml and json."""
     data: dict[str, Any] = {
         "revision": change.revision,
+        # Only the timestamp, without the age that follows it.
         "time": format_time(change.time, now=change.time).partition(" ")[0],
         "author": change.author,
         "object": {"kind": change.key.kind, "namespace": change.key.namespace, "name": change.key.name},

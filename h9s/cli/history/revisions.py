@@ -44,8 +44,8 @@ async def revision_at(client: Client, point: PointInTime) -> int:
 
 
 async def revision_since(client: Client, point: PointInTime) -> int:
-    """Return the first revision to compare: as `revision_at`, but 1 if the cluster is younger. Raises
-    CompactedError if the cluster no longer has that revision."""
+    """Return the first revision to compare, as `revision_at` does. For a time before the cluster existed,
+    that is 1. Raises CompactedError if the cluster no longer has that revision."""
     try:
         return await revision_at(client, point)
     except CompactedError:

@@ -30,6 +30,8 @@ class Gateways:
         """Trust the cluster's `ca` (PEM) or, if it is empty, the authorities of this machine. Raises
         UsageError."""
         self._addresses = addresses
+        # All certificates that the cluster's CA issues to gateways have this name. With other authorities,
+        # the host's own name is checked.
         self._name = GATEWAY_NAME if ca else ""
         try:
             self._context = ssl.create_default_context(cadata=ca.decode("ascii") or None)

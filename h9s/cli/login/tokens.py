@@ -59,6 +59,8 @@ class TokenFile:
             self.path.unlink(missing_ok=True)
 
     def _refreshed(self, tokens: Tokens) -> Tokens:
+        """Return new tokens from a gateway. If that fails, keep the old ones until they expire, and only then
+        raise CommandError."""
         from h9s.cli.login.gateways import Gateways
 
         try:
@@ -101,6 +103,7 @@ class TokenFile:
             else:
                 import fcntl
 
+                # Lock the folder, because the file may not exist yet.
                 folder = os.open(self.path.parent, os.O_RDONLY)
                 try:
                     fcntl.flock(folder, fcntl.LOCK_EX)

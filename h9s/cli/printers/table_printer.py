@@ -35,6 +35,7 @@ class TablePrinter:
     def __init__(self, style: TableOptions, *, clock: Clock) -> None:
         self._style = style
         self._clock = clock
+        # A kind is in here once its table has begun.
         self._widths: dict[Kind, ColumnWidths] = {}
 
     def show(self, found: Sequence[ReadResult], *, empty_message: str = "", event: str = "") -> None:

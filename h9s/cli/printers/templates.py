@@ -101,6 +101,7 @@ def template_printer(
         else:
             rows = [template.row(to_dict(message)) for message in objects]
             click.echo("".join(f"{line}\n" for line in widths.align([*titles, *rows])), nl=False)
+            # The header is printed only once, also in a watch.
             titles.clear()
 
     return show

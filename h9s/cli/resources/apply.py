@@ -103,7 +103,7 @@ async def apply_manifests(
     if_revision: int | None = None,
 ) -> list[Step]:
     """Create or change all objects as their manifests say, and delete those that `prune` finds, in one
-    transaction if it is large enough.
+    transaction if they fit.
 
     Returns what was done to each object, in the order of the manifests, then what was pruned. If an object
     changes after it was read, everything is read and merged again, unless a manifest has a resourceVersion.
@@ -177,6 +177,7 @@ async def _commit_steps(
         for step, stored in zip(work[part.start :], part.objects, strict=False):
             kind = kinds.get(identity_of(step.message)) or kind_of(step.message)
             result = _result(step, await written(client, kind, stored, step.message))
+            # After a retry, what an earlier attempt has written looks unchanged. Keep its first result.
             if result.action is not Action.UNCHANGED or identity_of(step.message) not in done:
                 done[identity_of(step.message)] = result
 

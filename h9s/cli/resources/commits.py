@@ -66,6 +66,8 @@ async def commit(
             if operation.HasField("object")
             else key_name(operation.key)
         )
+        # `path` is the field that has no effect. WHOLE_KIND stands for an object that has none at all, and
+        # other warnings have no path.
         if not warning.path:
             print_warning(f"{about}: {warning.message}")
         elif warning.path == WHOLE_KIND:
@@ -102,6 +104,7 @@ async def commit_in_batches(
         try:
             response = await commit(client, [*needed, *part], dry_run=dry_run, strict=strict, warn=warn)
         except TooLargeError:
+            # The apiserver finds the batch too large after all. Try its two halves instead.
             half = len(part) // 2
             if not half:
                 raise

@@ -90,6 +90,7 @@ async def _read_existing(
             raise
     # As with kubectl, deleting by name needs no permission to read.
     try:
+        # The answer to a dry run of the deletion has the object.
         trial = await client.commit(
             [operations.delete(argument.kind, argument.name, query.namespace)], dry_run=True
         )

@@ -62,6 +62,7 @@ class Discovery:
 
     def __init__(self, run: Callable[[Callable[[Client], Any]], Any] | None = None) -> None:
         self._run = run
+        # The cluster's definitions without their schemas, or None until they are read.
         self._listed: list[CustomResourceDefinition] | None = None
         #: The definitions that have their schemas, by name.
         self._complete: dict[str, CustomResourceDefinition] = {}
@@ -85,6 +86,7 @@ class Discovery:
                 f"unknown kind {name!r}: the APIService {service.metadata.name} serves the group "
                 f"{service.spec.group}, which kubectl can reach but howbectl cannot",
             )
+        # This is a kind of Kubernetes that h9s leaves out.
         if reason := absence_of(name):
             raise InvalidError(f"there are no objects of the kind {name!r}, because {reason}")
         names = [text for each in self.custom_kinds() for text in each.names]
@@ -92,7 +94,8 @@ class Discovery:
         raise unknown_kind_error(name, f"unknown kind {name!r}{hint}" if hint else "")
 
     def expand(self, name: str) -> list[Kind]:
-        """Return the kinds of a category such as `all`, or the one kind of another name."""
+        """Return the kinds of a category such as `all`. For any other name, return the one kind that it
+        names. Raises InvalidError."""
         category = name.lower()
         if category not in CATEGORIES and (built_in_kind(name) or self._custom_kind(name)):
             return [self.find(name)]

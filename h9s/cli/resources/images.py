@@ -81,6 +81,7 @@ async def _wait_and_report(
         count = len(distribution.loaded)
         if not quiet:
             click.echo(f"{name} loaded on {count} node{'' if count == 1 else 's'}")
+        # These nodes keep the archive, but cannot run the image.
         for line in by_cause(distribution.kept):
             click.echo(f"warning: {name} cannot run on {line}", err=True)
         if distribution.away:

@@ -43,6 +43,7 @@ class ClaimListing:
     def __init__(self, folder: Path | None) -> None:
         """Compare the claim with `folder`. Without a folder, all that the claim has counts as a leftover."""
         self._folder = folder
+        # The beginning of a name that the next piece completes. Each name ends with a zero byte.
         self._rest = b""
         self.leftovers = Leftovers()
         #: Whether the node has sent all names. One without root may not be able to read them all.

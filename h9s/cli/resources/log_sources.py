@@ -60,6 +60,7 @@ class Source:
 
     pod: str
     container: str
+    #: The log that a node has saved, or None if the log is read from the pod.
     saved: SavedLog | None = None
     is_required: bool = True
 
@@ -116,6 +117,7 @@ async def _since(client: Client, wanted: Wanted, since: float) -> tuple[list[Sou
         statuses = {each.name: each for each in pods.container_statuses(pod.status)}
         for source in _sources([pod], wanted):
             status = statuses.get(source.container, core_pb2.ContainerStatus())
+            # The container's present run has been saved already, so it is among the past ones.
             if (pod.metadata.uid, source.container, status.restart_count) in saved_runs:
                 continue
             if status.restart_count and status.last_state.terminated.finished_at.seconds >= int(since):
@@ -137,7 +139,8 @@ def _has_started(status: core_pb2.ContainerStatus) -> bool:
 
 
 async def _of_deleted_pod(client: Client, wanted: Wanted) -> list[Source]:
-    """Return each container's last run or the one before; with `since`, all its runs since then."""
+    """Return the saved logs of a pod that is gone: each container's last run, or with `previous` the one
+    before. With only `since`, return all runs since then."""
     assert wanted.argument is not None
     name = wanted.argument.name
     saved = await _find(client, FindSavedLogsRequest(pod=name), wanted)

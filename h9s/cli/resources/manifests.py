@@ -124,6 +124,7 @@ def _report_unknown(unknown: Sequence[UnknownKind], *, skip: bool) -> None:
         )
     if not skip:
         cause = f"{unknown[0].place}h9s has no kind {kinds}"
+        # A sync reports the detail `text`, which lacks the hint about the option.
         raise CommandError(f"{cause}; --skip-unknown skips such objects").with_details(text=cause)
     objects = "1 object" if len(unknown) == 1 else f"{len(unknown)} objects"
     print_warning(f"skipped {objects} of kinds that h9s does not have: {kinds}")
@@ -159,6 +160,7 @@ def _find_custom_kinds(
     unknown: Sequence[UnknownKind], manifests: Sequence[Manifest], session: Session, compute: Compute
 ) -> list[Kind]:
     """Return the kinds that the manifests or the cluster define for these objects."""
+    # A manifest of the kind WidgetList needs the definition of Widget.
     named = {(_group(each), name) for each in unknown for name in (each.kind, each.kind.removesuffix("List"))}
     defining = [
         (each.message, each.source)
@@ -168,6 +170,7 @@ def _find_custom_kinds(
     ]
     session.kinds.add(compute(lambda: [_valid_definition(*each) for each in defining]))
     kinds: list[Kind] = []
+    # Take each kind once, with the place where it first occurs.
     for each in {each.title: each for each in reversed(unknown)}.values():
         versions = session.kinds.versions_of(_group(each), each.kind) or session.kinds.versions_of(
             _group(each), each.kind.removesuffix("List")
@@ -181,7 +184,8 @@ def _find_custom_kinds(
 
 
 def _valid_definition(given: CustomResourceDefinition, source: str) -> CustomResourceDefinition:
-    """Return a definition with its defaults. Raises InvalidError: its objects cannot be read with it."""
+    """Return a definition with its defaults. Raises InvalidError if it is invalid, because its objects could
+    not be read with it."""
     from h9s.api.custom_resources import definitions
     from h9s.api.custom_resources.schema_validation import schema_errors
     from h9s.api.rules.definitions import spec_errors

@@ -24,6 +24,7 @@ _NOT_STORED = {
     "selfsubjectaccessreviews": "authorization.k8s.io",
     "selfsubjectrulesreviews": "authorization.k8s.io",
 }
+#: The resources of `_NOT_STORED` that are namespaced.
 _IN_NAMESPACES = ("bindings", "history", "localsubjectaccessreviews", "secrethistory")
 
 

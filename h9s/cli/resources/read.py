@@ -146,6 +146,8 @@ async def watch_query(
     seen = _by_identity(initial.objects)
     revision = initial.revision
     while True:
+        # There is no revision to watch from, after reading a single object or after a broken watch. List the
+        # objects, and report how they differ from those seen so far.
         if not revision:
             listed = await read_argument(client, ObjectArgument(cls), replace(query, revision=0))
             revision = listed.revision
@@ -169,6 +171,8 @@ async def watch_query(
                         if event.type.name != "DELETED" and (not served or served.matches(message)):
                             seen[_identity(message)] = message
                             changed(message, "MODIFIED" if was_selected else "ADDED")
+                        # It was deleted, or no longer matches `served`, the part of the field selector that
+                        # howbectl applies. An object that `served` has always hidden is not reported.
                         elif was_selected or not served:
                             changed(message, "DELETED")
         except (CompactedError, FutureRevisionError):
@@ -217,6 +221,8 @@ async def watch_object(
         except (CompactedError, FutureRevisionError):
             continue
         except InvalidError as error:
+            # The definition of the custom kind is gone, and so is the object. A caller that goes on waiting
+            # gets the error.
             if is_undefined(cls, error):
                 yield None
             raise

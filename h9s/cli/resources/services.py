@@ -34,6 +34,7 @@ class ServiceOptions:
     #: A number or a name.
     target_port: str = ""
     protocol: str | None = None
+    #: The type of the Service, such as NodePort.
     kind: str = ""
     selector: str = ""
     labels: Mapping[str, str] | None = None

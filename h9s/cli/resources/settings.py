@@ -47,6 +47,7 @@ async def apply_settings(client: Client, text: str, *, source: str = "", dry_run
         except InvalidError as error:
             if error.operation is None or not error.field_errors:
                 raise
+            # The error names fields of a stored object. Name their places in the user's document instead.
             refused = from_any(writes[error.operation].object)
             raise refusal(
                 FieldError(path_in_document(refused, each.path), each.message) for each in error.field_errors

@@ -35,7 +35,7 @@ _BOOKKEEPING = (
 
 
 def entry_of(obj: ApiObject, digest: str = "") -> SyncObject:
-    """Return what stands for the object in a status."""
+    """Return the entry that names the object in a sync's status."""
     kind, metadata = kind_of(obj), obj.metadata
     namespace = metadata.namespace if kind.namespaced else ""
     return SyncObject(
@@ -68,7 +68,8 @@ def digest_of(obj: ApiObject, *, with_replicas: bool = True) -> str:
 
 
 def has_changed(entry: SyncObject, obj: ApiObject | None) -> bool:
-    """Return whether somebody has changed or deleted the object since the sync has deployed it."""
+    """Return whether somebody has changed or deleted the object since the sync has deployed it. An entry
+    without a digest never counts as changed, because the cluster changes that object too."""
     if not entry.digest:
         return False
     if obj is None:

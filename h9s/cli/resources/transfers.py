@@ -48,7 +48,9 @@ if TYPE_CHECKING:
 
 #: The claim is mounted in this folder, so that an archive has an entry for its owner and mode.
 PARENT = "/volume"
+#: The name of the claim's folder in `PARENT`, and of the helper's container.
 _NAME = stack_volumes.TOP
+#: The uid of the user `nobody`.
 _NOBODY = 65534
 _POLL_SECONDS = 0.1
 #: When a helper pod ends by itself, in case howbectl was killed and could not delete it.
@@ -89,6 +91,7 @@ class Transfer:
                 if replace:
                     await self._replace(remote, feed)
                 else:
+                    # The mark stays if the push is interrupted, so that `howbectl why` can warn of it.
                     await self._record(stack_volumes.PARTIAL)
                     with _warn_if_incomplete(f"claim {self.claim}", f"push again, or run {cure}"):
                         await remote.send((ARCHIVE, UNPACK, PARENT), feed, listing.take)
@@ -102,6 +105,7 @@ class Transfer:
         await self._record(fingerprint)
 
     async def _replace(self, remote: RemoteContainer, feed: Feed) -> None:
+        """Send the archive that replaces the claim's whole content."""
         has_answered = asyncio.Event()
 
         async def take(_: bytes) -> None:
@@ -122,6 +126,7 @@ class Transfer:
 
         shown = files.shown(path)
         was_empty = await asyncio.to_thread(files.is_empty, path)
+        # The paths that this pull writes. They are noted only if the folder had files that may stay.
         pulled: set[Path] = set()
 
         def extract(archive: tarfile.TarFile, member: tarfile.TarInfo) -> None:
@@ -214,6 +219,8 @@ class Transfer:
         pod.metadata.generate_name, pod.metadata.namespace = "transfer-", self.namespace
         pod.metadata.annotations[stack_volumes.TRANSFER] = stack_volumes.HELPER
         spec = pod.spec
+        # The transferred claim is the first volume, where `helpers_of` looks for it. The others are not
+        # mounted, and only affect the choice of the node.
         claims = dict.fromkeys([self.claim, *storage.claim_names(pod)])
         del spec.volumes[:]
         for index, claim in enumerate(claims):
@@ -240,6 +247,7 @@ class Transfer:
         async def write(claim: PersistentVolumeClaim) -> None:
             annotations = claim.metadata.annotations
             pushed = annotations.get(stack_volumes.CONTENT, "").partition(",")[0]
+            # A pull is noted only for a claim that stands for a folder of a project, after its first push.
             if is_pulled and (pushed == stack_volumes.PENDING or stack_volumes.FOLDER not in annotations):
                 return
             if (pushed, fingerprint) == (stack_volumes.PENDING, stack_volumes.PARTIAL):
@@ -253,6 +261,8 @@ class Transfer:
 
     @contextmanager
     def _progress(self, words: str, total: int) -> Iterator[Callable[[int], None]]:
+        """Yield a function that takes the size of each transferred piece, and shows the progress. `total` is
+        in bytes, and 0 if it is unknown."""
         clock, is_terminal = self.client.clock, sys.stderr.isatty()
         done, shown_at = 0, clock.monotonic()
 
@@ -327,6 +337,7 @@ def _survey(root: Path, holes: Collection[Path]) -> tuple[int, int, str]:
 
 
 def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
+    """Add a folder or a single file to the archive, with an empty mount point for each of the `holes`."""
     top = posixpath.join(_NAME, stack_volumes.FILE) if files.disk().is_file(root) else _NAME
     for name, path, status in files.walk(root, holes):
         if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):

@@ -122,6 +122,8 @@ def _replacement(message: ApiObject, current: ApiObject, session: Session) -> Ap
 
 
 def _is_stale(message: ApiObject, current: ApiObject) -> bool:
+    """Return whether the manifest names another resourceVersion or uid than the stored object has. Trying
+    again cannot help then."""
     given, stored = message.metadata, current.metadata
     return given_revision(message) not in ("", stored.resource_version) or given.uid not in ("", stored.uid)
 

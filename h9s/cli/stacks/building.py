@@ -78,6 +78,7 @@ async def build_image(build: Build, stack: Stack, *, quiet: bool) -> BuiltImage:
         )
     if not quiet:
         click.echo(f"Building {build.service}", err=True)
+    # With `quiet`, Docker's output is kept here, in case the build fails.
     held = bytearray()
     async with _docker(*build_arguments(build), stdin=PIPE, stderr=STDOUT) as process:
         assert process.stdin is not None

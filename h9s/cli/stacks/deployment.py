@@ -55,6 +55,7 @@ class StackDeployment:
     if_revision: int | None = None
     #: Whether to ask the registries which images the tags stand for now.
     pull: bool = False
+    #: The proxies and stack options that the conversion needs, from `read_surroundings`.
     surroundings: FindProxiesResponse = field(default_factory=FindProxiesResponse)
     #: Further annotations for the stack's workloads. Changing them restarts no pod.
     annotations: Mapping[str, str] = field(default_factory=dict)
@@ -97,6 +98,8 @@ class StackDeployment:
         ]
 
     async def _require_unchanged(self, steps: Sequence[Step], but: tuple[type[ApiObject], ...] = ()) -> None:
+        """With `if_revision`, raise CommandError if an object of the steps has changed since then. Objects of
+        the classes in `but` are not checked."""
         if self.if_revision is not None:
             others = [step for step in steps if not isinstance(step.message, but)]
             await require_unchanged(self.client, others, self.if_revision)
@@ -184,6 +187,7 @@ class StackDeployment:
             self.project.inactive,
             prune=self.prune,
             unmounts=self.unmounts,
+            # `run` copies the unnamed volumes of old pods itself, so the writer need not protect them.
             carries=True,
             pull=self.pull,
         )

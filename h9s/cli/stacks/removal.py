@@ -75,6 +75,7 @@ async def _wait_for_pods(
     exist in `remaining`. Return whether any stay on lost nodes."""
     async with aclosing(watch_selected(client, Pod, stack.namespace, stack.selector)) as states:
         async for pods in states:
+            # A pod without an owner does not end with a workload, so it is not waited for.
             own = [pod for pod in pods if pod.metadata.owner_references and counts(pod)]
             remaining[:] = [object_name(pod) for pod in own if not is_on_lost_node(pod)]
             if not remaining:

@@ -77,16 +77,20 @@ class StackVolumes:
     def _needs_push(self, folder: Folder) -> bool:
         if folder.claim in self.claims:
             return self._content(folder) == PENDING
+        # An empty folder has no files to push. It is pushed anyway if a service may need the volume to have
+        # the folder's owner.
         return folder.is_owned or folder.is_file or not files.is_empty(folder.path)
 
     def changed_folders(self, conversion: Conversion) -> Iterator[tuple[Folder, str]]:
         """Yield the local folders that differ from what their claims got, each with a sentence that says
         so."""
         for folder in conversion.folders:
+            # The claim of a read-only copy has another name for each content, so it is never out of date.
             if folder.is_copy or folder.claim not in self.claims or self._content(folder) == PENDING:
                 continue
             shown = files.shown(folder.path)
             try:
+                # These are the fingerprints of the last push and the last pull.
                 known = self._content(folder).split(",")
                 if not files.disk().exists(folder.path) or files.fingerprint(folder.path) in known:
                     continue
@@ -138,11 +142,13 @@ class StackVolumes:
                 raise CommandError(f"{text}; {data.ADVICE}, and that data ends with the pod")
             print_warning(f"{text}: that data ends with the pod")
 
+        # A workload with this annotation already keeps its unnamed volumes in a claim.
         if all(IMAGE_VOLUMES in each.metadata.annotations for each in self.workloads):
             return []
         running = (
             await self.client.list(Pod, self.stack.namespace, label_selector=self.stack.selector)
         ).items
+        # The new workloads that have a claim for unnamed volumes, by the names of their containers.
         keepers = data.keepers(objects)
         carries = []
         for pod in data.unkept_pods(self.workloads, objects, running):
@@ -237,6 +243,8 @@ class StackVolumes:
                 click.echo(printable(f"{text}, which is the volume {claim.metadata.name}"), err=True)
 
     async def _unnamed_volumes(self, pod: Pod) -> list[tuple[str, str]]:
+        """Return the container and path of each volume whose data would end with the pod: writable emptyDir
+        mounts on disk, and the VOLUMEs of the images."""
         on_disk = {v.name for v in pod.spec.volumes if v.HasField("empty_dir") and not v.empty_dir.medium}
         volumes = []
         for container in pod.spec.containers:
@@ -254,6 +262,8 @@ class StackVolumes:
         return volumes
 
     async def _stop(self, pod: Pod) -> Pod:
+        """Ask the howbelet, through an annotation, to stop the pod's containers and keep them. Return the pod
+        once none runs."""
         while pod.metadata.annotations.get(stack_volumes.TRANSFER) != stack_volumes.STOPPED:
             pod.metadata.annotations[stack_volumes.TRANSFER] = stack_volumes.STOPPED
             try:
@@ -268,10 +278,13 @@ class StackVolumes:
         )
 
     def _content(self, folder: Folder) -> str:
+        """Return the annotation CONTENT of the folder's claim: PENDING before its first push has ended, and
+        later the fingerprints of the transferred files. It is "" if there is none."""
         claim = self.claims.get(folder.claim)
         return claim.metadata.annotations.get(CONTENT, "") if claim else ""
 
     def _applied(self, manifest: ApiObject) -> ApiObject:
+        """Return the object as `apply` would create it from this manifest."""
         return apply_document(
             None, to_dict(manifest), kind_of(manifest), ApplyOptions(self.client.clock.wall())
         )
@@ -287,6 +300,7 @@ class StackVolumes:
         The spec has all claims that must be on the same machine because services share them. It also has the
         node affinity and the devices of those services.
         """
+        # The claims that may join the group: those that exist, and new ones that name no volume.
         local = self.claims.keys() | {name for name, each in manifests.items() if not each.spec.volume_name}
         waiting = [each for each in objects if isinstance(each, Workload)]
         running = {service_of(each) for each in self.workloads}
@@ -304,6 +318,7 @@ class StackVolumes:
                 # A running service already holds its devices, so the helper pod could not get them.
                 if service_of(workload) not in running:
                     for container in own.containers:
+                        # The names of device resources have a slash, as in `nvidia.com/gpu`.
                         devices = {k: v for k, v in container.resources.limits.items() if "/" in k}
                         resources.limits.update(devices)
         for name in sorted(group):

@@ -139,6 +139,7 @@ async def _read_states(
     workloads = {service_of(each): each for each in members if isinstance(each, Workload)}
     if gone := [name for name in services if name not in workloads]:
         raise CommandError(f"service {gone[0]} of stack {stack.name} was deleted meanwhile")
+    # Hide the earlier rollbacks from the diagnosis. This changes only the copies that were just read.
     for name in rolled_back:
         workloads[name].metadata.annotations.pop(ROLLBACK, None)
     reader = Reader(client, asks_scheduler=asks_scheduler)

@@ -28,6 +28,7 @@ def printer_columns(kind: Kind) -> tuple[Column, ...]:
 
 @lru_cache(maxsize=1024)
 def _column(serialized: bytes) -> Column:
+    """Return the column for a serialized definition. Messages cannot be keys of the cache, but bytes can."""
     declared = CustomResourceColumnDefinition.FromString(serialized)
     return Column(
         declared.name,
@@ -72,6 +73,7 @@ def _document(serialized: bytes) -> dict[str, Any]:
 
 
 def _typed(value: Any, column_type: str) -> Cell:
+    """Return the cell for a value, or None if the value does not have the column's type."""
     if isinstance(value, bool):
         return value if column_type == "boolean" else None
     if isinstance(value, int | float) and column_type in ("integer", "number"):

@@ -123,7 +123,8 @@ def node_resources(node: core_pb2.Node) -> Resources:
 
 
 def total_requests(pods: Sequence[core_pb2.Pod]) -> Resources:
-    """Return the sum of the pods' requests."""
+    """Return the sum of the pods' requests. While a pod is resized, the larger of its old and new requests
+    counts."""
     total = Resources()
     for pod in pods:
         total = total.plus(cpu_and_memory_requests(on_its_node(pod)))

@@ -35,6 +35,7 @@ def pod_status(pod: core_pb2.Pod) -> str:
     # If several containers have problems, the first one in the spec counts.
     for container in reversed(status.container_statuses):
         word = _container_reason(container) or word
+    # One container has completed, but another one still runs.
     if word == "Completed" and any(_is_running(container) for container in status.container_statuses):
         ready = conditions.get(status.conditions, "Ready")
         return "Running" if ready is not None and ready.status == "True" else "NotReady"
@@ -83,7 +84,7 @@ def pod_ready(pod: core_pb2.Pod) -> str:
 def pod_restarts(pod: core_pb2.Pod) -> Cell:
     """Return the RESTARTS column, with the time since the last restart.
 
-    While the pod is initialized, its init containers count, later only sidecars and containers.
+    Until the pod is initialized, its init containers count too. After that, only sidecars and containers do.
     """
     is_prepared = conditions.is_true(pod.status.conditions, "Initialized")
     every = [*pod.status.init_container_statuses, *pod.status.container_statuses]

@@ -41,6 +41,7 @@ def target_texts(autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) -> list[st
     texts = []
     for metric in autoscaler.spec.metrics:
         source = _source(metric)
+        # The metric is not about a resource such as CPU or memory.
         if not source.name:
             texts.append(f"{UNKNOWN}/{metric.type}")
             continue
@@ -68,7 +69,7 @@ def _value_text(value: Any, target_type: str) -> str:
 
 
 def _shorten_bytes(text: str) -> str:
-    """Return bytes in mebibytes if that is shorter."""
+    """Return a plain number of at least one mebibyte in `Mi`, rounded up. Any other text stays as it is."""
     if not text.isdecimal():
         return text
     try:

@@ -73,6 +73,7 @@ def create(session: Session, name: str | None, target: str) -> None:
         return await until(client, await client.create(backup), lambda it: not backups.is_unfinished(it))
 
     made = session.run(make)
+    # `snapshot` is empty if the backup has not stored the cluster's objects on the target.
     _show(views.description(made, session.now) if made.status.snapshot else ())
     if problem := backups.problem_of(made):
         raise CommandError(printable(problem))
@@ -116,6 +117,7 @@ def verify(session: Session, name: str) -> None:
     """
 
     async def try_it(client: Client) -> ClusterBackup:
+        # Raising `spec.trial` asks for a trial restore. The status repeats the number with the result.
         asked = await _ask(client, name, lambda spec: ClusterBackupSpec(trial=spec.trial + 1))
         return await until(client, asked, lambda it: it.status.trial.number >= asked.spec.trial)
 
@@ -169,6 +171,7 @@ def remove(session: Session, name: str, force: bool) -> None:
         target, _ = await client.look_up(BackupTarget, backup.spec.target_name)
         removal = removal_of(backup, target, (await client.list(ClusterBackup)).items)
         if target is None or not removal.deletes_data:
+            # There is no data to remove from a target, so only the object is deleted.
             await client.commit([operations.delete_unchanged(backup)])
             return
         if removal.refusal:
@@ -193,8 +196,8 @@ def remove(session: Session, name: str, force: bool) -> None:
 async def _ask(
     client: Client, name: str, make_fields: Callable[[ClusterBackupSpec], ClusterBackupSpec]
 ) -> ClusterBackup:
-    """Ask the coordinator for something: merge the fields that `make_fields` returns into the backup's
-    spec."""
+    """Merge the fields that `make_fields` returns into the backup's spec, and return the updated backup. The
+    coordinator, which is the server that runs backups, then acts on them."""
 
     async def write(backup: ClusterBackup) -> ClusterBackup:
         backup.spec.MergeFrom(make_fields(backup.spec))

@@ -112,6 +112,8 @@ def _restore_spec(
         spec.existing = backups.REPLACE
     elif keep_existing:
         spec.existing = backups.KEEP
+    # A stack is in the namespace of its name by default. --lost leaves the namespace empty, which means all
+    # namespaces.
     spec.namespace = session.explicit_namespace or plain_name(spec.stack)
     if spec.claim_name and not spec.namespace:
         spec.namespace = session.namespace
@@ -129,7 +131,8 @@ def _restore_spec(
 
 
 def _objection(proposed: BackupRestore) -> str:
-    """Return why the plan of an older server must not be confirmed, or ""."""
+    """Return why the plan must not be confirmed, or "". An older server cuts a long plan short, so the user
+    would not see all claims whose data is replaced."""
     if not restore_steps.may_hide_claims(proposed):
         return ""
     way_out = "upgrade it, or restore in parts, with --stack or --claim"

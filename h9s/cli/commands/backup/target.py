@@ -87,6 +87,7 @@ def add(session: Session, /, name: str, url: str, **options: Any) -> None:
     click.echo("It has 1 backup." if count == 1 else f"It has {count} backups.")
     click.echo("Keep these outside the cluster. Without them, nobody can restore anything:")
     click.echo(f"  the URL {url}")
+    # The password comes first. Keys in upper case are the names of variables.
     for key in sorted(data, key=lambda key: (key != "password", key)):
         click.echo(f"  the {key}" if key.islower() else f"  the value of {key}")
 
@@ -110,6 +111,7 @@ def change(session: Session, /, name: str, **options: Any) -> None:
         tried = await _write_and_try(client, target, old_keys | data)
         if tried.status.phase != backups.READY:
             if data:
+                # The target does not work with the new keys, so put the old ones back.
                 await _write_and_try(client, target, old_keys)
             saved = "The settings are saved, but not the keys" if data else "The settings are saved"
             raise CommandError(f"{printable(tried.status.message)}. {saved}")
@@ -145,7 +147,8 @@ def remove(session: Session, name: str) -> None:
 
 
 async def keys_of(client: Client, name: str) -> dict[str, bytes]:
-    """Return the data of a target's Secret."""
+    """Return the data of a target's Secret: its password and credentials. It is empty if there is no
+    Secret."""
     secret, _ = await client.look_up(Secret, backups.secret_name(name), backups.NAMESPACE)
     return dict(secret.data) if secret else {}
 

@@ -19,6 +19,8 @@ def listing(
     now: float,
 ) -> Iterator[str]:
     """Yield the lines of `howbectl backup ls`."""
+    # `owner` marks the cluster that has made a backup, and each target has this cluster's mark. A backup that
+    # has not started has no mark yet.
     own_marks = {"", *(each.status.owner for each in targets)}
     rows = [("NAME", "TARGET", "STATUS", "AGE", "SIZE", "TRIAL", "CLUSTER")]
     for each in sorted(
@@ -75,6 +77,7 @@ def description(backup: ClusterBackup, now: float) -> Iterator[str]:
     # Each problem is printed once. Later parts with the same problem refer to the first part that has it.
     first_with: dict[str, str] = {}
     for part in status.parts:
+        # A `live` volume is read while its pods run, so they were not frozen.
         is_frozen = part.snapshot and part.type == backups.CLAIM and not part.live
         frozen = f"{part.frozen_milliseconds / 1000:.2f}s" if is_frozen else "-"
         name = backups.part_name(part)

@@ -25,8 +25,8 @@ R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
 
 
 async def until(client: Client, obj: R, is_over: Callable[[R], object]) -> R:
-    """Wait until `is_over` holds for the object, and return the object. The cluster's work goes on if this is
-    interrupted. Raises NotFoundError."""
+    """Wait until `is_over` holds for the object, and return the object. Prints its progress on stderr. The
+    cluster's work goes on if this is interrupted. Raises NotFoundError if the object is deleted."""
     silence_warning = asyncio.create_task(warn_of_silence(client, backups.LEASE))
     shown = ""
     try:

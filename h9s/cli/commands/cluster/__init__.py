@@ -161,6 +161,7 @@ def _state_snapshot(session: Session, file: Path, revision: int | None, stale_ok
     )
 
 
+# `cluster backup` is an alias of `cluster state-snapshot`.
 cluster_command.add(_state_snapshot, "backup")
 
 

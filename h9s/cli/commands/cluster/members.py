@@ -119,7 +119,8 @@ async def _wait_until_caught_up(client: Client, replica_id: str, *, timeout: flo
 
 
 async def _leader_status(client: Client) -> cluster_pb2.ClusterStatusResponse:
-    """Return the status of the leader, or of another replica if the leader cannot be reached."""
+    """Return the status of the leader, or of the replica that was asked first if that one knows no leader.
+    Raises H9sError."""
     status = await client.cluster_status()
     addresses = [replica.api_address for replica in status.replicas if replica.id == status.leader_id]
     if status.role == "leader" or not addresses:

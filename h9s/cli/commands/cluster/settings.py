@@ -89,6 +89,8 @@ def _edit(session: Session, dry_run: bool) -> None:
 
 
 def _document(session: Session, *, keeps_comments: bool = True) -> str:
+    """Return the settings as YAML, and warn of sections that are not shown. `keeps_comments` says that the
+    user will see the YAML's comments, which give the reasons, so one warning can cover several sections."""
     from h9s.client.cluster.settings import read_settings
     from h9s.settings.document import as_yaml
 

@@ -254,5 +254,6 @@ def _variables(path: Path) -> Iterator[tuple[str, bytes]]:
             raise UsageError(f"{path}:{number}: {key!r} is not a valid name for a variable")
         if sign:
             yield key, value.encode()
+        # A line without `=` takes its value from the environment, and is skipped if there is none.
         elif key in os.environ:
             yield key, os.environ[key].encode()

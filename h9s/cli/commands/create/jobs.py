@@ -19,6 +19,7 @@ from h9s.client.objects.served_objects import get_object
 from h9s.errors import UsageError
 from h9s.syntax import int_or_string
 
+#: The key and value of the annotation that marks a Job which a person has created from a CronJob.
 _MANUAL = ("cronjob.kubernetes.io/instantiate", "manual")
 
 

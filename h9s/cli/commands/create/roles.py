@@ -117,6 +117,8 @@ def cluster_role_command(
 
 
 def _split(texts: Sequence[str]) -> list[str]:
+    """Return the comma-separated values of a repeated option, each once. Raises UsageError for an empty
+    one."""
     parts = [part.strip() for text in texts for part in text.split(",")]
     if "" in parts:
         raise UsageError(f"{','.join(texts)!r}: a value is missing")

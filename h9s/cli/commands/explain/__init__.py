@@ -45,6 +45,7 @@ def explain_command(session: Session, path: str, recursive: bool, api_version: s
     parts = path.split(".")
     if not all(parts):
         raise UsageError(f"{path!r}: use KIND or KIND.FIELD.FIELD")
+    # Rewrite the kind as KIND.VERSION.GROUP, which selects that version of a custom kind.
     if api_version:
         group, _, version = api_version.rpartition("/")
         rest = ".".join(parts[1:]).removeprefix(group).split(".")
@@ -61,6 +62,7 @@ def explain_command(session: Session, path: str, recursive: bool, api_version: s
 
 def _split_path(parts: list[str], known: Discovery) -> tuple[Kind, Sequence[str]]:
     """Return the kind, whose name may have dots too, and the fields that follow it."""
+    # Try the longest name first, and all built-in kinds before the cluster is asked.
     names = {length: ".".join(parts[:length]) for length in range(len(parts), 0, -1)}
     for length, name in names.items():
         kind = built_in_kind(name)

@@ -53,6 +53,8 @@ def explain_message(kind: Kind, path: Sequence[str], *, recursive: bool = False)
 
 
 def _fields(descriptor: Descriptor, *, recursive: bool, seen: tuple[str, ...]) -> Iterator[FieldHelp]:
+    """Yield the help for the fields of a message. `seen` has the message types from the named field down to
+    this one. A type that contains itself is not entered again."""
     depth = len(seen) - 1
     for field in sorted(manifest_fields(descriptor), key=lambda each: each.json_name):
         yield FieldHelp(field.json_name, _type(field), _remark(descriptor, field), depth)
@@ -79,6 +81,7 @@ def _type(field: FieldDescriptor) -> str:
 
 
 def _message_type(field: FieldDescriptor) -> Descriptor | None:
-    """Return the message type of a field's fields; None if it has none."""
+    """Return the message type of a field, or of its values if it is a map. Return None if a manifest writes
+    no fields below it."""
     message: Descriptor | None = (map_value(field) or field).message_type
     return None if message is None or message.full_name in _WRITTEN_OTHERWISE else message

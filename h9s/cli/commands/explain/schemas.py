@@ -27,6 +27,7 @@ _STANDARD_FIELDS = {
 
 def explain_schema(kind: Kind, schema: Schema, path: Sequence[str], *, recursive: bool) -> Help:
     """Return the type and the fields of a kind, or of the field at `path`. Raises UsageError."""
+    # The metadata is the same for all kinds, so its fields come from the message and not from the schema.
     if path[:1] == ["metadata"]:
         return explain_message(kind, path, recursive=recursive)
     here = {**schema, "properties": {**schema.get("properties", {}), **_STANDARD_FIELDS}}

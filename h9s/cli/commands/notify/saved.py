@@ -79,7 +79,7 @@ async def _describe(client: Client, secret: Secret, *, polls_left: int) -> None:
 
 
 async def _senders(client: Client, secret: Secret) -> list[str]:
-    """Return the servers whose notifier runs, and has reported since the setting was written."""
+    """Return the servers whose notifier runs, and has renewed its Lease since the setting was written."""
     leases = await client.list(Lease, election.NAMESPACE, label_selector=f"{COMPONENT_LABEL}={NOTIFIER}")
     return sorted(
         lease.spec.holder_identity

@@ -75,6 +75,7 @@ def _listen_on(port: int, addresses: Sequence[str]) -> list[socket.socket]:
                 except OSError as error:
                     refused[each] = error
                 else:
+                    # If the port was 0, the other addresses use the one that the system has chosen.
                     port = listeners[each].getsockname()[1]
             if len(refused) == len(candidates):
                 raise CommandError(f"cannot listen on {address}:{port}: {_reason(refused[candidates[0]])}")
@@ -268,6 +269,7 @@ def _service_port(text: str, service: services_pb2.Service, pod: core_pb2.Pod) -
     number = port_number(text) if text.isdecimal() else 0
     for port in service.spec.ports:
         if (port.protocol or "TCP") == "TCP" and (port.port == number or port.name == text):
+            # Clients of a headless Service connect to the pod directly, so targetPort does not apply.
             if service.spec.cluster_ip == "None" or not port.HasField("target_port"):
                 return port.port, port.port
             wanted = port.target_port

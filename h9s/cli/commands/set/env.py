@@ -120,7 +120,8 @@ def set_variables(
 
 
 def _variables_from(session: Session, source: str, keys: str, prefix: str) -> list[core_pb2.EnvVar]:
-    """Return a variable for each key of a ConfigMap or Secret."""
+    """Return a variable that refers to each key of a ConfigMap or Secret, or only to the comma-separated
+    `keys` if there are any. Its name is the prefix and the key in upper case."""
     kind, _, name = source.partition("/")
     cls: Any = find_kind(kind).message if kind and name else None
     if cls not in (config_pb2.ConfigMap, config_pb2.Secret):

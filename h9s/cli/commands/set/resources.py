@@ -88,6 +88,7 @@ def _amounts(option: str, text: str) -> dict[str, str]:
 
 
 def _set(amounts: MutableMapping[str, str], wanted: dict[str, str]) -> None:
+    """Set the wanted amounts in place. An amount of 0 removes the resource."""
     for name, amount in wanted.items():
         if quantity.parse(amount):
             amounts[name] = amount

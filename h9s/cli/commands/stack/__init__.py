@@ -142,6 +142,7 @@ def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
 
 
 def _print_rows(table: Sequence[Sequence[str]], *, quiet: bool, output: str) -> None:
+    """Print a table whose first row has the titles. With `quiet`, print only the first column."""
     titles, *rows = table
     if quiet:
         click.echo("".join(f"{row[0]}\n" for row in rows), nl=False)

@@ -107,6 +107,7 @@ def _control(
     from h9s.stacks.controls import Control, control_services
 
     control = Control(action)
+    # The dry run and the real run give the same warnings. The cache prints each of them only once.
     warn_once = cache(print_warning)
 
     async def preview(client: Client) -> tuple[Stack, bool]:
@@ -118,6 +119,7 @@ def _control(
         outcomes = await control_services(client, stack, control, services, warn_once)
         for each in outcomes:
             click.echo(printable(f"{each.service}: {each.result}"))
+        # `changed` is the service's workload, if the command has written it.
         running = {it.service: it.changed for it in outcomes if it.changed and not is_stopped(it.changed)}
         if control is Control.STOP and not detach:
             await wait_until_stopped(client, stack, [each.service for each in outcomes], timeout=timeout)

@@ -172,6 +172,7 @@ def deploy_command(
     needs_cluster = plan or if_revision or pull
     if only_print and needs_cluster:
         raise UsageError("--print asks no cluster: leave out --plan, --if-revision and --pull")
+    # A Question asks for a plan instead of a deploy. `howbectl plan` passes its own for a Compose file.
     question = Question() if plan else question
     project = _read_project(name, files, profiles, env_files)
     stack = named_stack(session, project.name if name is None else name)
@@ -203,6 +204,7 @@ def deploy_command(
             surroundings,
             externals=await read_externals(client, stack, project),
         )
+        # No image is built yet. This conversion gives the warnings and the order of the services.
         conversion = deployment.conversion({})
         _print_warnings(conversion)
         volumes.warn_of_changes(conversion)

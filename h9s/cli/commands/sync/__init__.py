@@ -325,6 +325,7 @@ def _configure(sync: Sync, options: Mapping[str, Any]) -> None:
 
 
 def _activate(sync: Sync) -> None:
+    """Clear all three fields that keep a sync from deploying."""
     sync.spec.paused = sync.spec.plan_only = sync.spec.awaits_volumes = False
 
 
@@ -334,6 +335,7 @@ async def _change(name: str, edit: Callable[[Sync], None], keys: Mapping[str, by
 
     async def write(current: Sync) -> Sync:
         sync, number = copy.deepcopy(current), current.spec.request.number
+        # The last request has been answered, so its options must not apply again.
         if not syncs.open_request(sync).number:
             sync.spec.ClearField("request")
         sync.spec.request.number = max(number, sync.status.answered_request) + 1
@@ -405,6 +407,8 @@ async def _run_after(
 
 
 async def _await_run(sync: Sync, timeout: float, client: Client) -> Sync:
+    """Wait until a run for this generation of the spec has ended, and return the sync. Raises CommandError
+    after the timeout, and if the sync is paused or removed."""
     name, generation = sync.metadata.name, sync.metadata.generation
     silence_warning = asyncio.create_task(warn_of_silence(client, syncs.LEASE))
     try:
@@ -432,6 +436,7 @@ async def _delete(name: str, client: Client) -> None:
     deletions = [operations.delete(sync)]
     for each in (access.secret_of(sync, {}), *(access.account_objects(sync) if owns_account else ())):
         found, _ = await client.look_up(type(each), each.metadata.name, each.metadata.namespace)
+        # An object without this sync's label was not created for it, and stays.
         if found is not None and found.metadata.labels.get(syncs.LABEL) == name:
             deletions.append(operations.delete(found))
     await client.commit(deletions)

@@ -36,6 +36,7 @@ _NAMED_CHANGES = 3
 async def describe(client: Client, sync: Sync) -> dict[str, Any]:
     """Return what `sync ls -o json` prints of a sync."""
     entries = [(folder.path, each) for folder in sync.status.folders for each in folder.objects]
+    # By folder: the objects that somebody has changed, each with whether it was deleted.
     changed: dict[str, list[tuple[SyncObject, bool]]] = {}
     workloads, unseen = [], set()
     for (path, entry), obj in zip(
@@ -99,7 +100,10 @@ async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
 
 
 def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict]) -> dict[str, Any]:
+    """Return a folder's entry for `sync ls`. `edits` describe the changes that people have made to its
+    objects, and `troubles` are the verdicts on its workloads that are unwell or starting."""
     state = folder.state
+    # Among equally bad verdicts, prefer one that does not just wait for another service.
     trouble = worst(sorted(troubles, key=lambda it: it.is_dependent)) if troubles else None
     if state == syncs.SYNCED and edits:
         state = "Changed"

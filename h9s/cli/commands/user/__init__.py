@@ -166,6 +166,7 @@ def _revoke(session: Session, names: tuple[str, ...]) -> None:
 def _token(session: Session, name: str, duration: int | None) -> None:
     """Print a bearer token for a user, to use with the REST API."""
     with naming_duration_option():
+        # Without a namespace, the name is that of a User and not of a ServiceAccount.
         answer = session.run(
             lambda client: client.access.create_token(name, "", expiration_seconds=duration or 0)
         )
@@ -254,6 +255,7 @@ async def _issue_files(client: Client, wanted: _WantedFiles, addresses: _Address
 
 
 async def _remove_again(client: Client, name: str, uid: str) -> None:
+    """Delete a user that was just created, after its files could not be written. Warns if that fails."""
     try:
         await client.delete(User, name, uid=uid)
     except H9sError as error:

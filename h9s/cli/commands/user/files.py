@@ -42,7 +42,11 @@ class UserFiles:
                 )
 
     def write(self, config: ClientConfig, gateways: Mapping[str, str], *, server_name: str) -> None:
-        """Write both files, readable by their owner alone, or neither. Raises CommandError."""
+        """Write both files, readable by their owner alone. Raises CommandError.
+
+        Both are written under temporary names and then renamed. So a failure changes neither file, unless it
+        is the second rename that fails.
+        """
         kubeconfig = kubeconfig_text(config, gateways, server_name=server_name).encode()
         staged = {
             path: path.with_name(f".{path.name}.new.{os.getpid()}") for path in (self.config, self.kubeconfig)
@@ -52,6 +56,7 @@ class UserFiles:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             config.save(staged[self.config])
             write_private(staged[self.kubeconfig], kubeconfig)
+            # Check again, because a file may have appeared while the certificate was issued.
             self.require_free()
             for path, temporary in staged.items():
                 temporary.replace(path)

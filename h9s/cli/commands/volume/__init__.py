@@ -101,6 +101,7 @@ def restore(session: Session, snapshot: str, claim: str | None, node: str) -> No
                 "you may not list pods, so other data that they use is not named; it stays as it is"
             )
         else:
+            # Warn of the other data that the claim's pods use. It may not match the restored data.
             if kept := restored_data.beside(active_pods, [restored_data.claim_place(spec.claim_name)]):
                 print_warning(printable(restored_data.mixture(kept)))
         return await carry_out(client, _restore_request(session, spec))
@@ -198,6 +199,7 @@ def push(
             each.metadata.name: each for each in (await client.list(PersistentVolumeClaim, namespace)).items
         }
         placement = on_node(node) if node else PodSpec()
+        # Such a claim has no files of its own. It only stands for a folder of a machine.
         if name in claims and host_folders.is_tie(claims[name]):
             path = host_folders.folder_of(claims[name])
             raise CommandError(
@@ -282,6 +284,7 @@ def list_all(ctx: click.Context, all_namespaces: bool, output: str | None) -> No
             click.echo(table, nl=bool(seen.snapshots))
             if not seen.snapshots:
                 return
+    # `howbectl get` prints the snapshots, or says that there are none.
     options = [*(["-A"] if all_namespaces else []), *(["-o", output] if output else [])]
     _invoke(ctx, get.get_command, [_RESOURCE, *options])
 
@@ -386,6 +389,7 @@ def remove(ctx: click.Context, names: tuple[str, ...]) -> None:
 
 
 def _invoke(ctx: click.Context, command: click.Command, arguments: list[str]) -> None:
+    """Run another command of howbectl with these arguments, in the same session."""
     with command.make_context(command.name, arguments, parent=ctx) as inner:
         command.invoke(inner)
 

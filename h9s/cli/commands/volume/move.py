@@ -27,6 +27,7 @@ _STEPS = {
 
 def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> None:
     """Move a volume, and wait until it has moved. Raises CommandError."""
+    # The user has named a host folder. Use the claim that stands for it.
     if spec.claim_name.startswith("/"):
         spec.claim_name = host_folders.claim_name(host_folders.plain(spec.claim_name))
     request = ClaimRestore(metadata=ObjectMeta(generate_name="move-", namespace=session.namespace), spec=spec)
@@ -34,6 +35,7 @@ def move_volume(session: Session, spec: ClaimRestoreSpec, *, quiet: bool) -> Non
     def show(now: ClaimRestore) -> None:
         if not quiet and now.status.phase != request.status.phase and now.status.phase in _STEPS:
             click.echo(f"{spec.claim_name}: {_STEPS[now.status.phase]}", err=True)
+        # Keep the last phase for the next call, and the generated name for a Ctrl-C.
         request.CopyFrom(now)
 
     try:

@@ -23,6 +23,7 @@ from h9s.errors import RefusedError
 from h9s.presentation.columns.column import age
 from h9s.presentation.volume_copies import claim_of
 
+#: How a consequence begins if the copy may be damaged. `promotions` leaves such volumes out.
 _DANGER = "DANGER"
 
 
@@ -53,6 +54,7 @@ def promotions(
     # Claims with the same consequences are listed together.
     alike: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
     for record in sorted(stored, key=claim_of):
+        # After a restore of the cluster, the nodes may know a later state than the record does.
         known = records.newest_memory(record).copies
         if all(each.node_name != lost for each in known) or _why_needless(record, ready):
             continue
@@ -81,12 +83,14 @@ def promotion(record: ReplicatedVolume, ready: Collection[str], *, node: str, no
     status = record.status
     if why := _why_needless(record, ready):
         raise RefusedError(f"no copy needs to be promoted: {why}")
+    # A `restored` record comes from a backup of the cluster. The nodes may know a later state.
     known = records.newest_memory(record) if status.restored else status
     copies = [each for each in (*known.copies, *known.retired) if each.state != NEW]
     node = node or _only_choice(sorted({each.node_name for each in copies}), ready)
     changed = records.promoted_by_hand(record, node, now)
     if node not in ready:
         raise RefusedError(f"node {node!r} is not ready")
+    # `remembered` has what each node has found on its disk. The entry of a node without a copy is empty.
     if status.restored and not (node in status.remembered and status.remembered[node].epoch):
         raise RefusedError(f"node {node!r} has reported no copy since the cluster was restored")
     chosen = next(each for each in copies if each.node_name == node)
@@ -114,6 +118,9 @@ def _why_needless(record: ReplicatedVolume, ready: Collection[str]) -> str:
         return f"the volume works on {status.primary}"
     if status.phase != replication.UNAVAILABLE:
         return f"the volume is being {'deleted' if record.spec.released else 'created'}"
+    # The volume is unavailable. Look for a copy with which it will start by itself. A proven copy can be
+    # promoted without the other one. `forced` means that a person has chosen the primary's copy already, and
+    # a closed link that the primary has disconnected from the other copy.
     for each in status.copies:
         name, report = each.node_name, each.report
         if name not in ready or each.state != CURRENT or report.problem:
@@ -141,6 +148,7 @@ def _only_choice(nodes: Sequence[str], ready: Collection[str]) -> str:
 
 
 def _losses(chosen: VolumeCopy, now: Timestamp, *, is_restored: bool) -> Iterator[str]:
+    """Yield the sentences that say which writes are given up if this copy is promoted."""
     name, since = chosen.node_name, chosen.stale_since
     if is_restored:
         yield "The volume's record is from a backup of the cluster, and not all copies have reported since."
@@ -153,6 +161,7 @@ def _losses(chosen: VolumeCopy, now: Timestamp, *, is_restored: bool) -> Iterato
 
 
 def _dangers(chosen: VolumeCopy, *, is_restored: bool) -> Iterator[str]:
+    """Yield a sentence for each reason why this copy may be damaged."""
     advice = "Its file system may be damaged beyond repair: prefer a snapshot."
     if why := chosen.failure or chosen.report.problem:
         yield f"{_DANGER}: the copy on {chosen.node_name} has failed ({why}). {advice}"

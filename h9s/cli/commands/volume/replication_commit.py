@@ -63,7 +63,8 @@ def change_all(
     question: str = "",
 ) -> RecordChanges:
     """Show the consequences of the changes, ask the question if there is one, and store all records or none.
-    Raises CommandError if an epoch or the consequences have changed meanwhile."""
+    Raises CommandError if the answer is no, or if the consequences or the `_version` of a record have changed
+    meanwhile."""
 
     async def read(client: Client) -> _State:
         stored = {each.metadata.name: each for each in (await client.list(ReplicatedVolume)).items}
@@ -163,6 +164,9 @@ def _wait(
     what: str,
     timeout: float,
 ) -> ReplicatedVolume:
+    """Watch the record `last` until `is_done`, and return its last state. `what` names the awaited event in
+    the error after a timeout."""
+
     def note(record: ReplicatedVolume | None) -> bool:
         nonlocal last
         if record is None:

@@ -54,6 +54,7 @@ async def _end_of(client: Client, request: snapshots.S, show: Callable[[snapshot
                             return event.object
                         show(event.object)
         except CompactedError:
+            # The history no longer reaches back to `after`. Read the present state, and watch from there.
             listing = await client.list(cls, namespace, field_selector=f"metadata.name={name}")
             if not listing.items:
                 raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile") from None

@@ -156,6 +156,7 @@ def _summary(seen: Storage, claim: PersistentVolumeClaim) -> _Summary:
         summary = _Summary(condition.reason, counts.get(condition.reason, UNKNOWN), condition.message)
     else:
         summary = _Summary(status, "not replicated")
+    # The claim's own status, such as Terminating, goes before that of its copies.
     return summary if status == "Bound" else summary._replace(status=status)
 
 
