@@ -82,7 +82,7 @@ class RaftCore:
         self.sent_commit_index = 0
         #: The first entry that the last tick did not commit only because it is not on this disk yet, or 0.
         self.waits_for_own_sync = 0
-        #: By follower: the term and the index when `resend_from` was last called.
+        #: By follower: the term in which `resend_from` was last called, and the index that it was given.
         self._resent_from: dict[str, tuple[int, int]] = {}
 
     # --- driving -----------------------------------------------------------------------------
@@ -335,8 +335,11 @@ class RaftCore:
         return entries
 
     def _first_in_flight(self, name: str) -> int:
-        """Return the first entry that may be in flight. A new leader has no acknowledgements yet, but it has
-        sent entries that are older than its term only to followers that said that they lack them."""
+        """Return the first entry that may be in flight.
+
+        That is the one after the last acknowledged entry, unless sending began later: at the index of the
+        last `resend_from` in this term, or else at the term's first entry.
+        """
         term, restart = self._resent_from.get(name, (0, 0))
         if term != self.term:
             restart = self.term_start_index or 0

@@ -50,7 +50,7 @@ class Proposal:
 
     @property
     def is_abandoned(self) -> bool:
-        """Whether `abandon` was called."""
+        """Whether nobody waits for the outcome, because `abandon` or `resolve` was called."""
         return self._on_outcome is None
 
     def resolve(self, outcome: Outcome | H9sError) -> None:
@@ -75,8 +75,8 @@ class _BatchWait:
         self._since: float | None = None
 
     def should_continue(self, pending: int, now: float) -> bool:
-        """Return whether to wait for another turn of the event loop. Call this once a turn with the number of
-        waiting transactions."""
+        """Count this turn of the event loop, and return whether to wait for another one. Call this once a
+        turn with the number of waiting transactions."""
         if not self._last_was_shared or pending >= _FULL_GROUP:
             return False
         if self._since is None:
@@ -171,6 +171,7 @@ class GroupCommit:
         """Pass the outcomes of an applied entry on to its writers, if this proposer made the entry."""
         if entry.proposer != self._proposer:
             return
+        # The entry is not listed any more if `abandon` has answered its writers.
         proposals, proposed_at = self._in_flight.pop(entry.sequence, ((), 0.0))
         if proposals:
             self.latency.observe(self._clock.monotonic() - proposed_at)
@@ -219,7 +220,8 @@ class GroupCommit:
             self._drop_abandoned()
         while self._pending and self._may_propose():
             group = self._next_group()
-            # Holders of Leases do not write again at once, so the next entry need not wait for them.
+            # Only renewals of Leases have `shares_revision`. Their writers do not write again at once, so
+            # they count as a single writer, and the next entry does not wait for them.
             are_renewals = group[0].transaction.shares_revision and group[-1].transaction.shares_revision
             self._batch_wait.proposed(1 if are_renewals else len(group))
             self._propose_entry(group)

@@ -101,6 +101,7 @@ class Housekeeping:
         show_usage(self.usage())
         if self._log_compaction.is_due:
             self._node.background.spawn(self._log_compaction.take())
+        # Only a leader that accepts proposals has no refusal.
         if self._node.host.refusal() is None:
             horizon = self.archiver.horizon()
             if horizon > self._machine.history.compact_revision:
@@ -108,6 +109,7 @@ class Housekeeping:
         self._schedule_compaction()
 
     def _schedule_archiving(self) -> None:
+        # Timers that fire at multiples of their period coincide, so the process wakes less often.
         wait = until_next(self._settings.history.interval, now=self._loop.time())
         self._archive = self._loop.call_later(wait, self._check_and_archive)
 

@@ -36,8 +36,8 @@ class LeaderFsync:
         self._last_index_at_mark = 0
 
     def schedule(self) -> None:
-        """Sync at the next turn of the event loop. The entries are sent by then, so the two threads do not
-        compete."""
+        """Sync at the next turn of the event loop. The entries are sent by then, so the disk's thread does
+        not compete with the event loop for the interpreter's lock."""
         if self._journal.is_writing:
             self._continue_after_write()
         elif self._journal.has_unwritten and not self._is_scheduled:

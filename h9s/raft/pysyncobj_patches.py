@@ -59,6 +59,7 @@ class LibraryNode(Node):  # type: ignore[misc]
 
     def __init__(self, name: str) -> None:
         super().__init__(name)
+        # Python's hash of a string differs between processes, and with it the order of the library's sets.
         self._hash = int.from_bytes(name.encode()[-7:], "big")
 
     def __hash__(self) -> int:

@@ -223,11 +223,13 @@ class ReplicatedStore:
         """Raise DiskFullError if the disk has no space for the transaction, unless it is a retry of one that
         was done."""
         disk = self._housekeeping.disk
+        # A replica that does not lead refuses the write anyway, with NotLeaderError.
         if disk is None or not self.node.role.ready:
             return
         refusal = disk.refusal(transaction, self.machine.view(), replica_id=self.replica_id)
         if not refusal:
             return
+        # This begins a transfer of the leadership if another replica is eligible.
         self._housekeeping.check_disk_space()
         if self._is_transferring:
             # The writer is told to ask the next leader instead, whose disk may have room.

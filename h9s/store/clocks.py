@@ -33,6 +33,7 @@ class Clocks(NamedTuple):
         """Return the clocks after an entry whose proposer's clock showed `time_ms`."""
         if feature_level < TWO_CLOCKS_LEVEL:
             return Clocks(max(self.ids_ms, time_ms))
+        # A `time_ms` of 0 is reserved: it says that no entry has set that clock yet.
         time_ms = max(time_ms, 1)
         passed = min(max(time_ms - self.time_ms, 0), _LONGEST_PAUSE_MS) if self.time_ms else 0
         return Clocks(max(self.ids_ms + passed - passed // _LAG, time_ms), time_ms)

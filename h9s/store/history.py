@@ -5,8 +5,6 @@
 are read from an archive (see `store.history_view`).
 
 There are no gaps between revisions, so the position of a revision in the list is known.
-
-The floor of the history is another name for `compact_revision`.
 """
 
 from __future__ import annotations
@@ -42,7 +40,8 @@ class History:
         self.size_bytes += size_of(record)
 
     def extend_last(self, record: RevisionRecord) -> None:
-        """Add changes and an author to the latest revision, which nobody may have read yet."""
+        """Add changes and an author to the latest revision. Call this only while the entry that made that
+        revision is applied, so that no reader has seen it without these changes."""
         last = self._records.pop()
         self.size_bytes -= size_of(last)
         self.append(
@@ -86,10 +85,10 @@ class History:
 
     def compact(self, revision: int) -> None:
         """Drop the changes up to `revision`."""
-        floor = min(revision, self.revision)
-        if floor > self.compact_revision:
-            self.compact_revision = floor
-            self.release(floor)
+        up_to = min(revision, self.revision)
+        if up_to > self.compact_revision:
+            self.compact_revision = up_to
+            self.release(up_to)
 
     def release(self, revision: int) -> None:
         """Remove the changes up to `revision` from memory. They may be in the archive."""
@@ -109,7 +108,7 @@ def size_of(record: RevisionRecord) -> int:
 
 
 def revisions_until(records: Sequence[RevisionRecord], time_ms: int) -> int:
-    """Return how many of the ascending records there are up to the last one that is not later than `time_ms`.
+    """Find the last record with a time of at most `time_ms`, and return its position plus 1; 0 without one.
 
     The times need not ascend, because a leader's clock may have been ahead and then set back. So the search
     goes backwards, and ignores the times of all earlier records.
@@ -120,9 +119,9 @@ def revisions_until(records: Sequence[RevisionRecord], time_ms: int) -> int:
     return 0
 
 
-def compacted_error(revision: int, floor: int) -> CompactedError:
-    """Return the error for a `revision` below the floor of the history."""
-    return CompactedError(f"revision {revision} has been compacted: the history starts at {floor}")
+def compacted_error(revision: int, compact_revision: int) -> CompactedError:
+    """Return the error for a `revision` below `compact_revision`."""
+    return CompactedError(f"revision {revision} has been compacted: the history starts at {compact_revision}")
 
 
 def future_revision_error(revision: int, latest: int) -> FutureRevisionError:

@@ -142,7 +142,7 @@ class HistoryView:
 
     @property
     def compact_revision(self) -> int:
-        """The floor of the cluster's history."""
+        """The revision up to which the cluster has dropped its history."""
         return self._compact_revision
 
     @property
@@ -161,6 +161,7 @@ class HistoryView:
         before: dict[str, KeyValue | None] = {}
         if revision < self._oldest_recent_revision:
             before = self._archived().values_before(keys, after=revision, up_to=self._oldest_recent_revision)
+        # Only a key's first change counts. So if the archive has one for the only key, memory adds nothing.
         is_complete = keys.is_single and before
         recent = [] if is_complete else self._recent_after(revision)
         for record in recent:
@@ -210,6 +211,7 @@ class HistoryView:
             if record.revision > up_to:
                 break
             found.update((change.key, record.revision) for change in record.changes if change.key in keys)
+        # The other keys were deleted before the revisions in memory, by their last change in the archive.
         for key in keys - found.keys():
             (last,) = self._old_records(KeyRange.only(key), after, up_to, 1, True)
             found[key] = last.revision

@@ -82,6 +82,7 @@ class PlainMap(Mapping[K, V]):
     __slots__ = ("_count", "_parts")
 
     def __init__(self) -> None:
+        # The number of dictionaries is always a power of two, so `hash(key) & (number - 1)` chooses one.
         self._parts: list[dict[K, V]] = [{}]
         self._count = 0
 

@@ -57,6 +57,7 @@ class KeyspaceEditor:
         if touched is None:
             group: Group = self._groups.get(name) or Map()
             touched = self._touched[name] = group.mutate()
+            # `finish` deletes a group that ends up empty, so a new group has to be there as well.
             if name not in self._groups:
                 self._groups = self._groups.set(name, group)
         return touched

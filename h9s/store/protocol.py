@@ -71,7 +71,7 @@ class Store(Protocol):
 
     @property
     def compact_revision(self) -> int:
-        """The floor of the history: older revisions cannot be read, and changes up to it cannot be
+        """Where the cluster's history begins: older revisions cannot be read, and changes up to it cannot be
         watched."""
         ...
 

@@ -28,13 +28,15 @@ class StateSnapshot(NamedTuple):
     """An immutable copy of the whole replicated state at one moment."""
 
     groups: Groups
+    #: The number of keys.
     objects: int
     revision: int
-    #: The floor of the history.
+    #: The revision up to which the cluster has dropped its history.
     compact_revision: int
-    #: `history` begins after this revision. Archives have what is between the floor and this.
+    #: `history` begins after this revision. Archives have what is between `compact_revision` and this.
     oldest_recent_revision: int
     clocks: Clocks
+    #: `RequestTable.floor_ms`: unknown request ids up to this time are refused.
     request_floor_ms: int
     history_hash: bytes
     history: tuple[RevisionRecord, ...]
@@ -110,7 +112,7 @@ def decode(parts: Iterable[bytes]) -> StateSnapshot:
         groups=editor.finish(),
         objects=objects,
         revision=header.revision,
-        compact_revision=_floor(header),
+        compact_revision=_compact_revision(header),
         oldest_recent_revision=header.compact_revision,
         clocks=Clocks(header.now_ms, header.time_ms),
         request_floor_ms=header.request_floor_ms,
@@ -131,9 +133,9 @@ def read_header(first: log_pb2.SnapshotPart) -> log_pb2.SnapshotHeader:
     return header
 
 
-def _floor(header: log_pb2.SnapshotHeader) -> int:
-    """Return the floor of the history. Versions without archives stored no separate floor: they kept
-    everything above the compacted revision."""
+def _compact_revision(header: log_pb2.SnapshotHeader) -> int:
+    """Return up to which revision the cluster has dropped its history. Versions without archives wrote no
+    `history_floor`: their snapshots have the whole history, which begins at `header.compact_revision`."""
     return header.history_floor if header.HasField("history_floor") else header.compact_revision
 
 

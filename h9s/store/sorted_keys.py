@@ -75,6 +75,7 @@ class SortedKeys:
         self._known: OrderedDict[int, tuple[Group, list[str]]] = OrderedDict()
         #: By name: the groups whose created and deleted keys are tracked, so that they need no new sort.
         self._followed: OrderedDict[str, _Followed] = OrderedDict()
+        #: The store's current version of all groups. Tracking can begin only from a group's current version.
         self._latest: Groups = Map()
 
     def of(self, name: str, group: Group) -> list[str]:

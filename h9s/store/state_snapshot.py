@@ -86,6 +86,7 @@ def decode(records: Iterable[backup_pb2.BackupRecord]) -> StateSnapshot:
 
     Raises DamagedError, InvalidError if the records are not a complete snapshot.
     """
+    # `parts` fills this in while `decode_snapshot` reads the records.
     trailer = backup_pb2.BackupTrailer()
 
     def parts() -> Iterator[bytes]:

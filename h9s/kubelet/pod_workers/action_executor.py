@@ -203,6 +203,7 @@ class ActionExecutor:
             return lambda sync_state: after_sandbox_attempt(
                 sync_state, policy, failed_at, reason=reason, message=message
             )
+        # Without a message, the attempt counts as a success, and the time is not used.
         return lambda sync_state: after_sandbox_attempt(sync_state, policy, 0.0)
 
     async def _run_container(
@@ -300,6 +301,7 @@ class ActionExecutor:
             return await self._context.image_pins.get(pod, container, logins, last)
         has_command = bool(container.command)
         if self._context.resolve_image is not None:
+            # An image that was loaded into the cluster is in no registry, so it is never pulled.
             loaded = await self._context.resolve_image(container.image)
             if loaded:
                 image = await self._context.runtime.ensure_image(loaded, "Never", has_command=has_command)
@@ -309,7 +311,7 @@ class ActionExecutor:
         )
 
     async def _before_news(self, getting: Coroutine[Any, Any, Image]) -> Image | None:
-        """Return the image, or None if the pull takes long and the pod should be looked at first, since it
+        """Return the image, or None if the pull takes long and the pod should be reconciled first, since it
         may have been deleted. The pull continues, and the next call joins it."""
         image = asyncio.create_task(getting)
         news = asyncio.create_task(self._news.wait())
@@ -325,6 +327,7 @@ class ActionExecutor:
     async def _create_container(
         self, pod: core_pb2.Pod, container: core_pb2.Container, action: RunContainer, image: Image
     ) -> str:
+        # `mounting` is the container with further mounts, for the VOLUMEs of its image that a claim keeps.
         pod, mounting = stack_volume_mounts.with_image_volumes(pod, container, image.volumes)
         if STACK_LABEL in pod.metadata.labels and (
             paths := stack_volume_mounts.without_volume(mounting, image.volumes)
@@ -364,6 +367,7 @@ class ActionExecutor:
             await self._context.runtime.start_container(container_id)
         except StartContainerError as error:
             container = container_roles.find(pod, action.name)
+            # The runtime's message is replaced if it could quote the value of a Secret.
             discreet = discreet_reason(container) if container else ""
             shown = StartContainerError(discreet) if discreet else error
             text = f"{shown.waiting_reason}: {shown.message}"

@@ -96,6 +96,7 @@ class ApiEndpointWithdrawals:
                 metadata.namespace, metadata.name, metadata.uid, timeout=seconds, away=_AWAY_SECONDS
             )
             if pods.is_ready(pod):
+                # `lag_ms` is how much longer third-party proxies may send traffic.
                 await asyncio.sleep(_LINGER_SECONDS + (answer.lag_ms / 1000 if _can_spare_time(pod) else 0))
         except H9sError as error:
             logger.warning(

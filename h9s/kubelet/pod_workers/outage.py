@@ -48,8 +48,11 @@ class PodOutage:
         self.was_ready = False
         #: Whether `tend` has found that the pod still works.
         self.survives = False
+        #: How often the worker has observed the pod.
         self._observations = 0
+        #: When `_end` began to stop the pod, in monotonic seconds; None if it has not.
         self._stopping_since: float | None = None
+        #: Whether `_end` has finished the pod.
         self._is_ended = False
 
     @contextmanager
@@ -61,6 +64,7 @@ class PodOutage:
             pod = self._context.desired.get(self._uid)
             self.was_ready = pod is not None and pods.is_ready(pod)
         yield
+        # This is not reached if the observation raises an error, so the wait goes on across failed attempts.
         self.waiting_since = None
         self._observations += 1
 
@@ -77,7 +81,8 @@ class PodOutage:
         ids = [run.id for run in seen.running]
         ended = await engine.ended(ids)
         pod = self._pod()
-        # If the worker has observed the pod meanwhile, it has taken over again.
+        # `ended` is None if the processes cannot be seen. If the worker has observed the pod meanwhile, it
+        # has taken over again.
         if pod is None or ended is None or observations != self._observations:
             return
         is_over = pods.is_terminal(pod)

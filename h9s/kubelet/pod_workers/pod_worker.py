@@ -75,6 +75,7 @@ class PodWorker:
         self._executor = ActionExecutor(context, probe_manager, messages, news=self._wakeup)
         self._sync_state = PodSyncState()
         self._first_seen = context.clock.monotonic()
+        #: Whether the time until the pod was first ready has gone into the metrics.
         self._start_measured = False
         #: By container and reason: the last attempt for which an event was recorded.
         self._announced: dict[tuple[str, str], int] = {}
@@ -191,6 +192,8 @@ class PodWorker:
         pod = self._context.desired.get(self.uid)
         sizes = self._context.desired.sizes(self.uid)
         hold = hold_on(pod, self.claims, self._context.holds)
+        # The containers are paused, or their volume hangs. So the probes stop, and nothing is done until the
+        # end of the hold wakes the worker.
         if hold is Hold.FROZEN:
             self._probe_manager.follow(pod or core_pb2.Pod(), {})
             return SyncResult()
@@ -267,9 +270,11 @@ class PodWorker:
     def _hold_back(
         self, pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState
     ) -> Waiting | None:
-        """Return what the pod has to wait for, if it is new, or known only from before the machine went
-        down."""
+        """Return why the pod must not start yet, or None if it may. Only two kinds of pods wait: new ones,
+        and those that are known only from before the machine went down."""
         is_down = observed.sandbox is None and not observed.running
+        # The pod is known only from the checkpoint. If it must never run twice (`runs_once`), it has to wait,
+        # because its replacement may run on another node.
         if is_down and not self._context.desired.complete and runs_once(pod):
             return Waiting("ContainerCreating", "no apiserver has confirmed that the pod was not replaced")
         has_run = any(known.last is not None for known in sync_state.containers.values())

@@ -94,6 +94,7 @@ class RunOptionsGenerator:
         self._host_ip = host_ip
         self._names = names
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        #: The uids of the pods whose volumes `run` has to update.
         self._changed: set[str] = set()
         self._wakeup = asyncio.Event()
         #: Pods with a token that could not be written, and is to be written again.
@@ -122,6 +123,7 @@ class RunOptionsGenerator:
                 text = f"{path} is gone from this machine, so the pod gets an empty folder"
                 self._recorder.record(pod, "Warning", FOLDER_MISSING, text)
             volume_paths = await self._prepare(pod, no_token)
+            # This is Compose's `volumes_from`: the container also mounts the unnamed volumes of others.
             if any(stack_volume_mounts.lenders(pod, container.name)):
                 # Volumes of an NFS server are left out, since the server could keep a thread forever.
                 places = {name: each.path for name, each in volume_paths.items() if each.export is None}
@@ -143,6 +145,7 @@ class RunOptionsGenerator:
             mounts = await self._volumes.container_mounts(
                 pod, container, volume_paths, environment.variables, nfs
             )
+            # The token's mount is the only one that `container_mounts` leaves out.
             if len(mounts) < len(container.volume_mounts):
                 no_token.append(f"{token_volume.PATH} would be inside a read-only volume")
             mounts += self._network_files(pod, mounts, pod_ip, names)
@@ -306,6 +309,7 @@ class RunOptionsGenerator:
         try:
             texts = etc_files.files(pod, pod_ip=pod_ip, names=names, connected=self._connects)
             if names.server and pod_ip and not pod.spec.host_network:
+                # Tell the cluster's DNS which name servers of its own the pod has, or that it has none.
                 servers = "\n".join(name_servers(pod))
                 file = self._write(pod.metadata.uid, "name-servers", servers) if servers else None
                 own_name_servers.announce(pod_ip, file)
@@ -346,6 +350,8 @@ class RunOptionsGenerator:
                 pod.metadata.namespace,
                 name,
                 user=pod.metadata.uid,
+                # `rollout-on-change` replaces pods for a new version of an object, so such a pod must not get
+                # an old one from a cache.
                 fresh=CONFIG_CHANGE in pod.metadata.annotations,
             )
             for name in ordered

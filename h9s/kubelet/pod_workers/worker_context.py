@@ -52,7 +52,7 @@ class WorkerContext:
     withdrawals: EndpointWithdrawals
     clock: Clock
     settings: WorkerSettings
-    #: The claims that are held at any time.
+    #: The claims that are held, for example for a snapshot. Others keep this mapping up to date.
     holds: Mapping[ClaimKey, Hold]
     #: The runtime's id for the name of a loaded image, once the node has it; None for other images.
     resolve_image: Callable[[str], Awaitable[str | None]] | None = None
@@ -60,6 +60,7 @@ class WorkerContext:
     image_pins: ImagePins | None = None
     #: Called before a container is removed, and its log with it.
     save_log: Callable[[core_pb2.Pod, ObservedContainer], Awaitable[None]] | None = None
+    #: Called with each observation of a pod.
     on_observed: Callable[[ObservedPod], None] = lambda _: None
-    #: What a new pod has to wait for, given how long it has waited.
+    #: Returns why a new pod must not start yet, or None. It gets the seconds that the pod has waited.
     admit: Callable[[core_pb2.Pod, float], Waiting | None] = lambda *_: None

@@ -19,6 +19,7 @@ class Hold(enum.Enum):
 
     #: Its containers are paused: they are neither probed nor stopped.
     FROZEN = "frozen"
+    #: Its containers are stopped, and its sandbox is removed.
     STOPPED = "stopped"
 
 

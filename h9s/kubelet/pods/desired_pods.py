@@ -39,6 +39,7 @@ class PodCheckpoint:
         runtime has nothing left of it."""
         saved = core_pb2.Pod()
         saved.CopyFrom(pod)
+        # Without the version, a pod whose content is unchanged is not written again.
         saved.metadata.resource_version = ""
         content = saved.SerializeToString(deterministic=True)
         if self._saved.get(pod.metadata.uid) == content:
@@ -129,6 +130,7 @@ class DesiredPods:
     def resize_request(self, uid: str) -> core_pb2.Pod | None:
         """Return the pod as the API has it, if it asks for other resources than are granted."""
         asked = self._asked.get(uid)
+        # `_put` stores the very same object twice if the pod asks for what is granted.
         return None if asked is self._pods.get(uid) else asked
 
     def sizes(self, uid: str) -> PodSizes:

@@ -135,6 +135,7 @@ def _after_the_eviction(
 ) -> PodActions:
     """Kill the containers, and only then remove them, so that the status tells how they ended."""
     kills = stop_all(pod, observed, sync_state, now, grace=0, why="the pod is evicted")
+    # The pod never counts as finished, because its object has to stay until somebody deletes it.
     return kills or replace(teardown(pod, observed, sync_state, now=now), finished=False)
 
 
@@ -151,6 +152,7 @@ def _after_the_finish(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
 ) -> PodActions:
     """Stop what is left of a pod whose containers will not run again."""
+    # `may_end` marks a container of a stack that stays ended after a success, whatever the pod's policy.
     may_end = any(stack_labels.may_end(pod, each.name) for each in pod.spec.containers)
     if may_end and not observed.running and not pods.is_terminal(pod):
         # The sandbox shows that the containers have ended by themselves, and were not stopped. So it stays
@@ -373,7 +375,8 @@ class _ActionComputer:
     def _may_run_again(self, container: core_pb2.Container, last: ObservedContainer) -> bool:
         """Return whether a container that has exited may start again.
 
-        An init container that has succeeded may. It is only asked for if a new sandbox needs it again.
+        An init container that has succeeded may, because `_starts` gets here for it only if a new sandbox
+        needs it again.
         """
         is_repeated = last.exit_code == 0 and container_roles.is_regular_init_container(
             self.pod, container.name

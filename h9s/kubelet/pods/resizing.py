@@ -49,6 +49,8 @@ def grant(sizes: PodSizes, asked: core_pb2.Pod, granted: core_pb2.Pod, observed:
             if run.name == new.name and run.state is not State.CREATED:
                 has = sizes.runs[run.id].resources if run.id in sizes.runs else sizes.granted[run.name]
                 is_kept = not is_outdated(old, run) and not _is_replaced(asked, new, run, has)
+                # A run with the hash of the new spec stays. One that keeps its old hash is outdated, and is
+                # replaced.
                 runs[run.id] = RunSize(has, spec_hash(new) if is_kept else run.spec_hash)
     return PodSizes(copy.deepcopy(resize.asked(asked)), runs, asked.metadata.generation)
 

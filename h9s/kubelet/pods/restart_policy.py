@@ -35,6 +35,8 @@ def restart_policy(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
 
 
 def _policy_after_exit(pod: core_pb2.Pod, container: core_pb2.Container) -> str:
+    """Return the policy that decides about a restart. For a container of a stack, an annotation can turn the
+    pod's Always into OnFailure."""
     policy = restart_policy(pod, container)
     may_end = (
         policy == "Always" and not container.restart_policy and stack_labels.may_end(pod, container.name)
@@ -119,6 +121,7 @@ def is_past_deadline(pod: core_pb2.Pod, now: float) -> bool:
 
 
 def _has_new_work(pod: core_pb2.Pod, container: core_pb2.Container, last: ObservedContainer) -> bool:
+    # A container that has succeeded runs again if its spec has changed since, unless it is an init container.
     return is_outdated(container, last) and not container_roles.is_regular_init_container(pod, container.name)
 
 

@@ -47,7 +47,8 @@ class PodSizes:
         return replace(self, runs={**self.runs, run.id: resized})
 
     def applied_to(self, observed: ObservedPod) -> ObservedPod:
-        """Return a copy in which no run is outdated by a resize that needs no restart."""
+        """Return a copy in which the runs have the spec hashes from `runs`. A run that is resized in place
+        then has the hash of the new spec, so that it is not restarted as outdated."""
         if not self.runs:
             return observed
         containers = (
@@ -59,7 +60,7 @@ class PodSizes:
 
 def first_sizes(pod: core_pb2.Pod) -> PodSizes:
     """Return the sizes of a pod that was never resized here. Its spec may have changed while the howbelet did
-    not run, so what it has reported goes first."""
+    not run, so the resources in its status count before those in its spec."""
     granted = resize.asked(pod)
     for status in resize.statuses(pod):
         if status.name in granted and status.HasField("resources"):

@@ -46,15 +46,18 @@ def stop(
     """
     known = sync_state.stops.get(container.id)
     least = min(_LEAST_GRACE_SECONDS, grace)
+    # The stop has not begun. It begins with the hook if there is time for one, and else with the signal.
     if known is None and grace > 0:
         deadline = max((now if since is None else since) + grace, now + least)
         action: Action = TerminateContainer(container, why, is_crash)
         if hook_address is not None and deadline > now + least:
             action = RunPreStop(container, why, hook_address, is_crash)
         return PodActions((action,), wake_at=deadline)
+    # `due` is the time of the next SIGKILL. Without a grace period, the first one is due at once.
     due = now
     if known is not None:
         deadline = (known.begun_at if since is None else since) + grace
+        # Only the hook has begun. The signal follows when the hook ends, or the grace period does.
         if known.terminated_at is None and grace > 0:
             hook = sync_state.hooks.get((container.id, HookKind.PRE_STOP))
             if hook is HookState.RUNNING and deadline > now:

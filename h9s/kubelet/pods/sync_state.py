@@ -84,9 +84,11 @@ class ContainerSyncState:
     vanished is kept as EXITED, with an unknown end."""
 
     last: ObservedContainer | None = None
+    #: The back-off for restarts after crashes; None before the first such restart.
     restart: Backoff | None = None
     #: How often in a row it was killed from outside.
     kills: int = 0
+    #: The last failure to start it, for example a failed pull.
     failure: Failure | None = None
     #: The last failure to give the running container its new size.
     resize_failure: Failure | None = None
@@ -222,6 +224,8 @@ def remember(
             last = newest
         elif last is not None and last.state is State.RUNNING:
             last = _vanished(last, now)
+        # Such a container stays ended after a success. But exit code 0 is no success if it was told to stop,
+        # or has lost its sandbox.
         if last is not None and last.state is State.EXITED and stack_labels.may_end(pod, container.name):
             has_sandbox = observed.sandbox is not None and observed.sandbox.id == last.sandbox_id
             last = replace(last, was_stopped=last.id in sync_state.stops or not has_sandbox)

@@ -90,6 +90,7 @@ def _redirection(request: HttpRequest, answer: HttpAnswer) -> HttpRequest | None
 
 async def _get_once(request: HttpRequest) -> HttpAnswer:
     own = {"Host": format_address(request.host, request.port), "User-Agent": "h9s-probe", "Accept": "*/*"}
+    # A header of the probe replaces the default one of the same name.
     headers = {name.lower(): (name, value) for name, value in (*own.items(), *request.headers)}
     sendable = (header for name, header in headers.items() if _is_sendable(name, header[1]))
     path = request.path if request.path.startswith("/") else f"/{request.path}"

@@ -64,6 +64,7 @@ class ProbeManager:
     async def __aenter__(self) -> Self:
         """Let probes and hooks run within the block."""
         await self._group.__aenter__()
+        # The node's /metrics/probes is made from this registry.
         PROBE_RESULTS[self] = self._counts
         return self
 

@@ -47,6 +47,7 @@ class ProcessExec:
         self._terminal = -1
         #: None marks the end of the output.
         self._outputs: asyncio.Queue[ExecOutput | None] = asyncio.Queue(maxsize=64)
+        #: The tasks that fill `_outputs`. Without a terminal, the first two copy stdout and stderr.
         self._readers: list[asyncio.Task[None]] = []
 
     @classmethod

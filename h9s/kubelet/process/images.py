@@ -47,6 +47,7 @@ def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
         return ("true",)
     if verb == PACK:
         return "tar", "--create", f"--directory={Path(path).parent}", "--", Path(path).name
+    # The shell gets `path` as $0.
     names = f"""find "$0"/* -mindepth 1 -printf '%P\\0' 2>/dev/null && printf '{END_OF_NAMES}\\0'"""
     unpack = 'tar --extract --numeric-owner --directory="$0" && sync --file-system "$0"/*'
     return "sh", "-c", f"{names}; {unpack}", path

@@ -16,6 +16,7 @@ import os
 import stat
 import sys
 
+# This stands in for `typing.TYPE_CHECKING`, so that `typing` is not imported at each start.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
@@ -189,6 +190,7 @@ def join(pid: str) -> None:
 
 def mount(source: str, target: str, kind: str, flags: int, options: str = "") -> None:
     """Call mount(2). Raises OSError."""
+    # An empty text is passed as NULL.
     texts = [text.encode() or None for text in (source, target, kind, options)]
     code = libc.mount(*texts[:3], ctypes.c_ulong(flags), texts[3])
     call(f"mount {target}", code)

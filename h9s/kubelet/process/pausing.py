@@ -42,6 +42,7 @@ def pause(main: int, shim: int) -> bool:
             return True
         _signal(members - stopped, signal.SIGSTOP)
         time.sleep(_ROUND_SECONDS)
+        # The states of proc(5): T and t are stopped, Z and X have ended, and D waits uninterruptibly.
         states = b"TtZX" if number < _ROUNDS_FOR_WAITING else b"TtZXD"
         stopped = {pid for pid in members if _is_in(pid, states)}
     return False

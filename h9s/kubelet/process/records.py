@@ -160,6 +160,7 @@ def observed_container(
 
 def stop_signal(name: str) -> int:
     """Return the signal of that name (`SIGUSR1`, `SIGRTMAX-3`); SIGTERM for "" and for unknown names."""
+    # "SIGRTMAX-3" becomes "SIGRTMAX+-3", so that the offset always follows a "+".
     base, _, offset = name.replace("-", "+-").partition("+")
     try:
         return signal.Signals[base] + int(offset or 0)

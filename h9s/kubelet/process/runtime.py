@@ -351,6 +351,7 @@ class ProcessRuntime:
         if started is None or (directory / "exit.json").exists():
             raise GoneError(f"container {container_id} is not running")
         config = read_json(directory / "config.json") or {}
+        # The command must not inherit the howbelet's protection from the OOM killer, if that has any.
         score = config.get("oom_score", 0) if oom_scores.is_protected() else None
         if not config.get("mounts"):
             return await ProcessExec.start(

@@ -24,6 +24,7 @@ import sys
 import time
 from importlib import import_module
 
+# This stands in for `typing.TYPE_CHECKING`, so that `typing` is not imported at each start.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any, NoReturn
@@ -46,6 +47,7 @@ def main(directory: str) -> int:
     """Start a shim in the background. Return 0 if it could claim the directory."""
     os.chdir(directory)
     ready, done = os.pipe()
+    # The child becomes the shim. The parent waits for its byte; a pipe that closes without one is a failure.
     if os.fork():
         os.close(done)
         return 0 if os.read(ready, 1) else 1
@@ -106,6 +108,7 @@ def supervise(done: int) -> None:
 def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
     """Start the program. Return its pid, the descriptors of its output with their streams, and the error if
     it failed."""
+    # A successful exec closes this pipe without a word. Otherwise the child writes the error into it.
     problem_read, problem_write = os.pipe()
     if config["tty"]:
         master, slave = os.openpty()
@@ -249,6 +252,7 @@ class Log:
     def __init__(self) -> None:
         self.file = os.open("log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         self.size = 0
+        #: By stream: the beginning of a line that is not complete yet.
         self.rest = {"stdout": b"", "stderr": b""}
         #: The last time stamp, in nanoseconds.
         self.last = 0

@@ -122,6 +122,7 @@ class DeviceStack:
 
     async def attach_data(self, entries: Path = LOOPS) -> str:
         """Attach the data file to a loop device, and return that. This is the first step of `attach`."""
+        # Only a copy with write-through gets an entry, which lets `initialization` work on it.
         entry = entries / self.folder.name if await self._write_through() else None
         loop = (await run(*_NEW_LOOP, self.folder / DATA)).strip()
         await in_thread(initialization.enroll, entry, loop)

@@ -20,7 +20,7 @@ that has work to do ends it. Stages 1 and 2 also end it when they wait, so the l
 4. Do what only concerns speed and size (`upkeep.keep_up`). This also happens while the role has to wait,
    since a peer may be waiting for its own file to grow.
 
-   `observed` defines the terms, such as note, attachment and depose.
+`observed` defines the terms, such as note, attachment, proven, link and depose.
 """
 
 from __future__ import annotations
@@ -241,6 +241,7 @@ def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
     if not any(each.id == seen.copy_id for each in record.status.retired):
         return False
     has_two_successors = len(current_nodes(record)) == COPY_COUNT
+    # The record wants a new copy on this node, and a node uses only one copy of each volume.
     is_in_the_way = copy_on(record, seen.node) is not None
     return record.spec.released or has_two_successors or is_in_the_way
 

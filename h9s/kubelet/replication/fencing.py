@@ -40,6 +40,7 @@ TRIAL = "TRIAL"
 _PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
 #: The kernel keeps the helper's path in 80 bytes, including the final zero.
 _LONGEST_PATH = 79
+#: This file has the path of the helper that the kernel had before h9s installed its own.
 _EARLIER = block_devices.RUN / "earlier-helper"
 _RETRY_SECONDS = 0.3
 _LEAVE = "leave-"
@@ -186,6 +187,7 @@ class Arbiter:
         led = [each for each in stored if each.status.primary == self._node]
         # A record from a backup may be wrong, so its volume gets no verdict here.
         for name in set(volumes) - restored:
+            # A device that is detached or connected again need not go on alone, so its handler is denied.
             is_needed = name in attached and not attached[name][1].is_connected
             commit = decide.fence(name, self._node, led, devices, now) if is_needed else None
             verdicts[name] = handler.DENIED if commit is None else handler.GRANTED

@@ -136,6 +136,7 @@ class CopyFiles:
         """Give a copy this size. The new part reads as zeros. `flags` is `os.O_CREAT` for a new copy."""
         with self._allocating:
             missing = size_bytes - (0 if flags else (folder / DATA).stat().st_size)
+            # `Offer` is used only for its check of the room, and for the words of the refusal.
             if why := Offer(free_bytes=self.free_bytes() // MIB * MIB).obstacle(missing):
                 raise OSError(errno.ENOSPC, why)
             _extend(folder / "meta", (size_bytes // _BITMAP_RATIO // MIB + 2) * MIB, flags)

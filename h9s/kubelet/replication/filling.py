@@ -126,7 +126,7 @@ def was_just_full(device: str, usage: Usage) -> bool:
 
 
 def set_brake(minor: int, *, is_on: bool, folder: Path = Path("/sys/class/bdi")) -> None:
-    """Turn the kernel's caching of a device's writes off (`is_on`) or on again. Raises OSError.
+    """Turn the brake on or off. While it is on, the kernel caches no writes to the device. Raises OSError.
 
     This does nothing before Linux 6.2, or if the device is gone. Limits that an administrator has set stay.
     """

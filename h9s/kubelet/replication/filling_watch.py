@@ -102,6 +102,7 @@ class FillingWatch:
             gauge, grows = watched.gauge, record.spec.auto_grow
             if usage.is_full:
                 self._tell(watched)
+            # The brake only gains time for growing, so a volume that cannot grow gets none.
             cannot_grow = previous_release.cannot_grow(record.status)
             watched.brake(is_on=grows and gauge.should_brake and not cannot_grow)
             full_at_bytes = record.status.size_bytes if grows and gauge.should_grow else 0

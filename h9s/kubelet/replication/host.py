@@ -56,10 +56,12 @@ class ReplicationHost:
         threshold = partial(context.settings.eviction.threshold, Signal.NODE_BYTES)
         # Copies leave twice the eviction threshold free: the second half is for logs and images.
         self._store = CopyFiles(context.data_dir, reserve=lambda capacity: 2 * threshold(capacity))
+        #: What the node announces about itself: its room for copies, or why it can take none.
         self.offer = Offer("it was not set up by `h9s server` or `h9s agent`")
         #: Set once the machine has all that copies need.
         self.is_usable = asyncio.Event()
         self._has_copies = asyncio.Event()
+        #: The folders of copies whose note cannot be read, or that a copy with a higher epoch has superseded.
         self._unreadable: list[Path] = []
         self._firewall_inputs: tuple[Mapping[int, str], Collection[str]] = {}, []
         self._firewall_changed = asyncio.Event()
@@ -68,6 +70,7 @@ class ReplicationHost:
         arbiter = fencing.Arbiter(context.client, context.settings.node_name, check_disk=self.rollbacks.check)
         self.fences = fencing.FenceServer(arbiter)
         self._installing = asyncio.Lock()
+        #: These two ask for a trial of the fence handler, and say that the first one has ended.
         self._must_try = asyncio.Event()
         self._has_tried = asyncio.Event()
         #: What the last trial of the fence handler has found, and what `fencing.can_start` said then.

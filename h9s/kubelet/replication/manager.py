@@ -41,7 +41,7 @@ from h9s.kubelet.replication.worker import VolumeWorker
 
 logger = logging.getLogger(__name__)
 
-#: The longest time between two rounds while a volume is restless, which means that it waits for time to pass.
+#: The longest time between two rounds while a volume waits for a timeout; see `VolumeWorker.is_restless`.
 _RESTLESS_SECONDS = 0.5
 #: The longest time between two rounds otherwise.
 _IDLE_SECONDS = 60.0
@@ -78,7 +78,7 @@ class ReplicationManager:
         self._is_leaving = False
         self._rollbacks = host.rollbacks
         self._strain = Strain(context.clock)
-        self._places = {step: asyncio.Semaphore(count) for step, count in _AT_A_TIME.items()}
+        self._step_limits = {step: asyncio.Semaphore(count) for step, count in _AT_A_TIME.items()}
         #: A volume's lock is held for the life of its snapshot.
         self._snapshots: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -167,6 +167,7 @@ class ReplicationManager:
         Raises VolumeError if it is not mounted here in time. A pod is woken when that may have changed.
         """
         self._notice_unmounts()
+        # A user that was refused before does not wait again. It is woken when the obstacle changes.
         await self._until(lambda: not self._obstacle(volume), 0.0 if user in self._waiting else seconds)
         if why := self._obstacle(volume):
             self._waiting[user] = volume, why
@@ -363,11 +364,13 @@ class ReplicationManager:
         try:
             if step is Step.CONNECT and not seen.device.is_primary:
                 await self._require_no_rollback(seen)
-            async with self._places.get(step) or nullcontext():
+            async with self._step_limits.get(step) or nullcontext():
                 await self._host.before(step)
                 if step in (Step.CREATE, Step.GROW_FILE):
                     await self._make_room(seen)
                 await copy.carry_out(step, seen)
+            # The result of these steps is stored in the record, but only if the step is still what the newest
+            # record calls for.
             if step in (Step.FORMAT, Step.GROW_VOLUME):
                 self._observe()
                 if worker.seen.record is not None and decide.decide(worker.seen) is step:
@@ -445,7 +448,7 @@ class ReplicationManager:
             each.running = None
         self._changed.set()
 
-    # -- what no event tells
+    # -- checks that no event triggers
 
     async def _count_changes(self) -> NoReturn:
         """Raise the `RollbackCounter` regularly while copies are written to."""

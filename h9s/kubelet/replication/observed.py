@@ -6,6 +6,9 @@ These terms are used in the whole package:
 change.
 - The *note* is the last record that the node has acted on. It is stored beside the copy.
 - An *attachment* lasts from when DRBD gets the copy's files until it gives them back, or the machine reboots.
+- A copy is *proven* while it stays in the attachment in which it was known to have every confirmed write.
+- The *link* in the record is Open if the copies may connect, Closing if the primary is to disconnect, and
+  Closed if it has done so and is alone.
 - A copy is *promoted* while DRBD lets it be written.
 - A device is *frozen* while DRBD holds all its I/O back, because the peer is lost. A *thaw* ends that.
 - The *fence handler* is the program that DRBD asks whether a primary may go on without its peer.
@@ -108,6 +111,7 @@ class Observed:
     attachment: Attachment | None = None
     device: Device = field(default_factory=Device)
     is_mounted: bool = False
+    #: Whether the kernel has found errors in the mounted file system.
     needs_repair: bool = False
     #: Seconds since the device was attached, froze, thawed, was told to disconnect, or had a handler.
     waited: float = 0.0

@@ -45,6 +45,7 @@ class RollbackCounter:
             context.data_dir / "replicated" / "counter.json",
             lambda found: _Counter(str(found["disk"]), int(found["value"])),
         )
+        # A `disk` of "" means that this disk has never been counted.
         self._counter = self._file.load() or _Counter("", 0)
         self._lock = asyncio.Lock()
         #: Why the apiservers have refused the last counter.
@@ -64,7 +65,7 @@ class RollbackCounter:
         return record.status.epoch < self._given_up.get(record.metadata.name, 0)
 
     async def advance(self) -> None:
-        """Do `check`, and make every earlier state of the disk recognizable."""
+        """Do `check`, and raise the counter, so that a rollback to any earlier moment will be noticed."""
         async with self._lock:
             lease = await self._check()
             disk = self._counter.disk or f"{self._client.rng.getrandbits(64):016x}"

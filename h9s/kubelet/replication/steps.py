@@ -47,6 +47,7 @@ class LocalCopy:
         self._volume, self._store, self._rng, self._kill = volume, store, rng, kill
         self._note = CopyNote()
         self._write_error = ""
+        #: This is a placeholder until `take_up` knows the copy's id and port.
         self.stack = DeviceStack(store, volume, "", 0)
         self.files: Files | None = None
         self.attachment: Attachment | None = None
@@ -106,6 +107,8 @@ class LocalCopy:
             case Step.REMOVE:
                 await stack.remove_devices()
                 failures = [each.failure for each in record.status.retired if each.id == seen.copy_id]
+                # A copy from before a rollback of the disk is left for a person, unless the volume is
+                # released.
                 is_kept = ROLLED_BACK in failures and not record.spec.released
                 await asyncio.to_thread(
                     self._store.set_aside if is_kept else self._store.remove, stack.folder

@@ -27,7 +27,8 @@ _TRIFLE_BYTES = 4 << 20
 _ROUND_SECONDS = 60
 _LOTTERY_SECONDS = 15
 _COMPARE_SECONDS = 7 * 24 * 3600
-#: The kinds of work, the most urgent first.
+#: The kinds of work, the most urgent first. `_COMPARISON` is one that runs or that a person has asked for,
+#: and `_ROUTINE` is a weekly one that has not begun.
 _RESYNC, _COMPARISON, _ROUTINE = range(3)
 
 
@@ -92,6 +93,7 @@ def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device],
     name, nodes = record.metadata.name, frozenset(each.node_name for each in status.copies)
     sets_pace = device is not None and device.connection in RESYNCING
 
+    # DRBD's "Connected" means that neither a resync nor a comparison runs.
     if states == {"Connected"}:
         is_primary = status.primary == node
         kind = _awaited_comparison(record, primary, now, is_own=is_primary)

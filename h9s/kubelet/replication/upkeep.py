@@ -136,7 +136,7 @@ def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
     if seen.device.connection not in RESYNCING:
         return 0
     if seen.must_wait:
-        # DRBD cannot pause a comparison.
+        # DRBD cannot pause a comparison, so it gets the lowest rate. `drbd.rate_option` raises 1 to that.
         return 1
     peer = peer_of(record, seen.node)
     halvings = max(seen.slowdown, peer.report.slowdown if peer is not None else 0)

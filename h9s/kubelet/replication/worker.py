@@ -38,7 +38,9 @@ class VolumeWorker:
     def __init__(self, copy: LocalCopy, *, node: str, clock: Clock) -> None:
         self.copy = copy
         self._node, self._clock = node, clock
+        #: The action that runs now, unless it is one of `MAY_HANG`.
         self.running: Step | Commit | None = None
+        #: The step of `MAY_HANG` that runs now. It need not really hang.
         self.hanging: Step | None = None
         #: The last observation.
         self.seen = Observed(node, None, is_listed=False)

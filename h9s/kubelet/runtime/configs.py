@@ -18,6 +18,7 @@ class Login:
     registry: str
     settings: tuple[tuple[str, str], ...]
 
+    # `settings` has the password, which must not get into a log.
     def __repr__(self) -> str:
         return f"Login({self.registry!r})"
 

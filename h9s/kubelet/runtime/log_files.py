@@ -124,6 +124,7 @@ class _RotatedFile:
             for place, file in enumerate(opened)
             if current is not None and os.path.sameopenfile(file.fileno(), current.fileno())
         ]
+        # The newer file comes one place earlier. -1 means that there is none.
         wanted = positions[0] - 1 if positions else len(opened) - 1
         for place, file in enumerate(opened):
             if place != wanted:

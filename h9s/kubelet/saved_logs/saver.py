@@ -91,6 +91,7 @@ class LogSaver:
 
         def matches(header: SavedLogHeader) -> bool:
             log = header.log
+            # An `until_ms` of 0 and an `owner` of "" select everything.
             started_in_time = not request.until_ms or log.started_ms <= request.until_ms
             return (
                 _is_visible(header, request.created, request.pod)
@@ -200,6 +201,7 @@ def _header(pod: core_pb2.Pod, run: ObservedContainer, now: float) -> SavedLogHe
         owners=saved_logs.owners_of(pod),
         started_ms=int(1000 * (run.started_at or run.created_at)),
         ended_ms=int(1000 * (run.finished_at or now)),
+        # A container that still runs is killed by the removal that follows.
         exit_code=EXIT_KILLED if is_running else run.exit_code,
         was_stopped=is_running or run.was_stopped,
     )

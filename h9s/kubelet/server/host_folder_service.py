@@ -78,6 +78,7 @@ def look_at(path: str, types: Mapping[str, str]) -> HostFolder:
     except (OSError, ValueError) as error:
         cause = error.strerror if isinstance(error, OSError) else error
         return HostFolder(state=host_folders.UNKNOWN, problem=f"cannot read it ({cause})")
+    # The identity is the same for all paths and nodes that see the same folder of one machine.
     identity = hashlib.sha256(f"{_kernel()} {status.st_dev} {status.st_ino}".encode()).hexdigest()[:16]
     return HostFolder(state=host_folders.FILLED if is_filled else host_folders.EMPTY, identity=identity)
 

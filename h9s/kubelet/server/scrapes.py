@@ -102,6 +102,7 @@ class ScrapeServer:
                 )
                 transport.write(await self._response(await reader.readuntil(b"\r\n\r\n")))
                 transport.close()
+                # Wait until the connection has closed, or the `abort` below would drop the response.
                 await reader.read(1)
         except (OSError, EOFError, asyncio.LimitOverrunError, h11.ProtocolError) as error:
             logger.debug("a connection for metrics has ended: %r", error)

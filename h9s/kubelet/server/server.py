@@ -97,6 +97,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
                 saved = await self._saved_log(request)
                 await context.write(api_pb2.LogsResponse(data=saved))
                 return
+            # The caller wants an empty response as a sign that the log was found.
             if request.confirm:
                 await context.write(api_pb2.LogsResponse())
             async with aclosing(self._runtime.logs(container.id, self._options(request))) as pieces:
@@ -115,6 +116,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             first = await anext(aiter(requests), None)
             if first is None or not first.start.command:
                 raise InvalidError("the first message of an exec must have start, with a command")
+            # This is no program of the container, but a request to transfer the files of its volumes.
             if first.start.command[0] == stack_volumes.ARCHIVE:
                 if first.start.command[1:] == [stack_volumes.REPLACE]:
                     await self._replace(first.start, requests, context)
@@ -407,8 +409,9 @@ def _choose(pod: core_pb2.Pod, container: str) -> str:
 async def _relay_exec(
     session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest], context: Context, *, keep_open: bool
 ) -> None:
-    """Relay the session's streams, and close it. With `keep_open`, then wait until the caller ends the
-    call."""
+    """Relay the session's streams, and close it. With `keep_open`, then wait until the caller ends the call.
+    A caller that may still be writing asks for that: if its write met the end of the call, gRPC would drop
+    the responses that it has not read yet."""
     try:
         await relay_exec(session, requests, context)
     except H9sError as error:

@@ -76,6 +76,7 @@ class EvictionPolicy:
     reserved: Mapping[str, Amount] = field(default_factory=dict)
     thresholds: Mapping[Signal, Amount] = field(default_factory=dict)
     transition_seconds: float = parse_duration(DEFAULT_TRANSITION_PERIOD)
+    #: Whether the kernel keeps all pods together out of the reserve; see `ENFORCEMENTS`.
     bounds_pods: bool = False
     is_server: bool = False
 
@@ -162,5 +163,6 @@ def _amounts(setting: str, text: str, sign: str, names: Collection[str]) -> dict
         if value.endswith("%"):
             found[name] = Amount(number / 100)
         else:
+            # A fixed amount is written as the whole capacity, but at most that amount.
             found[name] = Amount(Fraction(1), number * 1000 if name == "cpu" else number)
     return found

@@ -45,6 +45,7 @@ class LinkFiles:
 
     def __init__(self, data_dir: Path) -> None:
         self._record = json_checkpoint(data_dir / "log-links.json", dict[str, str], sync="nothing")
+        #: The targets by link: of all links in the record on disk, and of those that this process has made.
         self._recorded = self._record.load() or {}
         self._made: dict[str, str] = {}
 

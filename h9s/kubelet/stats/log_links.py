@@ -28,10 +28,12 @@ class LogLinks:
         self._log_dir = log_dir
         self._data_dir = data_dir
         self._pods: dict[str, ObservedPod] = {}
-        #: By container id.
+        #: By container id: the targets of its links, by their paths.
         self._links: dict[str, dict[str, str]] = {}
         self._changed = asyncio.Event()
+        #: Whether `resync` was called, so that all pods are known.
         self._is_complete = False
+        #: Whether the next update also checks the links that were made before.
         self._must_mend = False
 
     def follow(self, pod: ObservedPod) -> None:

@@ -1,4 +1,5 @@
-"""Measures the file systems behind the claims of running pods, for `local` and `hostPath` volumes."""
+"""Measures the file systems behind the claims of running pods, for `local`, `hostPath` and replicated
+volumes."""
 
 from __future__ import annotations
 

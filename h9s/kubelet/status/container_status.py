@@ -89,7 +89,7 @@ class StatusSource:
             exit_code=run.exit_code,
             signal=run.signal,
             reason=run.reason,
-            message=run.message or self._last_words(run),
+            message=run.message or self._reported_message(run),
             container_id=f"{self.runtime_name}://{run.id}" if run.id else "",
         )
         if run.started_at is not None:
@@ -98,7 +98,7 @@ class StatusSource:
             state.finished_at.CopyFrom(timestamp(run.finished_at))
         return state
 
-    def _last_words(self, run: ObservedContainer) -> str:
+    def _reported_message(self, run: ObservedContainer) -> str:
         """Return the termination message that was reported for the run, because its file is read only
         once."""
         before = self.before.get(run.name)

@@ -37,6 +37,7 @@ def last_seen(pod: core_pb2.Pod, observed: ObservedPod) -> ObservedPod:
             if run is not None and run.state is State.RUNNING:
                 is_checked = stack_labels.health_check(pod, status.name) is not None
                 runs.append(replace(run, health=STARTING if is_checked and not status.ready else ""))
+    # This stands in for the real sandbox. Probes need only its address.
     sandbox = ObservedSandbox("", 0, ready=True, address=pod.status.pod_ip)
     return ObservedPod(observed.identity, (sandbox,), tuple(runs))
 

@@ -53,6 +53,7 @@ def pod_status(
     init_statuses = [source.status(container) for container in pod.spec.init_containers]
     main_statuses = [source.status(container) for container in pod.spec.containers]
     shutdown_reason = node_shutdown.failure_reason(pod, observed, sync_state, now)
+    # An eviction shows only once nothing runs, and never changes a phase that is final.
     eviction = None if observed.running or pods.is_terminal(pod) else sync_state.eviction
     if shutdown_reason or eviction:
         phase = pods.FAILED
@@ -218,6 +219,8 @@ def _containers_ready(
         reason = "PodCompleted" if phase == pods.SUCCEEDED else "PodFailed"
         return meta_pb2.Condition(type="ContainersReady", status="False", reason=reason)
     sidecars = [status for status in init_statuses if container_roles.is_sidecar(pod, status.name)]
+    # A container of a stack that may end and has succeeded need not be ready. But if that leaves none, all
+    # count again, so that the pod is not ready.
     needed = [
         each for each in main_statuses if not (has_succeeded(each) and stack_labels.may_end(pod, each.name))
     ]

@@ -78,6 +78,7 @@ class StatusManager:
     def __init__(self, client: Client, *, retry: RetryPolicy = DEFAULT_POLICY) -> None:
         self._client = client
         self._retry = retry
+        #: By uid: the newest report that is not being sent yet, and the one that is being sent.
         self._waiting: dict[str, _Report] = {}
         self._sending: dict[str, _Report] = {}
         self._acknowledged: dict[str, _Acknowledged] = {}
@@ -119,12 +120,12 @@ class StatusManager:
     def finish(self, pod: core_pb2.Pod) -> None:
         """Remove a deleted pod from the API, now that it has ended completely."""
         uid = pod.metadata.uid
-        untold = self._waiting.get(uid) or self._sending.get(uid)
-        if untold is None:
+        unsent = self._waiting.get(uid) or self._sending.get(uid)
+        if unsent is None:
             self._put(_Report(identity(pod), None, is_last=True))
-        elif not untold.is_last:
+        elif not unsent.is_last:
             # A Job must see the final status, in case a finalizer keeps the pod.
-            self._put(replace(untold, is_last=True))
+            self._put(replace(unsent, is_last=True))
 
     def forget(self, uid: str) -> None:
         """Forget a pod that the API does not have any more."""
@@ -144,7 +145,7 @@ class StatusManager:
                     group.create_task(self._send_together(together[start : start + _TOGETHER]))
                 for uid in sorted(fresh - set(together)):
                     group.create_task(self._send(uid))
-                self._count()
+                self._note_queue_length()
         raise AssertionError("sending does not end")
 
     def _put(self, report: _Report) -> None:
@@ -152,7 +153,7 @@ class StatusManager:
         if (self._waiting.get(uid) or self._sending.get(uid)) != report:
             self._waiting[uid] = report
             self._wakeup.set()
-            self._count()
+            self._note_queue_length()
 
     async def _send_together(self, uids: Sequence[str]) -> None:
         """Send statuses that were reported at the same moment in one Commit. If it is refused for one of
@@ -173,7 +174,7 @@ class StatusManager:
                 for uid in uids:
                     del self._sending[uid]
                 self._wakeup.set()
-                self._count()
+                self._note_queue_length()
                 return
         await asyncio.gather(*map(self._send, uids))
 
@@ -197,7 +198,7 @@ class StatusManager:
         finally:
             del self._sending[uid]
             self._wakeup.set()
-            self._count()
+            self._note_queue_length()
 
     async def _deliver(self, report: _Report) -> None:
         uid, namespace, name = report.pod
@@ -259,7 +260,7 @@ class StatusManager:
         else:
             logger.error("the API refuses the status of pod %s: %s", report.pod, error.message)
 
-    def _count(self) -> None:
+    def _note_queue_length(self) -> None:
         count = len(self._waiting.keys() | self._sending.keys())
         metrics.STATUS_QUEUE_LENGTH.set(count)
         if count:

@@ -32,6 +32,7 @@ _RESERVED_SHARE = 0.1
 _MOST_RESERVED_BYTES = 2**30
 _SPACE_CHECK_SECONDS = 0.02
 _PIECE_BYTES = 2**20
+#: How tar's listing writes one byte that is not printable.
 _ESCAPE = re.compile(rb"\\([0-7]{3}|.)")
 
 

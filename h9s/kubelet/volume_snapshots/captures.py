@@ -173,6 +173,8 @@ class Captures:
                     if name not in folders
                 }
                 async with hooks() if hooks else nullcontext():
+                    # Much may have changed during a long first pass, or by the hooks. Copy that before the
+                    # freeze too.
                     if hooks or self._clock.monotonic() - began > _SHORT_PASS_SECONDS:
                         await self._copy_ahead(copiers)
                         for block in blocks.values():
@@ -265,7 +267,8 @@ class Captures:
             await asyncio.sleep(_SWEEP_SECONDS)
 
     async def sweep(self) -> bool:
-        """Remove kept copies that are needless or in the way. Return whether any went. Raises OSError."""
+        """Remove the kept copies that were not used for long or whose volume is gone, and further ones while
+        the disk is short. Return whether any was removed. Raises OSError."""
         oldest = self._clock.wall() - _UNUSED_SECONDS
         return await self.drop_kept(lambda name, used: used < oldest or self._is_gone(name))
 
@@ -292,6 +295,7 @@ class Captures:
         # Captures are ended one at a time, because one with several copies must be cancelled only once.
         for limit, ended in list(self._in_use.items()):
             if limit in self._in_use and not limit.expired():
+                # A deadline in the past cancels the block of `_home` at once.
                 limit.reschedule(0)
             await is_set_within(ended, _GIVE_WAY_SECONDS)
         await self.sweep()

@@ -168,6 +168,7 @@ class ClaimUsers:
                 timer.kill()
                 raise RuntimeFailureError(_NO_TIMER)
             began = self._context.clock.monotonic()
+            # This byte makes the timer begin to count.
             ours.send(b"\n")
             yield began
 

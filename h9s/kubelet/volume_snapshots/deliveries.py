@@ -15,6 +15,7 @@ from h9s.concurrency.tasks import cancel_and_wait
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import RefusedError
 
+#: How long `deliver` waits for the job to call `receive`.
 _ARRIVAL_SECONDS = 90.0
 
 

@@ -199,6 +199,7 @@ class Jobs:
 
     async def _restore(self, restore: ClaimRestore, work: Path) -> ClaimRestore:
         content = work / "content"
+        # The content goes into a new replicated volume, a new local volume, or else the claim's present one.
         if restore.status.replicated_bytes:
             await self._fill(restore, work)
             return snapshots.advanced(restore)

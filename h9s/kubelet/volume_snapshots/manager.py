@@ -99,8 +99,8 @@ class VolumeSnapshotManager:
                 self._may_have_garbage.set()
 
     async def _remove_archives(self) -> None:
-        """Remove the archives that have no object. If the object may have gone with a restored backup, the
-        archive is only set aside."""
+        """Remove the archives that have no object. If the cluster may have been restored from a backup since
+        the last comparison, the backup may just lack the object, so the archive is only set aside."""
         orphans, revision = self._store.archives(), self._snapshots.revision
         if not (orphans or self._tasks):
             return

@@ -110,6 +110,8 @@ class Stager:
         times = archives if self._has_reflinks else archives + 1
         disk = os.statvfs(self._home)
         used = (disk.f_blocks - disk.f_bfree) * disk.f_frsize
+        # The volume is no larger than all that is used on its disk. Only if that would not fit is it
+        # measured.
         if not (self._content.exists() or self._reserve.is_left(self._home, times * used)):
             # du fails for files that go meanwhile, but still counts the others.
             counted = subprocess.run(["du", "-sk", f"{self._source}/"], capture_output=True, check=False)
@@ -131,6 +133,7 @@ class Stager:
         """Bring the copy of one folder up to date. `source` and `copy` are descriptors of the two folders,
         and `path` is their path below the root."""
         row = self._index.execute("SELECT stamps FROM folders WHERE path = ?", (path,)).fetchone()
+        # An entry with None in place of a stamp is never skipped.
         known: dict[str, _Stamp | None] = marshal.loads(row[0]) if row else dict.fromkeys(os.listdir(copy))
         stamps: dict[str, _Stamp | None] = dict.fromkeys(os.listdir(source))
         _allow(copy, os.fstat(copy), stat.S_IRWXU)

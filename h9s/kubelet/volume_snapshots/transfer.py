@@ -34,12 +34,14 @@ async def fetch(client: Client, snapshot: ClaimSnapshot, node_name: str, file: P
     async with peer_channel(node, client.config) as channel:
         call = snapshots_pb2_grpc.SnapshotsStub(channel).FetchSnapshot(request)
         with file.open("wb") as opened:
+            # Stop if the other node sends more than the snapshot has. The caller's checksum then fails.
             while opened.tell() <= snapshot.status.size_bytes:
                 try:
                     async with time_limit(_SILENCE_SECONDS):
                         piece = await call.read()
                 except TimeoutError:
                     raise UnavailableError(f"node {node_name!r} has stopped sending the snapshot") from None
+                # gRPC ends the stream with a marker of another type.
                 if not isinstance(piece, FetchSnapshotResponse):
                     return
                 archives.require_space(file.parent)

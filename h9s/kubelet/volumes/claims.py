@@ -52,7 +52,7 @@ class ReplicatedVolumes(Protocol):
 
 
 def claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
-    """Return the name of the volume's claim."""
+    """Return the name of the volume's claim, or "" if it has none."""
     if volume.HasField("ephemeral"):
         return f"{pod.metadata.name}-{volume.name}"
     return volume.persistent_volume_claim.claim_name
@@ -78,6 +78,7 @@ async def claimed_path(
         raise VolumeError(
             f"persistentvolume {bound_volume.metadata.name!r} is bound to another claim than {name!r}"
         )
+    # A restore or a move has closed the volume, because the claim is about to get another one.
     if snapshots.CLOSED_BY in bound_volume.metadata.annotations:
         closed = VolumeError(f"persistentvolumeclaim {name!r} is getting a new volume")
         raise Details(Fault.GETTING_VOLUME, "PersistentVolumeClaim", name).attach_to(closed)

@@ -119,6 +119,7 @@ class NfsMounts:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         #: Pods whose folder could not be removed so far.
         self._stuck: set[str] = set()
+        #: The names that `borrowed` uses in place of a pod's uid, once for each block that is open.
         self._borrowed: list[str] = []
 
     def path(self, uid: str, volume: str) -> Path:
@@ -154,6 +155,8 @@ class NfsMounts:
         if attempt is None:
             attempt = asyncio.create_task(self._prepare(uid, container, exports, uses), name=f"NFS of {uid}")
             self._attempts[key] = attempt
+            # Nobody may come back for the result. This keeps its error from ending the howbelet, and cancels
+            # nothing.
             abandon(attempt)
             await asyncio.wait([attempt], timeout=self._timeout)
             if not attempt.done():

@@ -145,6 +145,8 @@ def prepare_token_mount(token: Mount, mounts: Iterable[Mount], *, own: Collectio
     if outer is None or not outer.read_only:
         return True
     below = str(target.relative_to(_in_run(outer)))
+    # There the mount point has to exist already. `is_directory` is set only for a path on a file server,
+    # which must not be looked at.
     if outer not in own:
         return outer.is_directory is None and os.path.isdir(os.path.join(outer.host_path, below))
     try:

@@ -114,6 +114,7 @@ class VolumeManager:
             elif volume.HasField("nfs"):
                 export = Export(nfs_export(volume.nfs), volume.nfs.read_only)
                 volume_paths[volume.name] = self._nfs_path(pod, volume, export)
+            # SMB shares are the only CSI volumes that h9s supports.
             elif volume.HasField("csi"):
                 export = smb_export(volume, referenced.secrets)
                 volume_paths[volume.name] = self._nfs_path(pod, volume, export)

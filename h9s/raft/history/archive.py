@@ -36,7 +36,7 @@ from h9s.store.model import KeyRange, KeyValue, RevisionRecord
 
 log = logging.getLogger(__name__)
 
-#: `prune` waits until it can drop one part in so many of the revisions.
+#: `prune` does nothing until it can drop at least 1 / `_LEAST_PRUNED_PART` of the revisions.
 _LEAST_PRUNED_PART = 16
 _INSERT_BLOCK = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?)"
 #: Inserts the keys from a JSON list of "revision key".
@@ -89,6 +89,7 @@ class SqliteArchive:
         self._path = path
         path.parent.mkdir(parents=True, exist_ok=True)
         self._writing = threading.Lock()
+        #: The connections for reading that no thread uses at the moment.
         self._readers: list[sqlite3.Connection] = []
         self._is_closed = False
         self.first_revision = self.last_revision = self.size_bytes = 0

@@ -40,8 +40,8 @@ def values_before(
 ) -> dict[str, KeyValue | None]:
     """Answer `ArchiveReader.values_before`."""
     found: dict[str, KeyValue | None] = {}
-    revisions = _numbers(connection, _FIRST_CHANGES, (*keys, after, up_to))
-    for record in _whole(connection, revisions):
+    revisions = _select_revisions(connection, _FIRST_CHANGES, (*keys, after, up_to))
+    for record in _whole_records(connection, revisions):
         for change in record.changes:
             if keys.covers(change.key):
                 found.setdefault(change.key, change.previous)
@@ -85,13 +85,14 @@ def _span(
     """Return the first (or newest) revisions in `span` that changed some of `keys`, ascending."""
     after, up_to = span
     if keys.is_single or up_to - after > _NEAR:
+        # For SQLite, a LIMIT of -1 means no limit.
         statement = _CHANGES.format(order="DESC" if newest_first else "ASC")
-        revisions = _numbers(connection, statement, (*keys, after, up_to, limit or -1))
+        revisions = _select_revisions(connection, statement, (*keys, after, up_to, limit or -1))
     else:
         # The index is sorted by key. For few revisions of many keys it is slower than reading them all.
         revisions = list(range(after + 1, up_to + 1))
     found: list[RevisionRecord] = []
-    for record in _whole(connection, revisions):
+    for record in _whole_records(connection, revisions):
         changes = covered(record.changes, keys)
         if changes:
             found.append(record._replace(changes=changes))
@@ -100,7 +101,9 @@ def _span(
     return found[-limit:] if limit else found
 
 
-def _numbers(connection: sqlite3.Connection, statement: str, arguments: tuple[object, ...]) -> list[int]:
+def _select_revisions(
+    connection: sqlite3.Connection, statement: str, arguments: tuple[object, ...]
+) -> list[int]:
     """Return the sorted revisions that the statement selects. They are fetched as one row, because each row
     would wait for the interpreter's lock."""
     gathered = f"SELECT json_group_array(revision) FROM ({statement})"
@@ -120,7 +123,7 @@ def _block(connection: sqlite3.Connection, revision: int, columns: str) -> tuple
     return row[:-1]
 
 
-def _whole(connection: sqlite3.Connection, revisions: Sequence[int]) -> Iterator[RevisionRecord]:
+def _whole_records(connection: sqlite3.Connection, revisions: Sequence[int]) -> Iterator[RevisionRecord]:
     """Yield these revisions, which must be ascending, with all their changes. Each block is read once."""
     wanted = set(revisions)
     last = 0

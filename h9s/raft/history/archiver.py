@@ -35,7 +35,7 @@ _RELEASED_AT_ONCE = 2000
 #: How many times the usual limit may be in memory while the archive cannot be written.
 _MEMORY_FACTOR = 2
 _RETRY_SECONDS = 60.0
-#: If the history is too large, one part in so many of it is dropped.
+#: If the history is too large, the oldest 1 / `_DROPPED_PART` of its revisions is dropped.
 _DROPPED_PART = 8
 #: A replica shortens its own archive if it is larger than the limit by this factor.
 _MAX_EXCESS = 1.25
@@ -66,6 +66,7 @@ class HistoryArchiver:
         self._settings = settings
         self._is_running = False
         self._is_failing = False
+        #: When an archive may be opened again after a failure, in monotonic seconds.
         self._retry_at = 0.0
         #: The circumstances at the last pruning. `_prune_if_due` prunes again when they have changed.
         self._pruned_for: tuple[object, ...] = ()
@@ -76,12 +77,13 @@ class HistoryArchiver:
         self.archive_bytes = self.archive.size_bytes if self.archive is not None else 0
         #: The last revision that is too old by the times in the archive. It may be from before this process.
         self._archived_horizon = 0
-        # Each of these knows the last revision that has reached one age, by this process's own clock.
+        # Each of these knows the last revision that has reached one age, by this process's own clock. For
+        # `_past_min_age`, see `_MIN_AGE_PART`.
         self._too_old = RevisionAge(settings.max_age)
-        self._old_enough = RevisionAge(settings.max_age / _MIN_AGE_PART)
+        self._past_min_age = RevisionAge(settings.max_age / _MIN_AGE_PART)
         self._too_old_unarchived = RevisionAge(min(settings.max_age, settings.unarchived_max_age))
         self._too_old_for_memory = RevisionAge(settings.recent_max_age)
-        self._has_waited = RevisionAge(settings.batch_max_age)
+        self._due_for_archive = RevisionAge(settings.batch_max_age)
 
     @property
     def _history(self) -> History:
@@ -103,10 +105,10 @@ class HistoryArchiver:
 
     def horizon(self) -> int:
         """Return the revision up to which the cluster should drop its history now. The leader proposes it."""
-        self._look_at_time()
+        self._update_ages()
         history = self._history
         if self._has_archive:
-            horizon = max(self._too_old.reached, min(self._archived_horizon, self._old_enough.reached))
+            horizon = max(self._too_old.reached, min(self._archived_horizon, self._past_min_age.reached))
         else:
             horizon = self._too_old_unarchived.reached
         max_bytes = self._settings.max_bytes
@@ -119,16 +121,17 @@ class HistoryArchiver:
 
     @property
     def _has_archive(self) -> bool:
+        """Whether this replica is meant to have an archive, even if it cannot be opened at the moment."""
         return self._open_archive is not None
 
-    def _look_at_time(self) -> None:
+    def _update_ages(self) -> None:
         now, revision = self._clock.monotonic(), self._history.revision
         for age in (
             self._too_old,
-            self._old_enough,
+            self._past_min_age,
             self._too_old_unarchived,
             self._too_old_for_memory,
-            self._has_waited,
+            self._due_for_archive,
         ):
             age.update(now, revision)
 
@@ -137,7 +140,7 @@ class HistoryArchiver:
 
         If the archive fails, this replica lacks old revisions, but continues.
         """
-        self._look_at_time()
+        self._update_ages()
         if self._is_running or self._open_archive is None:
             return
         self._is_running = True
@@ -181,8 +184,9 @@ class HistoryArchiver:
         pending = history.revision - start
         if pending <= 0:
             return False
+        # This is an estimate, from the average size of a revision.
         pending_bytes = history.size_bytes * pending // len(history)
-        return pending_bytes >= self._settings.batch_min_bytes or self._has_waited.reached > start
+        return pending_bytes >= self._settings.batch_min_bytes or self._due_for_archive.reached > start
 
     async def _release_unarchived(self) -> None:
         """Limit the history in memory although the archive cannot take it."""
@@ -235,6 +239,7 @@ class HistoryArchiver:
             found = archive.revision_at(now - now % max(max_age_ms // _STEPS, 1) - max_age_ms)
         except HistoryNotHeldError as error:
             raise ArchiveDamagedError(error.message) from error
+        # A result of `first_revision` means that no revision in the archive is that old.
         self._archived_horizon = found if found > archive.first_revision else 0
 
     # --- the archive itself ------------------------------------------------------------------
@@ -275,7 +280,7 @@ class HistoryArchiver:
             self.archive.close()
 
 
-#: Ages are exact to one part in so many.
+#: Time is counted in steps of 1 / `_STEPS` of the age that is waited for.
 _STEPS = 64
 
 

@@ -23,6 +23,7 @@ _HEADER = struct.Struct("<IIB")
 #: create_revision and mod_revision (0: none), and the sizes of the key and the two values.
 _COLUMNS = 9
 _NUMBER_BYTES = 8
+#: What is stored in place of a value that does not exist. Its revisions of 0 say so.
 _NONE = KeyValue("", b"", 0, 0)
 
 

@@ -47,7 +47,7 @@ class CommitAnnouncement:
     def _after_delay(self, commit_index: int) -> None:
         self._is_scheduled = False
         if self._core.sent_commit_index >= commit_index:
-            # The wait has paid: another message has carried the commit index.
+            # The wait has saved a message: another message has carried the commit index.
             self._last_at_once = 0
             self.consider()
             return

@@ -34,6 +34,7 @@ class LeaderEligibility:
 
     def update(self, name: str, reason_against: str) -> None:
         """Record the reason that the replica `name` gives against its own leadership."""
+        # This runs for every message. Until some replica has given a reason, there is nothing to store.
         if reason_against or self._reasons:
             self._reasons[name] = reason_against
 
@@ -42,8 +43,8 @@ class LeaderEligibility:
         return self._reasons.get(name, "")
 
     def successors(self) -> Collection[str]:
-        """Return the connected voters that could lead instead of this replica, those with the newest version
-        first. If none is eligible, return all connected voters."""
+        """Return the connected voters that could lead instead of this replica, those with the highest feature
+        level first. If none is eligible, return all connected voters."""
         connected = [
             name for name in (str(voter.id) for voter in self._core.others) if self._is_connected(name)
         ]

@@ -25,14 +25,14 @@ class FailoverLog:
         self.records: deque[Failover] = deque(maxlen=KEPT)
         #: The last leader that this replica knew, and its term.
         self._leader_id, self._term = "", 0
-        #: Whether consensus still takes that replica for the leader.
-        self._is_known = False
+        #: Whether this replica still considers that one the leader.
+        self._is_still_leader = False
         #: Since when that leader is missing, in monotonic seconds, and why.
         self._loss: tuple[float, Failover.Cause.ValueType] | None = None
 
     def connected(self, replica_id: str) -> None:
         """Record a connection to that replica. If it still leads, only the connection had been lost."""
-        if replica_id == self._leader_id and self._is_known:
+        if replica_id == self._leader_id and self._is_still_leader:
             self._loss = None
 
     def disconnected(self, replica_id: str, *, last_heard: float) -> None:
@@ -43,15 +43,17 @@ class FailoverLog:
 
     def no_leader(self, *, last_heard: float) -> None:
         """Record that this replica knows no leader that accepts writes."""
-        self._is_known = False
+        self._is_still_leader = False
         if self._leader_id == self._replica_id:
             self._lose(Failover.STEPPED_DOWN, self._clock.monotonic())
         elif self._leader_id:
+            # A broken connection would be recorded already, and `_lose` recognizes a long silence. What
+            # remains is an election that began while the leader was still heard: a transfer.
             self._lose(Failover.TRANSFER, last_heard)
 
     def leader(self, leader_id: str, term: int) -> None:
-        """Record that this leader has taken over. A replica that never missed the previous leader cannot tell
-        what happened, and records no failover."""
+        """Record that this leader has taken over. A failover is recorded only if this replica has noticed the
+        loss of the previous leader before. Otherwise it knows neither the time nor the cause."""
         if self._loss is not None and term > self._term:
             since, cause = self._loss
             leaderless = self._clock.monotonic() - since
@@ -68,7 +70,7 @@ class FailoverLog:
         self._leader_id = leader_id
         self._term = term
         self._loss = None
-        self._is_known = True
+        self._is_still_leader = True
 
     def _lose(self, cause: Failover.Cause.ValueType, last_heard: float) -> None:
         """Record since when the leader is missing, unless that is known. If it had been silent for long, that

@@ -43,11 +43,14 @@ class PreVote:
         self.last_heard = float("-inf")
         #: Until then the leader is known to be gone, and pre-votes follow one another quickly.
         self._leader_lost_until = float("-inf")
+        #: Until then this replica waits for the votes of its own election, and grants no pre-vote.
         self._candidate_until = float("-inf")
         #: The number of this replica's current pre-vote, and the replicas that have granted it.
         self._round = 0
         self._granted: set[str] = set()
+        #: Whether that pre-vote still waits for grants.
         self._is_asking = False
+        #: Whether the next tick begins an election: the pre-vote is won, or the leader has asked for one.
         self._may_campaign = False
         #: The term in which the leader chose this replica as its successor.
         self._successor_in_term = -1
@@ -59,7 +62,7 @@ class PreVote:
         self._early_requests: dict[str, log_pb2.PeerMessage] = {}
 
     def before_tick(self) -> bool:
-        """Return whether the core may begin an election now."""
+        """Begin a pre-vote if one is due, and return whether the core may begin an election in this tick."""
         core = self._core
         now = self._core.monotonic()
         if not core.is_voter:
@@ -68,6 +71,7 @@ class PreVote:
                 core.forget_leader()
                 core.postpone_election()
             return False
+        # A leader begins no election anyway, and the only voter has nobody to ask.
         if core.is_leader or not core.others:
             self._is_asking = self._may_campaign = False
             return True
@@ -134,7 +138,7 @@ class PreVote:
         if self._hears_leader():
             self._early_requests[name] = message
             return
-        if self._is_candidate() or (theirs == ours and self._insists_on_own(name)):
+        if self._is_candidate() or (theirs == ours and self._refuse_once_for_own(name)):
             return
         granted = log_pb2.PeerMessage(term=core.term)
         granted.pre_vote_granted.round = request.round
@@ -146,9 +150,9 @@ class PreVote:
         role."""
         return self._may_campaign or self._core.monotonic() < self._candidate_until
 
-    def _insists_on_own(self, name: str) -> bool:
-        """Return whether to refuse a replica whose id sorts later, because this one has asked as well. It
-        refuses only once, because the others may not grant this replica's pre-vote."""
+    def _refuse_once_for_own(self, name: str) -> bool:
+        """Refuse a replica whose id sorts later if this one has asked as well, and return whether it was
+        refused. That happens only once a term, because the others may not grant this replica's pre-vote."""
         is_new = (name, self._core.term) not in self._refused_once
         if not (self._is_asking and self._core.replica_id < name and is_new):
             return False

@@ -32,7 +32,9 @@ class _Round:
     term: int
     expires_at: float
     waiters: list[Waiter]
+    #: On the leader: its commit index when the round began.
     read_index: int = 0
+    #: On a follower: the number of its request, which the response repeats.
     request: int = 0
     #: How often the members had changed when the round began. A change makes another majority.
     configuration_changes: int = 0

@@ -30,10 +30,12 @@ class LeadershipTransfer:
         self._send = send
         self._successors = successors
         self._wake = wake
+        #: The replica that was asked for; "" if any voter will do.
         self._wanted_successor = ""
         #: Whether a successor still has to be chosen and told to begin an election.
         self._must_choose = False
         self._until_known = False
+        #: What `run` waits for; None while no transfer runs.
         self._taken_over: asyncio.Future[None] | None = None
 
     async def run(self, *, successor: str = "", timeout: float, until_known: bool = False) -> bool:
@@ -79,6 +81,7 @@ class LeadershipTransfer:
         last = self._core.last_index
         for name in self._successors():
             if self._wanted_successor in ("", name) and self._core.match_index(name) == last:
+                # Raft's TimeoutNow, a message without fields, makes the successor begin an election at once.
                 message = log_pb2.PeerMessage(term=self._core.term)
                 message.timeout_now.SetInParent()
                 self._must_choose = not self._send(name, message)

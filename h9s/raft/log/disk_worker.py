@@ -45,6 +45,7 @@ class DiskThread:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
+        #: None in the queue ends the thread.
         self._queue: SimpleQueue[DiskWork | None] = SimpleQueue()
         #: Held while there is work.
         self._busy = threading.Lock()

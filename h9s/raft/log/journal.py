@@ -72,6 +72,7 @@ class Journal:
         #: The current write, and what will be on disk after it.
         self._batch: Batch | None = None
         self._batch_index = self._batch_hard_states = 0
+        #: The error of a failed write. Every later write or sync raises it again.
         self._failure: Exception | None = None
         self.observer: JournalObserver | None = None
         try:

@@ -29,7 +29,7 @@ _ZEROS = bytes(1 << 16)
 
 
 class TornTail(NamedTuple):
-    """An incomplete write that was removed. It was never synced, so it was never acknowledged."""
+    """An incomplete write at the end of the journal. It was never synced, so it was never acknowledged."""
 
     segment: str
     offset: int
@@ -170,6 +170,7 @@ def _marks(data: bytes, *, after: int) -> Iterator[int]:
     while (at := data.find(_MARK, at + 1)) >= 0:
         start = at - records.RECORD_BYTES
         record = records.record_at(data, start)
+        # An entry's data may contain the same bytes. A real mark has its own offset in `index`.
         if record is not None and record.kind == records.SYNCED and record.index == start:
             yield start
 

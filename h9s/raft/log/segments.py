@@ -58,6 +58,7 @@ class Segments:
         self._storage = storage
         self._identity = identity
         self._segment_bytes = segment_bytes
+        # These four describe the current segment: its file, number, size, and highest index of an entry.
         self._file: AppendFile
         self._number = 0
         self._size = 0

@@ -28,6 +28,7 @@ class Administration:
             raise InvalidError("a replica to add needs an id, an API address and a peer address")
 
         def decide(before: Configuration) -> Configuration:
+            # `hello` is None until the replica has connected. Only `init --join` gives it an incarnation.
             hello = self._node.peers.hellos.get(replica_id)
             if before.get(replica_id) is None and hello is not None and not hello.incarnation:
                 raise RefusedError(

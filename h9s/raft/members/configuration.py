@@ -141,6 +141,7 @@ class Configuration:
     def with_voter(self, replica_id: str) -> Configuration:
         """Make a learner a voter. Nothing changes for a voter."""
         member = self._member(replica_id)
+        # A learner with the incarnation 0 has never connected.
         if not member.voter and not member.incarnation:
             raise RefusedError(f"replica {replica_id} has not been started with `init --join` yet")
         return self._with(replace(member, voter=True, promote=False))
@@ -178,12 +179,13 @@ class Configuration:
         )
 
     def missing_for_majority(self, reachable: Collection[str]) -> tuple[str, ...]:
-        """Return the voters that cannot be reached, if the others are no majority; otherwise nothing."""
+        """Return nothing if the `reachable` voters are a majority, and otherwise all the other voters."""
         missing = tuple(voter for voter in self.voters if voter not in reachable)
         return missing if 2 * len(missing) >= len(self.voters) else ()
 
     def _require_free(self, api_address: str, peer_address: str) -> None:
         for member in self.members:
+            # An empty address is an unknown one, which several members may have.
             taken = ({member.api_address, member.peer_address} & {api_address, peer_address}) - {""}
             if taken:
                 raise AlreadyExistsError(f"{' and '.join(sorted(taken))} belongs to replica {member.id}")
@@ -210,6 +212,8 @@ class Configuration:
         return (*self.retired, MemberIncarnation(member.id, member.incarnation))[-_MAX_RETIRED:]
 
     def _refuse_retired(self, replica_id: str, incarnation: int) -> None:
+        # Here 0 means that the disk is not known yet. It must not match a removed founding member, which had
+        # 0.
         if incarnation and (replica_id, incarnation) in self.retired:
             raise RefusedError(
                 f"replica {replica_id} was removed while it had this data: delete the data, and run "

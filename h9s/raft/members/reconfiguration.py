@@ -59,14 +59,15 @@ class Reconfiguration:
         self._checks = 0
         #: The commit index at the last check.
         self._recent_commit_index = 0
-        #: The index of the configuration that was in effect when a change was proposed, until that is in the
-        #: log.
+        #: While a proposed change is not in the log yet: the index of the configuration that it is to follow.
+        #: Otherwise None.
         self._queued_after: int | None = None
+        #: Held during `change`. Automatic changes wait meanwhile.
         self._lock = asyncio.Lock()
         #: Wakes all its waiters at every tick.
         self._ticked = asyncio.Event()
 
-    # --- asked for ---------------------------------------------------------------------------
+    # --- requested changes -------------------------------------------------------------------
 
     async def change(self, decide: Callable[[Configuration], Configuration], *, timeout: float) -> None:
         """Apply `decide` to the members, and return once the result is committed.
@@ -165,7 +166,7 @@ class Reconfiguration:
                 self._membership.replica_id,
             )
 
-    # --- by itself ---------------------------------------------------------------------------
+    # --- automatic changes -------------------------------------------------------------------
 
     def _propose_due_change(self) -> None:
         before = self._membership.effective
@@ -189,8 +190,10 @@ class Reconfiguration:
             hello = self._own if own else self._hellos.get(member.id)
             if hello is None:
                 continue
+            # A removed disk of this replica has connected. It must not become the member again.
             if (member.id, hello.incarnation) in before.retired:
                 continue
+            # The replica has a new disk, or has connected for the first time since it was added.
             if hello.incarnation and hello.incarnation != member.incarnation:
                 return before.with_incarnation(member.id, hello.incarnation)
             if hello.incarnation == member.incarnation and _has_moved(member, hello):

@@ -55,11 +55,13 @@ class Rollbacks:
     def connected(self, name: str) -> None:
         """Tell a replica at once how far it had got, since two followers send each other nothing else."""
         if self._progress(name).term:
+            # The message needs no body: `may_send` adds the progress to it.
             self._send(name, log_pb2.PeerMessage())
 
     def may_send(self, name: str, message: log_pb2.PeerMessage) -> bool:
         """Add the progress of both sides to a message, and return whether it may be sent."""
         core = self._core
+        # While this replica is silent, it sends nothing but its request for a read index.
         if self._request:
             return message.read_index_request.request == self._request
         known = self._progress(name)
@@ -70,7 +72,8 @@ class Rollbacks:
         return not self._seeks_vote_for_short_log(message)
 
     def may_receive(self, name: str, message: log_pb2.PeerMessage) -> bool:
-        """Return whether the replica may act on a message. Raises RolledBackError."""
+        """Note the progress that a message reports, and return whether the replica may act on the message. If
+        it shows a rollback, the replica falls silent. Raises RolledBackError."""
         core, lost, known = self._core, self._lost, self._progress(name)
         if message.sender_incarnation == known.incarnation:
             known.term = max(known.term, message.term)
@@ -80,6 +83,7 @@ class Rollbacks:
         if has_lost_more and message.recipient_incarnation == core.membership.incarnation:
             lost.term = max(lost.term, term)
             lost.index = max(lost.index, index)
+            # Setting `_request` begins the silence. The number must not be 0.
             self._request = self._request or core.rng.getrandbits(62) + 1
             self._give_up_at = core.monotonic() + _ELECTIONS * core.settings.election_timeout_max
         if not self._request:

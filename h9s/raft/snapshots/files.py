@@ -1,9 +1,9 @@
 """Snapshot files: checksummed, complete or absent. The newest two are kept.
 
 A file has a header, the parts and an end record, in the journal's format. It gets its name when it is
-complete and synced, so a file with a damaged record or without its end is an error. The first version named
-its files at the beginning: such a file without an end is an incomplete write, and is removed. Everything
-here blocks; call it off the event loop.
+complete and synced, so a file with a damaged record or without its end is an error. The first version of h9s
+named its files before it wrote them: such a file without an end is an incomplete write, and is removed.
+Everything here blocks; call it off the event loop.
 """
 
 from __future__ import annotations
@@ -150,6 +150,7 @@ class SnapshotFiles:
         yield records.encode_record(records.END, 0, 0, b"")
 
     def _write(self, info: SnapshotInfo, pieces: Iterable[records.Content]) -> None:
+        # A file with this name is complete, and has the state after the same entry.
         if info.name in self._storage.names():
             return
         unfinished = f"{_UNFINISHED}{next(self._numbers)}-{info.name}"

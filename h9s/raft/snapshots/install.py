@@ -69,7 +69,7 @@ class SnapshotInstaller:
         self._run_off_loop = run_off_loop
         self._restore = restore
         self._spawn = spawn
-        #: After so many seconds without an answer the last part is sent again.
+        #: After so many seconds without an answer, the follower is asked where to continue.
         self._timeout = core.settings.election_timeout_max
         self._outgoing: dict[str, _Outgoing] = {}
         self._incoming: _Incoming | None = None
@@ -83,7 +83,8 @@ class SnapshotInstaller:
     # --- the leader's end --------------------------------------------------------------------
 
     def send_to(self, name: str) -> None:
-        """Begin to send the snapshot to the follower `name`, or continue if it does not answer."""
+        """Begin to send the snapshot to the follower `name`. If that has begun and the follower has not
+        answered in time, ask it where to continue."""
         outgoing = self._outgoing.get(name)
         if outgoing is not None:
             if self._core.monotonic() - outgoing.sent_at >= self._timeout:
@@ -139,6 +140,7 @@ class SnapshotInstaller:
         incoming = self._incoming
         if incoming is None or (incoming.info, incoming.size) != (info, install.size_bytes):
             incoming = self._incoming = _Incoming(info, install.size_bytes)
+        # A part that does not continue the content is ignored. The answer says which offset is needed.
         if install.offset == len(incoming.content):
             incoming.content += install.data
         if len(incoming.content) < incoming.size:

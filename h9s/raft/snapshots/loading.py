@@ -43,6 +43,7 @@ def _restore_snapshot(
     machine: StateMachine, *, snapshots: SnapshotFiles, journal: Journal, membership: Membership
 ) -> None:
     latest = snapshots.latest()
+    # The newest snapshot is checked when it is read below.
     snapshots.verify(but=latest)
     had_log = len(journal) > 0
     if had_log and journal[0].index > (latest.last_index if latest else 0) + 1:

@@ -74,6 +74,7 @@ class LogCompaction:
         info = SnapshotInfo(index, term)
         snapshot = self._capture()
         changed_at, configuration = core.membership.configuration_at(index)
+        # An index of 0 means that the members are still those from the settings. They are not stored.
         encoded = configuration.encode() if changed_at else b""
 
         def write() -> None:

@@ -60,6 +60,7 @@ class LogComparison:
         if most_up_to_date is None or not replica.is_undamaged:
             return 0
         terms = {index: term for _, index, term in most_up_to_date.report.journal.entries}
+        # Entries before the beginning of that log are in its snapshot, and cannot be compared.
         first = min(terms, default=0)
         entries = replica.report.journal.entries
         return sum(terms.get(index) != term for _, index, term in entries if index >= first)

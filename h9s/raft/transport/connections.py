@@ -361,6 +361,7 @@ class _Connection(asyncio.Protocol):
         self._name = name
         self._sent = SENT_BYTES.labels(name)
         self._received = RECEIVED_BYTES.labels(name)
+        # A Hello without a feature level counts as level 1, the lowest.
         said = PeerHello(
             max(1, hello.feature_level), hello.api_address, hello.peer_address, hello.incarnation
         )

@@ -65,14 +65,14 @@ class CoreTransport(Transport):  # type: ignore[misc]
         """Set the core, which needs its transport when it is built."""
         self._core = core
 
-    # --- for the driver ----------------------------------------------------------------------
+    # --- for the node and its parts ----------------------------------------------------------
 
     def last_sequence(self, name: str) -> int:
         """Return the sequence of the last AppendEntries to that replica."""
         return self._sequence.get(name, 0)
 
     def acknowledged_sequence(self, name: str) -> int:
-        """Return the highest sequence that the replica has acknowledged in the current term."""
+        """Return the highest sequence that the replica has answered. Sequences go on across terms."""
         return self._acknowledged.get(name, 0)
 
     def connected(self, name: str) -> None:
@@ -98,10 +98,12 @@ class CoreTransport(Transport):  # type: ignore[misc]
         if kind == "append_entries":
             self._fill_append(node.id, message, out)
         elif kind == "next_node_idx":
+            # The message only carried the commit index, and asks for no answer.
             if not self._answering:
                 return True
             self._fill_ack(message, out)
         elif kind == "request_vote":
+            # This replica begins an election, so earlier votes do not count any more.
             self._voters = set()
             out.request_vote.last_log_index = message["last_log_index"]
             out.request_vote.last_log_term = message["last_log_term"]

@@ -26,14 +26,15 @@ class Peers:
         self.hellos: dict[str, PeerHello] = {}
         #: By replica: the address that it announced, and the one that the configuration had then.
         self._announced: dict[str, tuple[str, str]] = {}
+        #: The members' incarnations at the last call of `take_new_incarnations`.
         self._incarnations: dict[str, int] = {}
 
     def duplicate(self, name: str, hello: PeerHello) -> str:
-        """Return why this connection may not replace the one with another machine of that name; empty if it
-        may.
+        """Return why a new connection is refused because a replica of this name is connected at another
+        address; empty if it is not refused.
 
-        The machine at the address in the configuration always may, so that all replicas choose the same one.
-        So may one that was removed, which has to be told to stop.
+        The machine at the address in the configuration is always accepted, so that all replicas choose the
+        same one. So is one that was removed, which has to be told to stop.
         """
         first = self.hellos.get(name)
         if first is None or hello.peer_address in ("", first.peer_address, self._configured(name)):
@@ -74,6 +75,7 @@ class Peers:
         """Set the addresses to try: the announced one, the one in the configuration, and the one in the
         settings. All replicas may have got new addresses while none of them ran."""
         names = [member.id for member in self._membership.effective.members]
+        # A replica that is not a member yet also dials the replicas from its settings.
         if self._membership.self_member is None:
             names += [name for name in self._seeds if name not in names]
         others = {name: self._places(name) for name in names if name != self._membership.replica_id}
