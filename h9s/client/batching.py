@@ -169,8 +169,11 @@ class CommitStream:
         self._request_ids = request_ids
         #: The last tag in use. A tag is the number by which an answer refers to its commit.
         self._tag = 0
+        #: All commits without an outcome, by tag, the oldest first.
         self._pending: dict[int, _PendingCommit] = {}
+        #: Those of them that are still to be sent on the present stream.
         self._unsent: deque[_PendingCommit] = deque()
+        #: Set when there is something to send.
         self._wakeup = asyncio.Event()
         #: Set while there may be unanswered commits.
         self._has_pending = asyncio.Event()
@@ -247,6 +250,7 @@ class CommitStream:
             try:
                 await run_group(self._run_stream(server))
             except H9sError as error:
+                # This stream has worked for a while, so the search for the leader starts afresh.
                 if self._last_received > started:
                     backoff.reset()
                     tried.clear()

@@ -82,6 +82,7 @@ class Client:
         self.name = name
         self._transport = transport or GrpcTransport(config)
         #: Clients that act on behalf of users have transports of their own, but share these connections.
+        #: It is None if the transport is not gRPC, as in tests.
         self._connections = self._transport if isinstance(self._transport, GrpcTransport) else None
         self._request_ids = RequestIds(clock=clock, rng=rng)
         servers = Servers(config.servers, clock=clock, rng=rng)
@@ -280,6 +281,7 @@ class Client:
         of all custom kinds are included. Everything else is as in `watch`.
         """
         kinds = {kind_of(cls) for cls in classes}
+        # A key without a kind selects all kinds. The level leaves out those that this version cannot read.
         every_kind = api_pb2.ObjectKey(feature_level=ALL_KINDS_LEVEL)
         async with aclosing(
             watch(self._calls, api_pb2.WatchRequest(key=every_kind, after_revision=after_revision))

@@ -117,6 +117,7 @@ class LeaderElection:
         self._name = lease_name
         self._timings = timings
         self._retry = retry
+        #: The record as it was last read or written.
         self._lease = coordination_pb2.Lease()
         #: When (monotonic) the record was last seen to change, or a renewal that succeeded began.
         self._seen_at = 0.0
@@ -231,6 +232,7 @@ class LeaderElection:
     def _free_in(self) -> float:
         """Return the seconds until this candidate may take the lease."""
         spec = self._lease.spec
+        # A record without a holder is new or was released.
         if spec.holder_identity in ("", self.identity):
             return 0.0
         seconds: float = spec.lease_duration_seconds

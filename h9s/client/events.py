@@ -68,7 +68,9 @@ class EventRecorder:
         self._capacity = capacity
         self._remembered = remembered
         self._interval = interval
+        #: The events whose repeats are recognised, the least recently recorded first.
         self._series: OrderedDict[tuple[str, ...], _Series] = OrderedDict()
+        #: The events that were recorded or repeated since they were last written.
         self._unwritten: dict[tuple[str, ...], _Series] = {}
         self._wakeup = asyncio.Event()
         self._written = metrics.EVENTS_RECORDED.labels(component)

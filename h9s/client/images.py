@@ -84,6 +84,7 @@ async def _upload(
         return response
 
     try:
+        # The apiserver sends an empty response first, once it has authorized the upload.
         await exchange(None)
         await exchange(UploadImageRequest(start=start))
         waiting, limit = bytearray(), _SMALLEST_CHUNK_BYTES

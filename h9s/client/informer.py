@@ -130,8 +130,8 @@ class Collection(Generic[M]):
             self._call(on_change, None, obj)
 
     def apply(self, key: Key, new: M | None) -> None:
-        """Record that an object has changed to `new`, or was deleted if that is None. Only the informer calls
-        this."""
+        """Record that an object has changed to `new`, or was deleted if that is None, and call the handlers.
+        Only the informer or cache that fills the collection calls this."""
         old = self._objects.get(key)
         if new is None and old is None:
             return
@@ -146,7 +146,7 @@ class Collection(Generic[M]):
             self._call(handler, old, new)
 
     def replace_all(self, objects: Iterable[M], *, is_first: bool = False) -> None:
-        """Replace all objects by these. Only the informer calls this.
+        """Replace all objects by these. Only the informer or cache that fills the collection calls this.
 
         `is_first` says that the objects known so far are from another process, so even one with the same
         resourceVersion may differ.

@@ -123,6 +123,7 @@ class JoinClient:
             return JoinToken.parse(token)
         join_tokens.require_valid(token)
         nonce = self._rng.randbytes(join_tokens.NONCE_BYTES)
+        # No CA is known yet, so any server is accepted. The proofs below show that it knows the token.
         answer = await self._call(INTRODUCE, cluster_pb2.IntroduceRequest(nonce=nonce), ca=b"")
         self._check_clock(self._clock.wall() - answer.wall_time_ms / 1000)
         key = await asyncio.to_thread(join_tokens.derive_key, token, cluster_id=answer.cluster_id)

@@ -125,6 +125,7 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
         router = Router(client, clock=clock, kill_command=arguments.kill_command)
         server = Server(router.handle, config, clock=clock, apiservers=lambda: client.servers)
         listening = listen(*arguments.address)
+        # With port 0 the system chooses the port, and that one is announced.
         bound = listening.getsockname()[1]
         host, port = arguments.advertise_address or arguments.address
         if arguments.metrics_address:

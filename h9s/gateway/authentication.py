@@ -81,6 +81,7 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
 
 def has_fixed_role(delegation: Delegation) -> bool:
     """Return whether the certificate alone decides what the request may do: nothing can revoke it."""
+    # Without a role, the request has a token. Tokens and the permissions of users can be revoked.
     return delegation.role not in ("", ROLE_USER) and not delegation.HasField("impersonate")
 
 

@@ -98,6 +98,7 @@ def _parse_json(text: str) -> Parsed:
         # orjson refuses NaN and halves of surrogate pairs; only the standard library shows duplicate keys.
         value = orjson.loads(text)
         if not _is_shallow_and_unique(text, value):
+            # The second parse also checks the depth, and raises RecursionError if that is too great.
             _find_duplicates(json.loads(text, object_pairs_hook=tuple), "", 0, duplicates)
     except RecursionError:
         raise bad_request(f"the body is nested more than {_MAX_DEPTH} levels deep") from None

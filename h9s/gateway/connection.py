@@ -107,9 +107,12 @@ class Connection(web.RequestHandler):
         self.is_busy = False
         #: Done when all is sent and the client has closed its side, or the connection broke.
         self.closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        #: The body of the latest request. Until it has ended, input belongs to it and not to a new request.
         self._last_body: StreamReader | None = None
         self._head_seconds = head_seconds
+        #: Refuses a head that takes too long or, after a refusal, closes the connection.
         self._timer: asyncio.TimerHandle | None = None
+        #: Whether the connection is to end with an error. Further input is dropped.
         self._is_refused = False
 
     def begin_request(self, request: web.BaseRequest) -> None:
@@ -135,7 +138,7 @@ class Connection(web.RequestHandler):
         is_head = data and is_between_requests
         try:
             super().data_received(data)
-            # Most heads arrive in one piece, and need no timer.
+            # `_messages` is aiohttp's queue of parsed heads. Most arrive in one piece, and need no timer.
             if is_head and not self._messages:
                 self._expect_head()
             self._fail_broken_body()

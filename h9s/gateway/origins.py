@@ -32,6 +32,7 @@ def require_same_origin(http: web.BaseRequest, *, has_certificate: bool) -> None
     if not has_certificate and _brings_its_own_token(http):
         return
     if "Sec-Fetch-Site" in http.headers:
+        # "none" means that the user has made the request, for example by typing the URL.
         if http.headers["Sec-Fetch-Site"] in ("same-origin", "none"):
             return
         if _is_followed_link(http) or _loads_file_of_pod(http):

@@ -33,6 +33,7 @@ class Passthrough:
 
     def __init__(self, servers: Callable[[], Sequence[str]]) -> None:
         self._servers = servers
+        #: The index of the apiserver that the last connection has tried first.
         self._turn = 0
 
     async def forward(self, connection: socket.socket) -> None:

@@ -66,6 +66,7 @@ def custom_resource_in(raw_path: str) -> tuple[str, str] | None:
 def split_path(raw_path: str) -> Segments | None:
     """Return the segments of a path, or None if it does not lead below an API version. Raises StatusError."""
     parts = raw_path.split("/")[1:]
+    # This many segments come before the resource: /api/VERSION or /apis/GROUP/VERSION.
     start = {"api": 2, "apis": 3}.get(parts[0]) if parts else None
     if start is None or not any(parts[start:]):
         return None
@@ -75,6 +76,7 @@ def split_path(raw_path: str) -> Segments | None:
     if watch:
         parts = parts[1:]
     namespace = ""
+    # In /api/v1/namespaces/NAME/status, NAME is the object that is asked for, and not its namespace.
     below_namespaces = _NAMESPACES.subresources if api_version == "v1" else ()
     if len(parts) > 2 and parts[0] == "namespaces" and parts[2] not in ("", *below_namespaces):
         namespace = _segment(parts[1])

@@ -67,6 +67,7 @@ class Router:
         self._definitions = Definitions(client, on_outdated=cache.forget)
         #: The owner of the router must run the aggregator.
         self.aggregator = Aggregator(client)
+        #: The namespaces in which clients watch endpoints. The owner of the router tells the leader.
         self.watchers = EndpointWatchers()
         #: These workers read the texts of submissions. The owner of the router must close them.
         self.workers = WorkerProcesses(idle_seconds=_WORKER_IDLE_SECONDS)
@@ -142,6 +143,7 @@ class Router:
             http.transport.abort()
         response = status_response(status)
         add_warnings(response, request.warnings if request else ())
+        # The rest of the body is not read, so the connection cannot take another request.
         if not http.content.is_eof():
             response.force_close()
         return response
@@ -165,6 +167,7 @@ class Router:
         addressed = resource.subresources.get(request.subresource, resource)
         spans_namespaces = resource.namespaced and not request.namespace
         is_allowed = verb in addressed.verbs and (not spans_namespaces or verb in ("list", "watch"))
+        # A proxy passes on every method, also those that have no verb.
         if not is_allowed and request.subresource != "proxy":
             message = f"the server does not allow the method {request.http.method} on the requested resource"
             raise StatusError(405, "MethodNotAllowed", message, {})
@@ -172,6 +175,7 @@ class Router:
             return await stream(request)
         if resource.deprecation_warning:
             request.warnings.append(resource.deprecation_warning)
+        # A custom kind may have the name of one of these kinds, so it always gets the handler of its verb.
         handler = self._by_kind.get(addressed.kind if resource.built_in_kind else "") or self._by_verb[verb]
         if scrape_targets.is_asked_for(request, verb):
             handler = scrape_targets.serve

@@ -96,6 +96,7 @@ class Server:
         self._trusted = config.ca
         #: The key ids of CAs that were trusted earlier.
         self._removed_cas: set[str] = set()
+        #: The client certificate of each connection, from its first request on. None: it has no usable one.
         self._certificates: WeakKeyDictionary[Connection, ClientCertificate | None] = WeakKeyDictionary()
         #: The verbs of the requests in progress. Their tasks also send the responses.
         self._requests: dict[asyncio.Task[object], str] = {}

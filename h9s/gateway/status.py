@@ -163,6 +163,7 @@ def status_response(error: StatusError | H9sError) -> web.Response:
 
 
 def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError | None:
+    """Return the Status for an error that Kubernetes reports with the object's name, or None for others."""
     named = Details.of_error(error)
     if is_unknown_kind(error) and not resource.built_in_kind:
         # The custom kind's definition was deleted after the request arrived.
@@ -175,6 +176,7 @@ def _about_object(error: H9sError, resource: Resource, name: str) -> StatusError
         message = f'{resource.qualified_name} "{name}" already exists'
         return StatusError(409, "AlreadyExists", message, details_of(resource, name))
     if isinstance(error, errors.NotFoundError) and "kind" in error.details:
+        # What is missing may be another object than the request's, such as its namespace.
         missing = resource if named.kind == resource.kind else _BY_SINGULAR.get(named.kind.lower())
         return not_found(missing, named.name) if missing else None
     if isinstance(error, errors.ForbiddenError):

@@ -131,6 +131,7 @@ class TlsAcceptor:
         self._clock = clock
         #: The handshakes in progress, the oldest first.
         self._handshakes: dict[asyncio.Task[None], socket.socket] = {}
+        #: The connections of gRPC clients that are being forwarded to an apiserver.
         self._passed_through: dict[asyncio.Task[None], socket.socket] = {}
         self._next_warning = clock.monotonic()
 
@@ -144,6 +145,8 @@ class TlsAcceptor:
             self._configure(self._config, page)
 
     def _configure(self, config: ClientConfig, page: PageCertificate | None) -> None:
+        """Make the TLS contexts: `_named_contexts` for each name of the page, and `_own_contexts` for all
+        other names. Each is a pair from `_contexts_for`. After a UsageError, the previous ones stay."""
         own = self._contexts_for(config)
         own_for_programs, _ = own
         named = {}

@@ -152,6 +152,7 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
     listen = ListenOptions(
         http_port=arguments.http_port,
         https_port=arguments.https_port,
+        # An empty host means all addresses.
         hosts=arguments.bind or ("",),
         user=_user(),
         trusted_proxies=arguments.requests.trusted_ranges(),
@@ -197,6 +198,7 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
             controller,
             node_name=arguments.node_name,
             addresses=arguments.address,
+            # These annotations of the Node say which further classes it serves, and on which ports.
             announced=lambda: {
                 f"{NODE_CLASSES_PREFIX}{listen.http_port or listen.https_port}": classes,
                 PORTS_ANNOTATION: [NO_PORTS] if haproxy.why_not_listen() else list(map(str, ports)),
@@ -282,6 +284,7 @@ def _find(program: str) -> str:
 
 
 def _user() -> str:
+    """Return the user that HAProxy's workers switch to, or "" if they keep that of this process."""
     if os.geteuid() != 0:
         return ""
     return _USER if any(one.pw_name == _USER for one in pwd.getpwall()) else ""

@@ -71,6 +71,7 @@ class AccessLog:
         )
         #: The names of pods as JSON strings, by address. The oldest is first.
         self._pods: OrderedDict[bytes, bytes] = OrderedDict()
+        #: The beginning of a line whose end is not read yet.
         self._incomplete = b""
 
     def note_pods(self, endpoint_slice: services_pb2.EndpointSlice) -> None:

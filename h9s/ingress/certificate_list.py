@@ -18,6 +18,7 @@ def certificate_file(secret: Key | None) -> str:
 
 def certificate_names(rules: Rules, bundles: Mapping[Key, bytes]) -> list[tuple[Key, list[str]]]:
     """Return the Secrets, each with the names for which its certificate is shown."""
+    # For each host that has one: its variant with or without "www.", which redirects to it.
     redirected = {origin.www_of: match.host for match, origin in rules.origins.items() if origin.www_of}
     found = []
     taken: set[str] = set()

@@ -73,6 +73,7 @@ class CertificateReader:
         `Haproxy.check_certificate`."""
         self._secrets = secrets
         self._check = check
+        #: The Secrets of the last `read`, which are being watched.
         self._named: set[Key] = set()
         #: The resourceVersion of the checked Secret, and its error or "".
         self._checked: dict[Key, tuple[str, str]] = {}

@@ -111,6 +111,7 @@ class Controller:
         self._outside = OutsideHosts(look_up, on_change=tracker.mark_rules_changed)
         #: The next attempt to read certificates that could not be read.
         self._retry: asyncio.TimerHandle | None = None
+        #: The current problems, each of which has had its event.
         self._reported: set[Problem] = set()
         self._backends: dict[ServiceBackend, Backend] = {}
         #: The desired server slots, by backend.
@@ -119,6 +120,7 @@ class Controller:
         self._running: dict[str, ServerSlots] = {}
         #: The files of the current configuration, rendered without endpoints. None if it is not known.
         self._structure: Mapping[str, bytes] | None = None
+        #: Whether the files may differ from `_structure`, so that they must be rendered and compared.
         self._must_configure = True
         #: The earliest time for the next configuration.
         self._next_reload = 0.0
@@ -181,6 +183,7 @@ class Controller:
         except HaproxyError:
             # The balancer reports that itself.
             wait = _RETRY_SECONDS
+        # Without a wait, HAProxy's configuration is current, which also removes endpoints.
         has_dropped_removed_endpoints = self._structure is not None and (is_complete or wait is None)
         if has_dropped_removed_endpoints or not self._balancer.is_serving:
             # No removed endpoint gets requests any more; new ones may still have to wait.
@@ -229,6 +232,7 @@ class Controller:
         for name in changed:
             if (running := self._running.get(name)) is not None:
                 possible = self._slots[name].applicable_to(running)
+                # Commands must not leave a backend without endpoints, unless it really has none.
                 if any(possible.addresses) or not any(self._slots[name].addresses):
                     updated[name] = possible
                 else:
@@ -244,8 +248,8 @@ class Controller:
         return is_complete
 
     async def _configure(self, rules: Rules) -> float | None:
-        """Load a new configuration if it is needed and allowed now. Return the seconds until it is
-        allowed."""
+        """Load a new configuration if it is needed and allowed now. Return the seconds until it is allowed,
+        or None if HAProxy's configuration is current. Raises HaproxyError."""
         if not self._must_configure:
             return None
         contents = self._contents(rules)

@@ -29,6 +29,8 @@ def client_lines(trusted: Sequence[str]) -> list[str]:
         return []
     lines, terms = range_acls("trusted", trusted)
     lines.append(f"http-request set-var(txn.proxied) bool(true) if {' || '.join(terms)}")
+    # Each step replaces `src` by the next address from the end, as long as `src` is a trusted proxy. `before`
+    # adds the condition that all earlier steps have found an address.
     before = ""
     for hop in range(1, _MAX_HOPS + 1):
         address = f"req.hdr_ip(X-Forwarded-For,-{hop})"

@@ -108,10 +108,13 @@ class Haproxy:
         #: Asked before each configuration: why the ports are not HAProxy's to take, or "".
         self.why_not_listen: Callable[[], str] = lambda: ""
         self._check_ports = check_ports
+        #: Why HAProxy does not serve the newest configuration, or "".
         self._problem = ""
         #: Whether HAProxy reads a configuration just now.
         self.is_loading = False
+        #: Why HAProxy does not answer, or "".
         self._hang = ""
+        #: The workers as the master last listed them. `kill` needs them when it no longer answers.
         self._known_workers = Workers(0, ())
         self._data_dir = data_dir
         self._folder = ConfigFolder(data_dir.absolute() / _FOLDER)
@@ -123,7 +126,9 @@ class Haproxy:
         self._descriptors = descriptors or {}
         #: Since when each old worker is known to be old, in the time of the event loop.
         self._old_since: dict[int, float] = {}
+        #: Held while HAProxy is started or reloaded.
         self._lock = asyncio.Lock()
+        #: Set once an HAProxy of this process has served. It stays set.
         self._started = asyncio.Event()
 
     async def start_with_last(self) -> None:
@@ -206,6 +211,7 @@ class Haproxy:
             else:
                 before = await self._workers()
                 self._end_surplus_workers(before.old)
+                # This signal makes the master reload its configuration.
                 self._process.send_signal(signal.SIGUSR2)
                 await self._wait_for_worker(before)
         metrics.RELOADS.labels("done").inc()
@@ -296,6 +302,7 @@ class Haproxy:
         if ports.warning:
             logger.warning("%s", ports.warning)
             self.on_warning(ports.warning)
+        # SIGUSR1 lets an HAProxy finish its connections and then exit.
         for process in previous:
             logger.info("stopping the HAProxy of the last run, process %d", process)
             with contextlib.suppress(ProcessLookupError):

@@ -236,6 +236,11 @@ def _binds(listen: ListenOptions, address: str) -> list[str]:
 
 
 def _routing(*, has_scripts: bool) -> list[str]:
+    """Return the lines that set txn.route, or answer with an error.
+
+    They first set txn.site to the host whose rules apply: the request's own, else a wildcard for it, else
+    `ANY_HOST`. Then they try its exact paths, its prefixes and the script.
+    """
     no_site, no_route = "if !{ var(txn.site) -m found }", "if !{ var(txn.route) -m found }"
     scripts = [
         *with_lua(f"http-request lua.route {no_route}"),
@@ -294,6 +299,7 @@ def _route_value(rules: Rules, match: Match, secure: Collection[str]) -> str:
     elif annotations.ssl_redirect and secure and not origin.www_of:
         if is_among(host, secure):
             redirect = "always"
+        # The rule is for many hosts, so HAProxy checks for each request whether its host has a certificate.
         elif not host or host.startswith("*"):
             redirect = "by-host"
     path = route_id(match) if origin.www_of or annotations.backend != BackendOptions() else ""
@@ -356,6 +362,7 @@ def _servers(
         # second.
         lines.append("    retries 2")
     for number, address in enumerate(slots.addresses):
+        # A free slot needs some address. It is never used, because the server is disabled.
         if address is None:
             lines.append(f"    server {server_name(number)} 127.0.0.1:1{options} disabled")
         else:

@@ -22,7 +22,10 @@ _LOOK_SECONDS = 1.0
 
 
 async def watch_haproxy(haproxy: Haproxy, *, records: HangRecords | None, clock: Clock) -> NoReturn:
-    """Watch each HAProxy that is started, until cancelled. Each of its answers counts as a beat."""
+    """Watch each HAProxy that is started, until cancelled.
+
+    A `HangWatch` judges a process by a count of *beats*, which must keep growing. Here each answer is a beat.
+    """
     while True:
         await sleep_until_next(_ASK_SECONDS)
         if haproxy.master is None:
@@ -40,7 +43,7 @@ async def watch_haproxy(haproxy: Haproxy, *, records: HangRecords | None, clock:
 async def _watch_one(haproxy: Haproxy, watch: HangWatch) -> None:
     """Return when the HAProxy that runs now has ended, or has been killed."""
     master = haproxy.master
-    # This HAProxy has answered before, so its start is over.
+    # This HAProxy has answered before. With this many beats, the watch no longer treats it as starting.
     answers = STARTING_BEATS
     question = asyncio.create_task(haproxy.is_answering())
     try:

@@ -56,6 +56,7 @@ def render_data(
             "is_exact": match.exact,
             "protects": origin.annotations.backend.protects,
             "ingress": "/".join(origin.ingress),
+            # The backend of the sign-in service. `_lua` leaves out a field that is False.
             "asks": origin.asks is not None and backend_name(origin.asks),
         }
     data = {
@@ -100,6 +101,7 @@ def _question(options: BackendOptions) -> dict[str, Any]:
         "target": auth.url.path_and_query,
         "headers": headers,
         "signin": auth.signin or False,
+        # These headers of the service's answer go on to the pod. The client's own are removed by "reserved".
         "passed": dict.fromkeys(auth.response_headers, True),
         "reserved": {name.replace("_", "-"): True for name in auth.response_headers},
         "always_sets_cookies": auth.always_sets_cookies,
@@ -108,10 +110,12 @@ def _question(options: BackendOptions) -> dict[str, Any]:
 
 
 def _site(routes: Mapping[Match, dict[str, Any]]) -> dict[str, Any]:
+    """Return the tables in which the script looks up the paths of one host."""
     plain = {match: route for match, route in routes.items() if not match.regex}
     site = _plain_routes(plain, lower=False)
     site["protects"] = any(route["protects"] for route in routes.values())
     if site["protects"] and any(match.path != match.path.lower() for match in plain):
+        # Some servers ignore case, so the script also looks for a protected path in lower case.
         site["lenient"] = _plain_routes(plain, lower=True)
     if len(plain) < len(routes):
         site["patterns"] = _patterns({match.path: route for match, route in routes.items() if match.regex})
@@ -135,6 +139,7 @@ def _patterns(routes: Mapping[str, dict[str, Any]]) -> list[dict[str, Any]]:
             **routes[text],
             "literal": pattern_of(text).literal,
             "pattern": f"(*LIMIT_MATCH={MATCH_LIMIT})^(?:{text})",
+            # HAProxy reports a match that exceeds the limit as a mismatch. The opposite tells them apart.
             "opposite_pattern": f"(*LIMIT_MATCH={MATCH_LIMIT})^(?!{text})",
         }
         for text in sorted(routes, key=lambda text: (-len(text), not routes[text]["protects"], text))

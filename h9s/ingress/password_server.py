@@ -65,7 +65,9 @@ class PasswordServer:
         self._socket.listen(_MAX_WAITING)
         self._socket.setblocking(False)
         self._threads = ThreadPoolExecutor(_THREADS, thread_name_prefix="passwords")
+        #: By hash. A queue goes, with its accepted password, when its last check ends.
         self._queues: WeakValueDictionary[bytes, _Queue] = WeakValueDictionary()
+        #: How many more connections may be accepted.
         self._free = asyncio.Semaphore(_MAX_WAITING)
 
     async def run(self) -> NoReturn:

@@ -16,7 +16,7 @@ from h9s.ingress.haproxy_config import ListenOptions
 class PortCheck(NamedTuple):
     """The result of trying the ports.
 
-    `problem` says why HAProxy cannot listen, and the cure; it is "" if HAProxy can. `has_ipv6` says whether
+    `problem` says why HAProxy cannot listen, and what to do; it is "" if HAProxy can. `has_ipv6` says whether
     "all addresses" can include IPv6. `warning` says why not, unless the machine has no IPv6.
     """
 
@@ -37,6 +37,7 @@ def check_ports(listen: ListenOptions) -> PortCheck:
                 return PortCheck(
                     f"this machine does not have the address {host}, so no Ingress is served here"
                 )
+    # IPv6 is tried only for the host "", which means all addresses.
     if "" not in listen.hosts:
         return PortCheck()
     for port in ports:

@@ -55,6 +55,7 @@ class IngressSettings:
 
     def __post_init__(self) -> None:
         for name in self.ingress_classes:
+            # `subdomain` returns the errors of a name that is no DNS subdomain.
             if not name or subdomain("", name):
                 raise UsageError(f"--ingress-class: {name!r} is not the name of a class, such as nginx")
         self.trusted_ranges()

@@ -119,6 +119,8 @@ class StatusSyncer:
         self._addresses = addresses
         #: The uid of the Node whose annotation was checked, and what was announced then.
         self._annotated: tuple[str, Mapping[str, Collection[str]]] | None = None
+        #: The Ingresses that this machine served at the last sync. One that it no longer serves loses this
+        #: machine's addresses.
         self._published: set[Key] = set()
         self._changed = asyncio.Event()
         tracker.on_nodes_or_ingresses(self._changed.set)
@@ -173,8 +175,8 @@ class StatusSyncer:
 
     async def _annotate(self, node: core_pb2.Node) -> bool:
         """Write this machine's addresses into the Node's annotation, for all howbe-ingresses. This is done
-        only once, because a newer process on this machine may have other addresses. Return False if a retry
-        is needed."""
+        again only for a new Node or when `announced` changes, because a newer process on this machine may
+        have written other addresses. Return False if a retry is needed."""
         announced = self._announced()
         updated = with_annotation(node, self._addresses, announced)
         try:

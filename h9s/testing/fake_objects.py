@@ -34,7 +34,9 @@ class FakeObjects:
     revision: int = 0
     compact_revision: int = 0
     objects: dict[Key, api_pb2.Object] = field(default_factory=dict)
+    #: The changes of every revision, also of compacted ones. Revision 1 is at index 0.
     history: list[api_pb2.WatchResponse] = field(default_factory=list)
+    #: The answer to each commit, by the nonce of its request id.
     outcomes: dict[bytes, api_pb2.CommitResponse | H9sError] = field(default_factory=dict)
 
     def get(self, request: api_pb2.GetRequest) -> api_pb2.GetResponse:

@@ -65,8 +65,9 @@ class FakeRuntime:
         self.paused: set[str] = set()
         self._containers: dict[str, tuple[PodIdentity, ObservedContainer]] = {}
         self._output: dict[str, list[bytes]] = {}
-        self._listeners: list[asyncio.Queue[str]] = []
-        self._addresses = 0
+        #: For each open call of `events`: the uids of the pods that have changed.
+        self._event_queues: list[asyncio.Queue[str]] = []
+        self._address_count = 0
         #: Images that nobody has.
         self.missing_images: set[str] = set()
         #: Images whose program cannot be started.
@@ -82,12 +83,14 @@ class FakeRuntime:
         self.listeners: dict[int, Callable[[socket.socket], object]] = {}
         #: What `unsupported` says.
         self.warnings: list[str] = []
+        #: While this is False, `ping` and the recorded operations raise RuntimeUnavailableError.
         self.available = True
         self.engine = self
         #: If set, `events` reports no changes.
         self.is_mute = False
         #: Every operation that was done, in order, for assertions.
         self.operations: list[str] = []
+        #: What each container was created with, or resized to, by id.
         self.configs: dict[str, ContainerConfig] = {}
 
     async def prepare(self) -> RuntimeInfo:
@@ -132,8 +135,8 @@ class FakeRuntime:
         sandbox_id = f"sandbox-{config.pod.uid}-{config.attempt}"
         if sandbox_id in self._sandboxes:
             raise RuntimeFailureError(f"there is a {sandbox_id} already")
-        self._addresses += 1
-        address = f"10.0.{self._addresses // 250}.{self._addresses % 250 + 1}"
+        self._address_count += 1
+        address = f"10.0.{self._address_count // 250}.{self._address_count % 250 + 1}"
         sandbox = ObservedSandbox(sandbox_id, config.attempt, ready=True, address=address)
         self._sandboxes[sandbox_id] = (config.pod, replace(sandbox, created_at=self._clock.wall()))
         self._notify(config.pod.uid)
@@ -249,13 +252,13 @@ class FakeRuntime:
 
     async def events(self) -> AsyncGenerator[str, None]:
         queue: asyncio.Queue[str] = asyncio.Queue()
-        self._listeners.append(queue)
+        self._event_queues.append(queue)
         try:
             yield ""
             while True:
                 yield await queue.get()
         finally:
-            self._listeners.remove(queue)
+            self._event_queues.remove(queue)
 
     async def logs(self, container_id: str, options: LogOptions) -> AsyncGenerator[bytes, None]:
         """Yield what the container has written so far. Following is not supported."""
@@ -371,5 +374,5 @@ class FakeRuntime:
     def _notify(self, pod_uid: str) -> None:
         if self.is_mute:
             return
-        for queue in self._listeners:
+        for queue in self._event_queues:
             queue.put_nowait(pod_uid)

@@ -42,7 +42,7 @@ class FakeServers:
         self.health_checks: list[str] = []
         #: The node of every ordinary heartbeat.
         self.heartbeats: list[str] = []
-        #: The last messages of nodes, each with its reason: stopping or unhealthy.
+        #: The last messages of nodes, each with its reason: stopping, unhealthy or shutting down.
         self.last_heartbeats: list[tuple[str, str]] = []
         #: (server, name, revision) of every report of a proxy.
         self.reports: list[tuple[str, str, int]] = []

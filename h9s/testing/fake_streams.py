@@ -45,6 +45,7 @@ class FakeCommitStream(Generic[Q, R]):
         self._answers.put_nowait(None)
 
     async def read(self) -> R | None:
+        """Return the next answer. The wait is cut into short steps, to notice a broken connection."""
         await self._connect()
         while True:
             try:

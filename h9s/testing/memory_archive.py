@@ -13,6 +13,7 @@ class MemoryArchive:
     """An `h9s.raft.history.archive.HistoryArchive` in memory."""
 
     def __init__(self, *, first_revision: int = 0) -> None:
+        #: The archive has the revisions after this one.
         self.first_revision = first_revision
         self.is_damaged = False
         self._records: list[RevisionRecord] = []

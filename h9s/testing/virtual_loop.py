@@ -23,7 +23,7 @@ class LivelockError(RuntimeError):
     """Callbacks bring about callbacks without end, and time stands still."""
 
 
-#: Turns of the loop at one moment, far beyond what honest work takes.
+#: After this many turns of the loop without any advance of time, LivelockError is raised.
 _MOST_TURNS_AT_ONCE = 100_000
 
 

@@ -48,7 +48,8 @@ class Certificate:
 
 @dataclass(frozen=True)
 class Certificates:
-    """The certificates that the replicas know. `own` is the one in the configuration in use."""
+    """The certificates that the replicas know. `holders` has the current one of each client that is no
+    administrator. `own` is the one in the configuration in use."""
 
     authorities: tuple[Certificate, ...]
     holders: tuple[Certificate, ...]

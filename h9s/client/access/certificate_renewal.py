@@ -51,7 +51,7 @@ class CertificateRenewal:
         on_change: Callable[[ClientConfig], object] = lambda _: None,
         timings: RenewalTimings = RenewalTimings(),
     ) -> None:
-        """Prepare the renewal.
+        """Prepare the renewal. `client` makes its calls, and the `others` get each new certificate too.
 
         `on_change` gets the new configuration after every change of the certificate or the CAs.
         """
@@ -178,6 +178,7 @@ class CertificateRenewal:
         publish_expiry(config.certificate, config.ca)
         for client in (self._client, *self._others):
             renewed = replace(client.config, ca=config.ca, certificate=config.certificate, key=config.key)
+            # A client that is bound to a generation of the cluster moves to that of the new certificate.
             client.use(renewed if renewed.generation is None else with_generation(renewed))
         try:
             self._on_change(config)
@@ -199,6 +200,7 @@ def trusted_cas(own: bytes, answers: Sequence[bytes | None]) -> bytes:
 
 def is_outdated(certificate: bytes, answers: Sequence[bytes | None]) -> bool:
     """Return whether the certificate's CA was replaced: most replicas answer, and none signs with that CA."""
+    # The first CA in a replica's answer is the one that it signs with.
     signing = {infos(each)[0].key_id for each in answers if each}
     answering = sum(each is not None for each in answers)
     return 2 * answering > len(answers) and CertificateInfo.of(certificate).authority_key_id not in signing

@@ -52,6 +52,7 @@ class Sessions:
 
         Raises RefusedError if the provider does not answer.
         """
+        # This step of the web page's sign-in creates a sign-in link, so it goes to the leader.
         answer = await self._call_provider(
             methods.ASK_PROVIDER, request, at_leader=request.step == "redeem-page"
         )

@@ -61,7 +61,8 @@ class _WatchedObject:
     """The state of the watch of one object.
 
     `known` says that there was an answer, which is `error` or `current`. `current` is None if the object does
-    not exist. `had_timeout` says that a user has given up waiting for the answer.
+    not exist. It is up to date as of `revision`. `had_timeout` says that a user has given up waiting for the
+    answer.
     """
 
     def __init__(self) -> None:

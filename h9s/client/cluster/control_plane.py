@@ -46,6 +46,7 @@ class MemberDiscovery:
         self._calls = calls
         self._config = config
         self._members = load_members(config())
+        #: The configured servers and the addresses when the file was last written; None before that.
         self._written: tuple[Sequence[str], Sequence[str]] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._query: asyncio.Task[None] | None = None

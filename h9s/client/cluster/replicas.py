@@ -39,7 +39,8 @@ async def ask_replicas(
     deadline = client.clock.monotonic() + timeout
     async with asyncio.TaskGroup() as group:
         while True:
-            # A member may have been added since the client last learned of them.
+            # A member may have been added since the client last learned of them. One without an address
+            # cannot be asked, and nobody is asked twice.
             named = {member.api_address for answer in answers.values() for member in answer.replicas}
             for server in sorted(named.union(client.servers) - {"", *tasks}):
                 tasks[server] = group.create_task(ask(server))

@@ -75,6 +75,7 @@ def writes_between(
     before: Mapping[Place, Sequence[Any]], after: Mapping[Place, Sequence[Any]]
 ) -> Iterator[Operation]:
     """Yield the operations that store the changed objects. Each fails if its object has changed since."""
+    # Several places may share one object, which must be written only once.
     written = []
     for place, objects in after.items():
         olds = {each.metadata.name: each for each in before[place]}

@@ -138,13 +138,15 @@ class Calls:
         self.rng = rng
         self.name = name
         self.observer = observer or _metrics_of(name)
-        #: The cluster's generation, as in the client's configuration.
+        #: The cluster's generation, which changes with each restore, as in the client's configuration. It is
+        #: None for a client that works with any generation, such as that of a person.
         self.generation: int | None = None
         self.hangs = HangDetector(self._check_health, servers=lambda: servers.known)
         #: For each server, the watch that gets frequent bookmarks. See `h9s.client.connection.lookout`.
         self.lookouts: dict[str, Lookout] = {}
         #: How long the last answer took, by the path of its method.
         self._answer_seconds: dict[str, float] = {}
+        #: The silence that `record_silent_start` has allowed watches, and until when that holds.
         self._longer_liveness, self._longer_liveness_until = policy.liveness, -math.inf
 
     def over(self, transport: Transport) -> Calls:
@@ -262,8 +264,10 @@ class Calls:
         backoff = self.backoff()
         tried: set[str] = set()
         last_error: H9sError | None = None
+        # The servers that have turned out not to be of this cluster, or not to accept this client.
         untrusted: set[str] = set()
         refusals = _Refusals()
+        # The last answer of a replica that lacks the requested history.
         not_held: HistoryNotHeldError | None = None
         timeouts = 0
         # The duration of this round's quickest refused connection. It is 0 if an attempt failed otherwise.

@@ -201,6 +201,7 @@ class GrpcTransport:
         self._clock = clock
         self._draining = DrainingChannels()
         self._target_name = target_name
+        # Only the configuration of a daemon is bound to a generation.
         usual = CHANNEL_OPTIONS if config.generation is None else CHANNEL_OPTIONS + _DAEMON_OPTIONS
         self._options = dict(usual) | dict(changed_options)
         self._channels: dict[str, grpc.aio.Channel] = {}
@@ -209,7 +210,8 @@ class GrpcTransport:
         self._callables: dict[tuple[str, str], Any] = {}
         self._commit_streams: dict[tuple[str, Metadata], SharedCommitStream] = {}
         self._closed = False
-        #: Set whenever a server turns out to be of another cluster or generation.
+        #: Set whenever a call fails with UntrustedServerError: the server is of another cluster or
+        #: generation, or one side's certificate is not valid.
         self.met_stranger = asyncio.Event()
 
     async def unary(
@@ -290,6 +292,7 @@ class GrpcTransport:
             self._allow_more_time(server)
         if isinstance(translated, UntrustedServerError):
             self.met_stranger.set()
+        # If the cluster has refused this machine's claim to its name, tell the supervisor.
         OWN.notice(translated)
         return translated
 

@@ -80,6 +80,7 @@ class _Waiters:
     since: float
     #: The timeouts of the calls, as an ordered set. Moving a timeout into the past ends its call.
     limits: dict[asyncio.Timeout, None] = field(default_factory=dict)
+    #: The timer of the next look at the server, or the task that is asking it.
     next_step: asyncio.TimerHandle | asyncio.Task[None] | None = None
 
 
@@ -95,6 +96,7 @@ class HangDetector:
         """
         self._ask = ask
         self._servers = servers
+        #: When each server last answered, in the time of the event loop.
         self._heard_at: dict[str, float] = {}
         self._waiters: dict[tuple[str, Patience], _Waiters] = {}
 

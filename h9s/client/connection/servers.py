@@ -40,9 +40,11 @@ class Servers:
         self.on_answer: Callable[[bool], None] = lambda _: None
         #: The members as other clients with the same configuration know them. Asked if no member answers.
         self.stored_members: Callable[[], Sequence[str]] = tuple
+        #: Whether a server has failed since the last call of `on_answer`.
         self._has_failure = False
         self._avoided_until: dict[str, float] = {}
         self._leader = ""
+        #: The replica that reads go to first.
         self._reader = rng.choice(self._known)
 
     @property
@@ -119,6 +121,8 @@ class Servers:
             self._reader = self._after(server)
 
     def _best(self, preferred: str, tried: Collection[str]) -> str | None:
+        """Return the first server that is neither tried nor avoided, going round from `preferred`. That is ""
+        if no leader is known, and then the search begins at the replica for reads."""
         if preferred and not tried and preferred not in self._avoided_until:
             return preferred
         start = self._known.index(preferred or self._reader)

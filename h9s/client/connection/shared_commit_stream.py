@@ -96,8 +96,10 @@ class _StreamSession:
     def __init__(self, stream: _Stream, server: str) -> None:
         self._stream = stream
         self._server = server
+        #: The last tag in use. A tag is the number by which an answer refers to its Commit.
         self._tag = 0
         self._unsent: list[api_pb2.CommitStreamRequest.Item] = []
+        #: The answers that callers wait for, by tag.
         self._answers: dict[int, _Answer] = {}
         self._has_unsent = asyncio.Event()
         self._sending = asyncio.create_task(self._send(), name="commits-sending")

@@ -25,7 +25,7 @@ from h9s.errors import H9sError, NotFoundError
 
 logger = logging.getLogger(__name__)
 
-#: The duration of a Lease that the leader watches.
+#: The duration that is written into the Lease. The leader ends it sooner if the keep-alive calls stop.
 WATCHED_SECONDS = 3600
 KEEP_ALIVE_SECONDS = 15
 _STOP_SECONDS = 1.0

@@ -98,6 +98,7 @@ class Exchange:
                 self._http.receive_data(data)
                 self.beginning += data[: _BEGINNING_BYTES - len(self.beginning)]
         except h11.RemoteProtocolError as error:
+            # h11 reports an early end of the stream as a protocol error too.
             if data == b"":
                 raise UnavailableError(
                     "the server closed the connection before its answer was complete"

@@ -79,6 +79,7 @@ def predicted(spec: MaintenanceSpec, plan: PlanResponse) -> list[PlanFinding]:
     """Return what users will notice while the machine is away."""
     if spec.action == DRILL:
         return list(plan.losses[0].findings)
+    # The drain has moved the pods, so only these findings still apply when the machine goes off.
     off = (each for each in plan.losses[0].findings if each.reason in ("NoMajority", "AddressLost"))
     # A plan evicts all pods at once, but a reboot evicts the pods of a workload one at a time. So a workload
     # with several pods on the machine does not pause, even if the plan says so.
@@ -97,6 +98,8 @@ def plan_refusal(spec: MaintenanceSpec, plan: PlanResponse, node: Node | None) -
         return (
             f"the majority would be lost: without {machine}, {loss.voters_left} of {loss.voters} servers work"
         )
+    # A pod that cannot be evicted rules the machine out. A problem of another object does so only if the
+    # node was cordoned before, because it then stays cordoned and the problem lasts.
     for each in plans.problems(plan.change):
         if each.object.kind == "Pod":
             if each.reason == "Blocked":

@@ -64,8 +64,9 @@ def select_pods(node_pods: Iterable[core_pb2.Pod], draining: DrainOptions) -> Dr
     """Choose the pods to evict, by kubectl's rules.
 
     Pods of DaemonSets stay. Pods without a controller, or with local data, are evicted only if the options
-    allow it. Pods that have ended are always deleted. The node's drain guard is left out: callers deal with
-    it when the other pods are gone.
+    allow it; if not, the result has `errors`, and nothing must be evicted. Pods that have ended are always
+    deleted. The node's drain guard, a placeholder pod for its replicated volumes, is left out: callers deal
+    with it when the other pods are gone.
     """
     pods_to_evict: list[core_pb2.Pod] = []
     daemons: list[str] = []

@@ -84,7 +84,8 @@ async def claims_switching_over(client: Client, name: str, draining: DrainOption
 
 
 async def release_node(client: Client, name: str, draining: DrainOptions) -> list[str]:
-    """End the drain of a node that has copies, and return warnings about the time in which it is off."""
+    """End the drain of a node that has copies of replicated volumes: delete its drain guard, the placeholder
+    pod that holds up drains. Return warnings about the time in which the node is off."""
     copies = await check_copies(client, name, draining)
     if not draining.dry_run:
         # The drain guard does no harm if it stays until the node is uncordoned.

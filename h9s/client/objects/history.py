@@ -79,6 +79,7 @@ class History:
 
         If no replica holds the whole history, the page comes from the partial history of one replica.
         """
+        # If the key names no kind, this leaves out the kinds that this version cannot read.
         request.key.feature_level = ALL_KINDS_LEVEL
         try:
             return await self._calls.call_any(REVISIONS, request)

@@ -137,6 +137,7 @@ async def _write(restorations: list[Restoration], revision: int, commit: Commit)
     try:
         await commit([write_operation(each.wanted, exists=each.current is not None) for each in changed])
     except InvalidError as error:
+        # The message below fits only an update, so the error of a creation stays as it is.
         if changed[error.operation or 0].current is None:
             raise
         raise InvalidError(

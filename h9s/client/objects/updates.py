@@ -84,7 +84,7 @@ async def change_status(
     client: Client, obj: M, edit: Callable[[M], None], *, guards: Sequence[Operation] = ()
 ) -> M:
     """Let `edit` change the current status in place, and write it if it differs. Raises NotFoundError if the
-    object is gone."""
+    object is gone. `guards` are further operations of the same transaction, which can make it fail."""
 
     async def write(current: M) -> M:
         if current.metadata.uid != obj.metadata.uid:
@@ -120,7 +120,11 @@ def write_operation(
 
 
 def given_revision(manifest: ApiObject) -> str:
-    """Return a manifest's resourceVersion as howbectl prints it, also if kubectl printed the manifest."""
+    """Return the revision of the store that a manifest's resourceVersion stands for.
+
+    howbectl prints revisions, but kubectl prints the REST API's numbers (see `h9s.api.resource_versions`).
+    Both are understood. A text that is no number, such as "", is returned as it is.
+    """
     metadata = manifest.metadata
     if not re.fullmatch(r"[0-9]{1,30}", metadata.resource_version):
         return metadata.resource_version

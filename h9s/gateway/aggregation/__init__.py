@@ -43,6 +43,8 @@ class Aggregator:
         #: By name, which is VERSION.GROUP.
         self._services: dict[str, Availability] = {}
         self._checks: dict[str, asyncio.Task[None]] = {}
+        #: Requests wait while this is clear, which is from the start of `run` until its first list has
+        #: succeeded or failed.
         self._is_loaded = asyncio.Event()
         self._is_loaded.set()
 

@@ -59,11 +59,13 @@ class Availability:
         if _is_available(service):
             self._is_checked.set()
         self._connections = connections
+        #: What the Service serves. This and `_openapi_hash` are explained in `RemoteVersion`.
         self._resources: list[Document] | None = None
         #: The answer that `_resources` are from.
         self._listed = b""
         self._openapi_hash: str | None = None
-        self._read_openapi_at = -math.inf
+        #: When to read the OpenAPI index next, by the monotonic clock.
+        self._openapi_due_at = -math.inf
 
     @property
     def is_remote(self) -> bool:
@@ -155,7 +157,7 @@ class Availability:
             if self._resources is None or body != self._listed:
                 self._resources = await asyncio.to_thread(resources_in, body)
                 self._listed = body
-                self._read_openapi_at = -math.inf
+                self._openapi_due_at = -math.inf
         except H9sError as error:
             return "FailedDiscoveryCheck", f"failing or missing response: {error.message}"
         await self._read_openapi(endpoint)
@@ -184,7 +186,7 @@ class Availability:
         """Read the hash of the Service's OpenAPI document, if that is due. After a failure, the Service stays
         available with the hash that it had."""
         spec, now = self.service.spec, self._connections.client.clock.monotonic()
-        if now < self._read_openapi_at:
+        if now < self._openapi_due_at:
             return
         try:
             status, body = await self._get(endpoint, V3)
@@ -198,7 +200,7 @@ class Availability:
         except H9sError as error:
             logger.info("cannot read the OpenAPI of %s: %s", self.service.metadata.name, error.message)
         else:
-            self._read_openapi_at = now + _OPENAPI_SECONDS
+            self._openapi_due_at = now + _OPENAPI_SECONDS
 
     async def _get(self, endpoint: Endpoint, path: str) -> tuple[int, bytes]:
         """Send a GET to the endpoint, and return the status and the body of the answer."""

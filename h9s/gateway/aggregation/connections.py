@@ -37,6 +37,7 @@ class Connections:
     def __init__(self, client: Client) -> None:
         """Begin without a certificate. `client` has the gateway's own identity."""
         self._own = client
+        #: The front proxy's certificate and key; empty before the first is issued.
         self._credential = (b"", b"")
         self._renew_at = -math.inf
         self._renewal = asyncio.Lock()
@@ -80,6 +81,7 @@ class Connections:
             yield Exchange(secured)
 
     async def _connect(self, endpoint: Endpoint, stack: AsyncExitStack) -> ByteStream:
+        # An endpoint without a pod is a plain address. A pod is reached through the apiservers instead.
         if not endpoint.pod:
             return stack.enter_context(closing(await SocketConnection.open(endpoint.ip, endpoint.port)))
         return await stack.enter_async_context(

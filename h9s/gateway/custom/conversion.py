@@ -40,6 +40,7 @@ async def _convert_batch(
     decoded = ((stored, CustomObject.FromString(stored.value.value)) for stored in objects)
     needed = [each for each in decoded if versions.needs_webhook(definition, each[1], resource.api_version)]
     if not needed:
+        # Decoding the batch has taken time, so let other requests run.
         await asyncio.sleep(0)
         return
     # The webhook sees the defaults of the stored version.

@@ -80,7 +80,9 @@ class Definitions:
         """Begin without definitions. `client` has the gateway's own identity. `on_outdated` gets the
         resources of a definition that was changed or deleted."""
         self._client, self._on_outdated = client, on_outdated
+        #: The definitions as they were last read, by name, which is PLURAL.GROUP.
         self._known: dict[str, _Known] = {}
+        #: The read of each definition, for as long as a caller waits for it.
         self._reads: WeakValueDictionary[str, _SharedRead[tuple[_Known | None, int]]] = WeakValueDictionary()
         self._listing = _SharedRead(self._list)
 
@@ -100,8 +102,8 @@ class Definitions:
         return tuple(each for name in sorted(self._known) for each in self._known[name].resources.values())
 
     async def has_changed(self, resource: Resource) -> bool:
-        """Return whether the resource is a custom one, and another spec has replaced that of its
-        definition."""
+        """Return whether the resource is a custom one whose definition now has another spec or uid. A
+        definition that is gone does not count as changed."""
         if not isinstance(resource, CustomResource):
             return False
         known, _ = await self._current(resource.definition.metadata.name)

@@ -18,6 +18,7 @@ from h9s.gateway.negotiation import JSON
 
 logger = logging.getLogger(__name__)
 
+#: The media types of aggregated discovery, which lists all resources in one answer, each with its version.
 _AGGREGATED = {
     f"{JSON};g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList": version
     for version in ("v2", "v2beta1")
@@ -60,6 +61,7 @@ class Discovery:
         if path not in self._groups.paths:
             return None
         media_type = choose_media_type(http, (JSON, *_AGGREGATED) if path in ("/api", "/apis") else (JSON,))
+        # This document names the host that the client has asked for, so it is not cached.
         if path == "/api" and media_type == JSON:
             address = http.host.encode(errors="replace").decode()
             return StaticBody(orjson.dumps(groups.core_versions(address))).response(http)

@@ -87,7 +87,7 @@ class Groups:
 
     @cached_property
     def paths(self) -> frozenset[str]:
-        """The paths that have a document."""
+        """The paths that have a document, without a slash at the end. So "" is the root."""
         groups = (f"/apis/{name}" for name in self._groups if name)
         return frozenset({"", "/version", "/api", "/apis", *groups, *self.resources})
 
@@ -130,8 +130,8 @@ class Groups:
 
     @cached_property
     def _groups(self) -> dict[str, dict[str, _Version]]:
-        """The versions of each group. Preferred groups and versions come first, because clients take the
-        first match."""
+        """The versions of each group; "" is the core group. Preferred groups and versions come first, because
+        clients take the first match."""
         groups: dict[str, dict[str, _Version]] = {}
         priorities: dict[str, int] = {}
         for path, resources in self.resources.items():
@@ -220,6 +220,7 @@ def _aggregated(group: str, version: str, entries: Sequence[Document] | None) ->
     resources: dict[str, Document] = {}
     for entry in entries or ():
         plural, _, below = entry["name"].partition("/")
+        # An entry names a group and version only if its kind is from another one, as that of a Scale is.
         own = {key: entry.get(key) for key in ("group", "version")} if entry.get("version") else {}
         kind = {"group": own.get("group", group) or "", "version": own.get("version", version)}
         described = {

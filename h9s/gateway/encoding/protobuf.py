@@ -75,6 +75,7 @@ def encode_watch_event(event_type: str, document: Document) -> bytes:
 def _refuse_many_messages(raw: bytes, name: str) -> None:
     """Raise TooLargeError if the body has too many messages, which are counted without being parsed. What is
     malformed is left to the parser."""
+    # The messages that are still to scan, each with its type and with its start and end in `raw`.
     waiting: list[tuple[Any, int, int]] = [(message_class(name).DESCRIPTOR, 0, len(raw))]
     count = 0
     while waiting:
@@ -84,6 +85,7 @@ def _refuse_many_messages(raw: bytes, name: str) -> None:
             if tag & 7 not in (_VARINT, _WITH_LENGTH):
                 position += _FIXED_LENGTHS.get(tag & 7, 0)
                 continue
+            # For _WITH_LENGTH, this number is the length of the value that follows.
             number, position = _varint(raw, position)
             if tag & 7 == _WITH_LENGTH:
                 field = message.fields_by_number.get(tag >> 3 & 0x1FFFFFFF)

@@ -20,6 +20,7 @@ from h9s.syntax.durations import parse_duration
 _MEANINGFUL_WHEN_EMPTY = frozenset(
     {"appProtocol", "default", "deprecationWarning", "example", "ingressClassName", "storageClassName"}
 )
+#: The keywords of a JSON schema for which false means the same as unset.
 _SCHEMA_FLAGS = frozenset(
     {
         "exclusiveMaximum",
@@ -52,6 +53,7 @@ def _message_codec(type_name: str) -> Codec:
     identifiers = {name: each for each, name in names.items()}
     codecs = {field.name: _field_codec(field) for field in fields_of(type_name)}
     encoders = {name: each.encode for name, each in codecs.items()}
+    # JSON has no key for an INLINE field: the fields of that message stand directly in the document.
     encode_inline = encoders.pop(INLINE, None)
 
     def decode(message: Any) -> dict[str, Any]:

@@ -36,6 +36,7 @@ class RowCells:
     def __init__(self, message: ApiObject, kind: Kind | None = None) -> None:
         """Compute the cells of the object. A custom object needs its `kind`, which has the definition."""
         cells = [column.cell(message) for column in columns_of(kind or kind_of(message), "kubectl")]
+        # A cell that shows an age is a function from the present time to its text.
         self._timed = tuple(filter(callable, cells))
         # The template is for the operator %. A cell that depends on the time is filled in later.
         escaped: list[object] = []

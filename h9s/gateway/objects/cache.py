@@ -29,6 +29,7 @@ _MAX_BYTES = 192 * 1024 * 1024
 #: Replaced and deleted versions stay for a while: other watches are about to send them too.
 _MAX_OUTDATED_BYTES = 8 * 1024 * 1024
 
+#: An object's resource, revision and stored bytes.
 _Key: TypeAlias = tuple[Resource, int, bytes]
 
 
@@ -50,6 +51,7 @@ class SerializedObject:
         metadata = message.metadata
         self.name = metadata.name
         self.uid = metadata.uid
+        #: The resourceVersion that REST clients see, or 0 if the object is not stored.
         self.version = revision and resource_versions.of_object(revision, metadata.namespace, metadata.name)
 
     def message(self) -> ApiObject:
@@ -116,9 +118,13 @@ class SerializationCache:
 
     def __init__(self, *, max_bytes: int = _MAX_BYTES, max_outdated_bytes: int = _MAX_OUTDATED_BYTES) -> None:
         self._max_bytes, self._max_outdated_bytes = max_bytes, max_outdated_bytes
+        #: All entries, the oldest first.
         self._entries: OrderedDict[_Key, SerializedObject] = OrderedDict()
+        #: The latest version of each object, by resource and uid.
         self._latest: dict[tuple[Resource, str], SerializedObject] = {}
+        #: The entries of replaced and deleted versions, in the order in which they became outdated.
         self._outdated: deque[SerializedObject] = deque()
+        #: The entry that was made last. Only this one may still hold its decoded message; see `shrink`.
         self._newest: SerializedObject | None = None
         self._bytes = self._outdated_bytes = 0
 

@@ -40,6 +40,7 @@ class Change:
         """Return the object to store if the body is the whole object."""
         request, resource = self._request, self._request.resource
         new, document = self._decode(self._body, live)
+        # The update of a custom object must name the resourceVersion that it replaces.
         needs_version = live is not None and not resource.built_in_kind and not self._is_scale
         if needs_version and not parse_version(document["metadata"].get("resourceVersion") or ""):
             problem = FieldError(
@@ -93,6 +94,7 @@ class Change:
         def read(document: dict[str, Any]) -> ApiObject:
             merged = from_document(document, request.kind).message
             if current is not None:
+                # See `_updated`.
                 keep_unchanged(merged, current, request.kind.api_version)
             return merged
 
@@ -116,9 +118,12 @@ class Change:
         return restrict(new, current, request.resource, request.subresource)
 
     def _updated(self, new: ApiObject, live: SerializedObject | None) -> ApiObject:
+        """Return the part of `new` that this request may write, with its field managers recorded."""
         current = live.message() if live else None
         subresource = self._request.subresource
         if current is not None:
+            # A document does not show all that is stored, such as fractions of seconds. Fields that the
+            # client has not changed get their exact stored values back.
             keep_unchanged(new, current, self._request.resource.api_version)
         new = restrict(new, current, self._request.resource, subresource)
         managed_fields.record_update(
@@ -186,6 +191,7 @@ class Change:
         request, validation = self._request, self._options.field_validation
         field_errors = [f'duplicate field "{path}"' for path in request.duplicate_fields[:_MAX_LISTED_FIELDS]]
         field_errors += [f'unknown field "{path}"' for path in unknown[:_MAX_LISTED_FIELDS]]
+        # An apply refuses unknown fields whatever fieldValidation says.
         applies_unknown_fields = unknown and request.content_type == APPLY_PATCH
         if field_errors and (validation == "Strict" or applies_unknown_fields):
             raise self._unreadable(f"strict decoding error: {', '.join(field_errors)}")
@@ -234,5 +240,6 @@ def require_preconditions(
         )
     version = parse_version(field_of(document, "metadata.resourceVersion", str) or "")
     revision = resource_versions.object_revision(version, request.namespace, request.name)
+    # The revision is 0 if the document names no resourceVersion, and then any will do.
     if live is not None and revision not in (0, live.revision):
         raise conflict(request.resource, request.name, _MODIFIED)

@@ -69,6 +69,7 @@ class Deletions:
         options = await _options(request)
 
         async def delete_one(stored: api_pb2.Object) -> bytes:
+            """Delete the object and return it as an item of the list, or b"" if it has to stay."""
             entry = self._cache.get(request.resource, stored)
             if request.kind.built_in_name == "PriorityClass" and entry.name in SYSTEM_CLASSES:
                 request.warnings.append(f"the system's PriorityClass {entry.name} stays")
@@ -93,6 +94,7 @@ class Deletions:
         require_type(eviction, "Eviction")
         require_name(request, eviction)
         options = DeleteOptions.of(request, field_of(eviction, "deleteOptions", dict) or {})
+        # The response is made first, so that a client which accepts no media type evicts nothing.
         response = respond(request, success(code=201), 201)
         await self._delete(request, request.name, options)
         return response

@@ -161,6 +161,7 @@ class DeleteOptions:
     grace_period_seconds: int | None
     #: An empty policy means the default of the kind.
     propagation_policy: str
+    #: The preconditions: the object's uid, or "" for any, and its resourceVersion, or None for any.
     uid: str
     version: int | None
 

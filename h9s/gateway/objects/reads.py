@@ -57,6 +57,7 @@ class Reads:
         try:
             return await self._list(request, renderer, options)
         except CompactedError:
+            # The client may have given a revision of the store in place of a resourceVersion.
             if not options.exact or not (version := await version_if_plain(request, options)):
                 raise
             return await self._list(request, renderer, replace(options, version=version))
@@ -80,6 +81,7 @@ class Reads:
             items = await items_of(page)
             if page.continue_token and not options.limit and renderer.can_stream:
                 # The client reads one page while the apiserver builds the next.
+                # It gets all pages, so the list's metadata must have no continue token.
                 whole = api_pb2.ListResponse(revision=page.revision)
                 return await renderer.stream_list(all_items(items), list_metadata(whole, options))
             async for page in pages:
@@ -116,6 +118,7 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
             page = await fetching
             _require_reached(options.version, page.revision)
             await convert(request, page.objects)
+            # The times of heartbeats are those of now, which a list at an exact revision must not show.
             if not options.exact:
                 await heartbeats.add_times(request, page.objects)
             if heartbeats.has_node_leases(request) and not page.continue_token:

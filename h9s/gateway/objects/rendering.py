@@ -49,7 +49,9 @@ class Renderer:
         before anything is written."""
         self._request, self._clock = request, clock
         accept = request.http.headers.get("Accept", "")
+        # The form is TABLE, METADATA, or "" for the objects themselves.
         self.media_type, self._form, form_version = negotiate(accept)
+        #: How much of its object each row of a Table carries.
         self._include = request.query.get("includeObject") or "Metadata"
         if self._form == TABLE and self._include not in ("None", "Metadata", "Object"):
             raise bad_request(f"includeObject is None, Metadata or Object, not {self._include!r}")

@@ -148,6 +148,7 @@ async def _ending_with_definition(
             following.result()
 
 
+#: Runs a whole watch, and passes each batch of events to the function that it is given.
 _Forward = Callable[[Callable[[Sequence[Event]], Awaitable[None]]], Awaitable[None]]
 
 
@@ -216,6 +217,7 @@ class _Watch:
         self._wants_bookmarks = request.flag("allowWatchBookmarks")
         #: The client has every change up to this resourceVersion.
         self._version = options.version
+        #: The time limit of the present wait for the apiservers, which `end` cuts short.
         self._waiting: asyncio.Timeout | None = None
         #: The Leases of nodes that the client has got, by name.
         self._node_leases: dict[str, bytes] = {}
@@ -287,6 +289,7 @@ class _Watch:
                 async for batch in batches:
                     yield batch
                 return
+        # This is the second attempt, from the plain revision.
         async with aclosing(self._follow()) as batches:
             async for batch in batches:
                 yield batch
@@ -340,6 +343,7 @@ class _Watch:
         return bool(response.events) and await self._definitions.has_changed(self._request.resource)
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[Event]:
+        """Return the events of a response that the client has not got yet, and move `_version` past them."""
         changes, selector = [], self._options.after_conversion
         previous = (event.previous for event in response.events if event.HasField("previous"))
         await convert(self._request, [*(event.object for event in response.events), *previous])
@@ -348,6 +352,7 @@ class _Watch:
                 continue
             deleted = event.type == api_pb2.WatchEvent.DELETED
             entry = self._cache.get(self._request.resource, event.object, deleted=deleted)
+            # A client may resume in the middle of a revision, and then has some of its events already.
             if entry.version > self._version:
                 changes.append((_EVENT_TYPES[event.type], entry))
         self._version = max(self._version, resource_versions.of_collection(response.revision))
@@ -368,6 +373,7 @@ class _Watch:
         async for page in list_pages(request, replace(self._options, version=0, exact=False)):
             self._node_leases = node_leases_in(page)
         now = self._node_leases
+        # A node's Lease gets no DELETED event if a stored Lease of the same name has just changed.
         replaced = {entry.name for _, entry in stored}
         changes = [("DELETED", before[name]) for name in before.keys() - now.keys() - replaced]
         changes += [

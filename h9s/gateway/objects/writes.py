@@ -120,6 +120,7 @@ class Writes:
             pod.metadata.annotations.update(annotations)
             return pod
 
+        # The response is made first, so that a client which accepts no media type binds nothing.
         response = respond(request, success(code=201), 201)
         await self._read_modify_write(request, bound, options, may_create=False)
         return response
@@ -128,6 +129,7 @@ class Writes:
         self, request: ApiRequest, compute: _Compute, options: WriteOptions, *, may_create: bool
     ) -> web.StreamResponse:
         renderer = Renderer(request, self._clock)
+        # A write to a subresource never creates the object.
         may_create &= not request.subresource
         entry, created = await self._read_modify_write(request, compute, options, may_create=may_create)
         if request.subresource == "scale":
@@ -150,6 +152,7 @@ class Writes:
                 partial(self._read, request, optional=may_create),
                 write,
                 attempts=None,
+                # Try again only if the object was created, changed or deleted between the two reads.
                 is_race=lambda _, before, after: (before and before.revision) != (after and after.revision),
             )
 
@@ -212,6 +215,7 @@ async def _sent_object(request: ApiRequest) -> dict[str, Any]:
 
 
 def _warning_text(warning: api_pb2.Warning, kind: Kind) -> str:
+    # This path marks a warning about the whole kind, and not about one field.
     if warning.path == "kind":
         return f"{kind.kind} {warning.message}"
     return f"{warning.path}: {warning.message}" if warning.path else warning.message

@@ -72,6 +72,7 @@ def handlers(
 
 
 async def _stacks(request: ApiRequest, *, definitions: Definitions) -> web.StreamResponse:
+    # The module is imported at its first use, in a thread. The statement below then finds it loaded.
     await load_modules("h9s.gateway.own_api.stacks")
     from h9s.gateway.own_api import stacks
 
@@ -81,6 +82,7 @@ async def _stacks(request: ApiRequest, *, definitions: Definitions) -> web.Strea
 async def _submit(
     request: ApiRequest, *, definitions: Definitions, workers: Workers, clock: Clock
 ) -> web.StreamResponse:
+    # The module is imported at its first use, as in `_stacks`.
     await load_modules("h9s.gateway.own_api.submissions")
     from h9s.gateway.own_api import submissions
 

@@ -35,6 +35,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
             raise StatusError(404, "NotFound", "a diagnosis is named KIND.NAME, such as deployment.web")
     elif name and not kind:
         raise bad_request("the field selector name needs kind")
+    # Without `at`, revision and time are 0, which means now.
     point = await find_point(request.client, fields["at"]) if "at" in fields else Point(0, 0.0)
     reader = Reader(request.client, revision=point.revision, now=point.time, run=asyncio.to_thread)
     if kind.lower() == "stack" and name and request.namespace:

@@ -69,6 +69,7 @@ async def serve(request: ApiRequest, *, clock: Clock) -> web.StreamResponse:
     async def cordon(node: Node) -> None:
         if node.spec.unschedulable:
             return
+        # Only the later requests of a drain name pods, and the first one has cordoned the node.
         if uids is not None:
             raise RefusedError(f"somebody has uncordoned {name} during its drain")
         cordoned = copy.deepcopy(node)
@@ -101,6 +102,7 @@ async def _advance(client: Client, name: str, uids: list[str] | None, options: D
         filter(None, await gather_bounded(_evict(client, it, options) for it in chosen.pods_to_evict))
     )
     warnings = [*filter(None, [copies.warning]), *chosen.warnings]
+    # Once the pods are gone, the drain waits for the claims whose replicated volumes must leave the node.
     switching = ""
     if not left and (copies.spared or copies.last):
         switching = await drain_steps.claims_switching_over(client, name, options)

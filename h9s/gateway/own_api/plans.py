@@ -121,6 +121,7 @@ def _at_risk(leaving: Sequence[Pod], options: DrainOptions) -> Document:
 
 
 def _add_loss(result: PlanResponse, plan: PlanResponse, findings: Sequence[PlanFinding]) -> None:
+    """Add the only loss of `plan` to `result`, with these findings in place of its own."""
     (loss,) = plan.losses
     worst_first = sorted(findings, key=lambda each: plans.SEVERITIES.index(each.severity))
     result.losses.add(

@@ -81,6 +81,7 @@ class Raft:
     async def _read(self, request: ApiRequest, *, recent_seconds: int = 1) -> RaftState:
         """Return the state, if the user may see it."""
         state = await self._ask_all(recent_seconds, grace=_STRAGGLER_SECONDS)
+        # The state was read with the gateway's identity. This call only checks that the user may read it.
         await self._ask_one(
             state.servers_by_preference(),
             lambda server, timeout: request.client.cluster_status(server, timeout=timeout),
@@ -121,6 +122,7 @@ class Raft:
         dry_run = WriteOptions.of(request).dry_run
         name = _victim(await request.document())
         state = await self._ask_all(grace=_ANSWER_SECONDS)
+        # Check the permission first, without a record in the audit log: the kill may still be refused.
         await self._authorize_kill(request, state, name, dry_run=True)
         if not self._kill_command:
             message = "only a cluster that `h9s up` has started lets its leader be killed"
@@ -153,6 +155,7 @@ class Raft:
         while self._clock.monotonic() < deadline:
             for failover in (await self._ask_all(grace=_STRAGGLER_SECONDS)).failovers():
                 status = failover["status"]
+                # Wait for the new leader's own account of the failover.
                 if status["term"] > term and status["witness"] == status["to"]:
                     return failover
             await asyncio.sleep(_POLL_SECONDS)

@@ -99,6 +99,7 @@ class RaftState:
         answering = {answer.replica_id for answer in self.answers.values()}
         others = [member for member in leader.replicas if member.voter and member.id != name]
         missing = [one.id for one in others if one.id not in answering or not _keeps_up(one, leader)]
+        # The voters that keep up must be a majority of all voters, among which the leader still counts.
         if len(others) - len(missing) > (len(others) + 1) // 2:
             return ""
         why = (
@@ -183,6 +184,7 @@ def _summary(samples: Iterable[LatencySample]) -> Document:
 
 
 def _failover(witness: str, failover: Failover) -> Document:
+    """Return a Failover. `witness` is the replica that has reported it."""
     return {
         "kind": "Failover",
         "apiVersion": OWN_VERSION,

@@ -44,6 +44,7 @@ async def serve(request: ApiRequest, *, definitions: Definitions) -> web.StreamR
 async def _read(request: ApiRequest) -> web.StreamResponse:
     client, matches = request.client, metadata_filter(request, ("at",))
     fields = selected_fields(request, ("at",))
+    # Without `at`, revision and time are 0, which means now.
     point = await find_point(client, fields["at"]) if "at" in fields else Point(0, 0.0)
     listings = await gather_bounded(
         client.list(kind, request.namespace, label_selector=STACK_LABEL, revision=point.revision)
@@ -99,6 +100,7 @@ async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamRespo
                 if_checksum=checksum,
             )
             status |= {"keptVolumes": removal.kept_volumes, "checksum": removal.checksum}
+            # These are the services that lose the data of their unnamed volumes.
             if forgetful := removal.forgetful:
                 warnings.append(unnamed_volumes_warning(forgetful))
         else:

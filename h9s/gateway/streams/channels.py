@@ -39,6 +39,7 @@ class Channel:
         self.is_reset = asyncio.Event()
         self._connection = connection
         self._input = bytearray()
+        #: Whether the input has ended. Output may go on.
         self._has_ended = False
         self._readable = asyncio.Event()
         self._has_room = asyncio.Event()

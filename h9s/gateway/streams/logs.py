@@ -89,6 +89,7 @@ def _logs_request(request: ApiRequest) -> api_pb2.LogsRequest:
         timestamps=request.flag("timestamps"),
         tail_lines=_at_least(request, "tailLines", 0),
         since_seconds=_at_least(request, "sinceSeconds", 1),
+        # Ask for an empty first response as soon as the log is found.
         confirm=True,
     )
     if text := request.query.get("sinceTime"):

@@ -68,6 +68,7 @@ async def _serve_websocket(http: web.BaseRequest, command: _RemoteCommand) -> we
 async def _serve_spdy(http: web.BaseRequest, command: _RemoteCommand) -> web.StreamResponse:
     transport, protocol = await accept_spdy(http, _SPDY_PROTOCOLS)
     connection = SpdyConnection(transport, format_error=lambda cause: _failure(protocol, cause))
+    # The stream for the terminal's size exists only from version 3 on.
     expected = command.streams if protocol.startswith(("v3", "v4")) else command.streams - {"resize"}
 
     async def work() -> None:
@@ -97,6 +98,7 @@ class _RemoteCommand:
 
     def __init__(self, request: ApiRequest) -> None:
         self._request = request
+        #: The names of the streams in use, out of `_STREAMS`. "resize" is among them if there is a terminal.
         self.streams = {name for name in ("stdin", "stdout", "stderr") if request.flag(name)}
         if not self.streams:
             raise bad_request("you must specify at least 1 of stdin, stdout, stderr")
@@ -115,6 +117,7 @@ class _RemoteCommand:
             tty="resize" in self.streams,
             size=size,
             dry_run=dry_run,
+            # If the call ended while input is still written, gRPC would drop the output that is not read yet.
             keep_open=True,
         )
         if request.subresource == "attach":

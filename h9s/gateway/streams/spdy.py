@@ -45,8 +45,11 @@ class SpdyConnection(Multiplexer):
         self._format_error = format_error
         self._compressor = zlib.compressobj(zdict=DICTIONARY)
         self._opened: asyncio.Queue[tuple[Channel, dict[str, str]]] = asyncio.Queue()
+        #: The numbers of the streams on which the client expects errors.
         self._error_streams: set[int] = set()
+        #: The numbers of the streams whose output has neither ended nor been reset.
         self._writable: set[int] = set()
+        #: The highest number of an accepted stream, which GOAWAY must name.
         self._last_stream = 0
         self._client_has_closed = False
 
@@ -100,6 +103,7 @@ class SpdyConnection(Multiplexer):
             case FrameType.RST_STREAM if channel:
                 self._writable.discard(frame.number)
                 channel.reset()
+            # Only the client's own pings, which have odd numbers, are answered.
             case FrameType.PING if frame.number % 2:
                 await self._transport.write(control_frame(FrameType.PING, frame.number))
             case FrameType.GOAWAY:

@@ -22,6 +22,7 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T", Ingress, Secret)
 
+#: The identity on whose behalf the gateway reads the Ingress and the Secret.
 _READER = Identity(name="system:page", role=ROLE_ADMIN)
 _RETRY_SECONDS = 5.0
 

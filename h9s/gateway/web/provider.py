@@ -21,6 +21,7 @@ from h9s.gateway.status import StatusError, bad_request
 
 #: Anybody may send a body here.
 _MAX_BODY_BYTES = 16 * 1024
+#: The fields that a body may set, by their JSON names. The gateway itself fills in `request`.
 _FIELDS = {
     each.json_name: each.name for each in AskProviderRequest.DESCRIPTOR.fields if each.name != "request"
 }

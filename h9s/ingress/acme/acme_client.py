@@ -99,6 +99,7 @@ class _Session:
         self._transport = transport
         self._key = JWK.load(account_key)
         self._net = ClientNetwork(self._key, alg=ES256, user_agent=f"h9s/{__version__}")
+        # The library's HTTP client only hands its requests to `transport`, which applies proxy settings.
         self._net.session.trust_env = False
         self._net.session.max_redirects = 3
         for scheme in ("https://", "http://"):

@@ -82,6 +82,7 @@ class Issuer:
         self._clock = client.clock
         self._tracker = tracker
         self._email = settings.email
+        #: The name of the Secret with the account and the state of all orders.
         self._account = secret_name(settings.directory_url)
         self._connect = connect
         self._open_zones = open_zones
@@ -172,6 +173,7 @@ class Issuer:
                         task.add_done_callback(lambda _: self._changed.set())
                         running[task] = wanted
                 removal = removal_time(store.state, agenda.demand.dns, busy())
+                # One removal runs at a time. Its end sets `_changed`, so no timer is needed meanwhile.
                 if removing is not None and not removing.done():
                     removal = float("inf")
                 elif removal <= self._clock.wall():
@@ -181,6 +183,7 @@ class Issuer:
                 elif not running:
                     break
                 await self._wait(min(agenda.next_time, removal))
+        # No challenge is pending any more, so this withdraws those that were published.
         await validator.publish()
 
     async def _remove_records(
@@ -280,13 +283,15 @@ class Issuer:
         return stored
 
     async def _report(self, store: StateStore, agenda: _Agenda) -> None:
-        """Record the warnings that nobody has recorded yet, and forget what is over."""
+        """Record the warnings that nobody has recorded yet. Remove from the state the warnings that no longer
+        apply, and the hosts that their namespace no longer holds."""
         for name, (_, problem) in agenda.notices.items():
             ingress = self._tracker.ingresses.get(*problem.ingress)
             if name not in store.state.reported and ingress is not None:
                 self._recorder.record(ingress, "Warning", problem.reason, problem.message)
         served = self._served()
         ingresses = self._tracker.ingresses.snapshot()
+        # The warnings of Ingresses of other classes stay, because another howbe-ingress has recorded them.
         of_others = {one.metadata.uid for key, one in ingresses.items() if key not in served}
         async with store.change() as state:
             kept = {name: uid for name, uid in state.reported.items() if uid in of_others}

@@ -98,6 +98,7 @@ class Orders:
             suggested=self._renewals.time_for(stored.certificate_id),
         )
         if step.hosts != hosts:
+            # By the current Secret and state, this order is not due any more.
             return
         seconds = ATTEMPT_SECONDS
         if dns is not None and (records := sum(map(dns.covers, hosts))):
@@ -181,6 +182,7 @@ class Orders:
             current = await session.order(order.url)
             if current.status == VALID:
                 return await session.certificate(current.certificate)
+            # An unchanged status means that the authority has not acted on the last step yet.
             if current.status in (previous_status, PROCESSING):
                 await pause(current.retry_after)
             elif current.status == PENDING:

@@ -60,6 +60,7 @@ class Renewals:
     def time_for(self, certificate_id: str) -> float | None:
         """Return when to renew the certificate. That is None if the authority does not say, and infinite
         until it has been asked."""
+        # A certificate without an id cannot be asked about.
         if certificate_id not in self._advice:
             return _NEVER if certificate_id else None
         return self._advice[certificate_id].renewal_time

@@ -68,6 +68,7 @@ class Backoff(NamedTuple):
 #: The authority allows 5 failed validations of a host in an hour, and blocks one that fails more than daily
 #: for long.
 HOST_BACKOFF = Backoff(5 * MINUTE, DAY, 30 * MINUTE)
+#: For all other failures.
 ERROR_BACKOFF = Backoff(MINUTE, HOUR, MINUTE)
 
 
@@ -180,7 +181,7 @@ def _after_same_hosts(
     if not duplicates:
         return _Wait()
     if stored.hosts == set(hosts):
-        # A renewal only keeps its distance from the last one.
+        # This is a renewal. It must only wait some time after the last certificate.
         gap = max((stored.not_after - stored.not_before) * _RENEWAL_GAP, MINUTE)
         if is_suggested and len(duplicates) < _QUICK_DUPLICATES:
             gap = min(gap, _SUGGESTED_GAP)
@@ -220,6 +221,7 @@ def _due_time(wanted: Wanted, usable: Sequence[str], stored: Stored, suggested: 
         # A host that fails now would lose its valid certificate, so it gets time to recover.
         return latest
     if stored.hosts != set(usable):
+        # The Secret has no certificate, or one for other hosts, so a new one is due at once.
         return 0.0
     return stored.not_after - lifetime / 3 if suggested is None else min(suggested, latest)
 
@@ -239,4 +241,6 @@ def _order_time(state: AcmeState, namespace: str, *, is_retry: bool) -> float:
         (everybody, _MAX_ORDERS_FOR_RETRY if is_retry else _MAX_ORDERS),
         (own, _MAX_ORDERS_OF_NAMESPACE_FOR_RETRY if is_retry else _MAX_ORDERS_OF_NAMESPACE),
     )
+    # The times are in order. Under each limit, there is room again once the oldest of the last `limit`
+    # orders has left the window.
     return max((times[-limit] + ORDER_WINDOW for times, limit in limits if len(times) >= limit), default=0.0)

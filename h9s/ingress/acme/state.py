@@ -45,7 +45,11 @@ def state_in(secret: config_pb2.Secret | None) -> AcmeState:
 def count_failure(
     failure: AcmeFailure, *, kind: str, message: str, version: str, retry_after: float, now: float
 ) -> None:
-    """Add a failure. The message stays while the cause is the same and its event has not expired."""
+    """Count one more failure in `failure`. `version` identifies the configuration that has failed.
+
+    The message is replaced only if `kind` differs, or after an hour, when its event has expired. A new
+    message leads to a new event.
+    """
     failure.count += 1
     failure.time, failure.version = now, version
     if retry_after:

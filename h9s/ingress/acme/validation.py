@@ -45,6 +45,7 @@ class Validator:
         self._tracker = tracker
         self._prover = prover
         self._node_name = node_name
+        #: The answers to the HTTP-01 challenges of all orders in progress.
         self._pending: list[str] = []
         self._lock = asyncio.Lock()
 
@@ -111,6 +112,7 @@ class Validator:
             ]
             machines = [(addresses_of(node), answered(node)) for node in alive]
             silent = challenges.silent_addresses(addresses, machines, revision)
+            # After the deadline, the order goes on without other machines, but never without this one.
             own = tracker.nodes.get("", self._node_name)
             is_late = clock.monotonic() >= deadline
             if own is not None and (answered(own) or 0) >= revision:

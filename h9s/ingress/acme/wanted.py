@@ -134,8 +134,10 @@ class _Proofs:
         self, dns: DnsSettings | None, namespaces: Iterable[ObjectMeta], holders: Mapping[str, str]
     ) -> None:
         self._dns = dns
+        #: For each namespace: whether it is confined, and the hosts that its annotation sets aside for it.
         self._set_aside = {one.name: (is_confined(one), hosts_set_aside(one) or ()) for one in namespaces}
-        #: The namespaces that hold or have set aside a host, by that host and by its wildcard.
+        #: Pairs of a host and a namespace that holds it or has set it aside. Each pair is found under the
+        #: host, and under the wildcard for it.
         self._claims: dict[str, set[tuple[str, str]]] = defaultdict(set)
         listed = ((host, name) for name, (_, hosts) in self._set_aside.items() for host in hosts)
         for host, namespace in (*holders.items(), *listed):
@@ -149,9 +151,10 @@ class _Proofs:
                 return ""
             missing = f"there is no {SECRET}" if self._dns is None else f"{SECRET} does not list its domain"
             return f"only DNS can validate a wildcard, and {missing}"
+        # A namespace that is not known yet counts as confined.
         confined, own = self._set_aside.get(namespace, (True, ()))
-        # HTTP is no way out for such a host: the authority would reuse a recent DNS proof of another
-        # namespace.
+        # Such a host is not proven by HTTP instead, because the authority would reuse a recent DNS proof of
+        # another namespace.
         if confined and host not in own and _wildcard_for(host) not in own:
             return (
                 f"DNS validates it for a confined namespace only if its annotation {INGRESS_HOSTS} lists it"

@@ -37,6 +37,8 @@ class OpenApi:
     """The documents of one gateway. Only the thread of `_MAKER` uses the attributes."""
 
     def __init__(self) -> None:
+        #: The part of each custom resource. Both caches of v2 are by format: True for JSON, False for
+        #: protobuf.
         self._v2_parts: dict[bool, WeakKeyDictionary[Resource, Part]] = {}
         #: Each cached body comes with the custom resources that it describes, which show if it is outdated.
         self._v2_bodies: dict[bool, tuple[_Resources, StaticBody]] = {}

@@ -39,6 +39,7 @@ _PACKAGES = {
     "h9s.io": "io.h9s",
     "metrics.k8s.io": "io.k8s.metrics.pkg.apis.metrics",
 }
+#: The names of the types that have `apiVersion` and `kind`.
 _KINDS = {
     "DeleteOptions",
     "Eviction",
@@ -51,8 +52,11 @@ _KINDS = {
 #: Types that have the name of a kind, but are only parts of other objects.
 _NAMED_LIKE_KINDS = ("v1.ResourceClaim", "storage.k8s.io/v1.TokenRequest")
 _TYPE_META = (Field(0, "apiVersion", "", "string"), Field(0, "kind", "", "string"))
+#: The descriptions of the kinds of which h9s never has objects, by type.
 _ABSENT = {f"{each.group}/v1.{each.kind}": f"There are none: {each.reason}." for each in ABSENT_KINDS}
+#: Fields that are otherwise required.
 _OPTIONAL_IN_V1BETA1 = {"pathType", "selector"}
+#: The beginning of each remark on a field, and the table of the fields that get it, with the reasons.
 _REMARKS = (("No effect in h9s", IGNORED), ("Left out by h9s", DROPPED), ("Refused by h9s", REFUSED))
 
 
@@ -100,6 +104,8 @@ def data_file(name: str) -> Any:
 
 
 def _fields(type_name: str) -> Iterator[Field]:
+    """Yield the fields of a type that is Kubernetes' own, a list, in `own_types.yaml`, or a protobuf message
+    of h9s. The first of these that applies decides."""
     api_version, _, name = type_name.rpartition(".")
     known = f"{SAME_MESSAGES.get(api_version, api_version)}.{name}"
     if known in types():
@@ -151,6 +157,7 @@ def _field_keywords(owner: str, key: str) -> dict[str, Any]:
     path = f"{owner}.{key}"
     texts_of_owner = texts["fields"].get(message.name if message else owner, {})
     text = texts_of_owner.get(key) or texts["common"].get(key, "")
+    # An entry of `own_types.yaml` is a field's type and its description, which takes priority.
     _, text = data_file("own_types").get(owner, {}).get(key, ("", text))
     remarks = (f"{words}: {table[path]}." for words, table in _REMARKS if path in table)
     keywords: dict[str, Any] = {"description": " ".join([text, *remarks]).strip()}
@@ -171,6 +178,7 @@ def _message(name: str) -> Descriptor | None:
 
 @cache
 def _own_messages() -> dict[str, Descriptor]:
+    """Return the messages of all stored kinds, and those that their manifests can contain, by name."""
     found: dict[str, Descriptor] = {}
     pending: list[Descriptor] = [kind.message.DESCRIPTOR for kind in KINDS]
     while pending:

@@ -110,6 +110,7 @@ class Operation(NamedTuple):
 def operations_of(resource: Resource) -> Iterator[Operation]:
     """Yield all operations on a resource and its subresources."""
     for verb in resource.verbs:
+        # Where there is a list, a watch is only a parameter of it.
         if verb != "watch" or "list" not in resource.verbs:
             yield _operation(resource, verb, namespaced=resource.namespaced)
     if resource.absence or (resource in OWN_RESOURCES and "create" in resource.verbs):
@@ -139,6 +140,7 @@ def _operation(
         kind = below.kind or kind
         if below.name in _STREAMS:
             parameters, takes, returns = _STREAMS[below.name], "", "string"
+            # Of the streams, only `log` has no kind. It is a plain read, and the others are connections.
             if below.kind:
                 action, word, name = "connect", "connect", method.capitalize() + name
     elif verb == "deletecollection":

@@ -44,7 +44,7 @@ class Schemas:
     def __init__(self, *, v3: bool) -> None:
         self.v3 = v3
         self.definitions: Document = {}
-        #: Type -> the name of its definition.
+        #: The name of the definition of each custom kind and its list, by type.
         self._custom: dict[str, str] = {}
 
     def define_custom(self, resource: CustomResource) -> None:
@@ -54,6 +54,7 @@ class Schemas:
             custom_schemas.definition_name(resource, each) for each in (resource.kind, resource.list_kind)
         )
         self._custom |= {type_name: name, f"{type_name}List": list_name}
+        # These are the schemas of apiVersion, kind and metadata, which every object has.
         head = self._object("meta.PartialObjectMetadata")["properties"]
         self.definitions[name] = custom_schemas.published_schema(resource, head, v3=self.v3) | {
             _KIND: [group_version_kind(resource.api_version, resource.kind)]

@@ -92,12 +92,15 @@ class _Stream:
         self._cache, self._clock = cache, clock
         #: The client has been sent every change up to this one.
         self._revision = options.after or options.at
+        #: The names of the requested resources of which the user may see nothing.
         self._forbidden: list[str] = []
         #: Why no changes can come at present (`_NO_LEADER` or `_NO_APISERVER`), or "".
         self._problem = ""
+        #: None unless the client has asked for diagnoses.
         self._verdicts = verdicts
         self._watched = [*options.resources.values(), *(options.for_diagnoses if verdicts else ())]
         self._type_urls = {each.stored.type_url for each in self._watched if each.stored}
+        #: Whether all objects are read. A client that resumes has them already, but diagnoses need them.
         self._needs_lists = verdicts is not None or not options.after
         #: The revision of the lists. With `after`, the first changes are older, and diagnoses skip them.
         self._listed_at = 0
@@ -109,6 +112,7 @@ class _Stream:
         await self._send_lists()
         if not self._options.at:
             await self._follow()
+        # `_follow` never returns, so the rest is only for a request with `at`.
         if len(self._forbidden) == len(self._options.resources):
             message = (
                 f"revision {self._revision} needs `list` and `watch` on a resource, and `get` on history"
@@ -155,8 +159,8 @@ class _Stream:
             assert resource.stored is not None
             self._verdicts.add_page(resource.stored, page)
         if self._options.after:
-            # The client gets no objects, so send an empty line. During long lists it shows that the gateway
-            # is alive.
+            # The client gets no objects. During long lists, a DIAGNOSES line without entries shows it that
+            # the gateway is alive.
             await self._response.send([lines.NO_DIAGNOSES] if page.continue_token else [])
             return
         items = [await self._text(resource, each) async for each in time_sliced(page.objects, self._clock)]
@@ -170,6 +174,7 @@ class _Stream:
             revision=revision,
             # Without a leader, what one replica knows is the best that there is.
             stale_ok=bool(self._problem),
+            # Leave out the namespaces that the user may not see, instead of refusing the list.
             permitted_only=True,
         )
         try:

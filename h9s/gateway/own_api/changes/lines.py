@@ -16,6 +16,7 @@ from h9s.gateway.status import StatusError
 MAX_LINE_BYTES = 64 * 1024
 _MAX_UIDS = 1000
 _DIAGNOSES = b'{"type":"DIAGNOSES","diagnoses":[%b]}\n'
+#: A line that says nothing. It only shows the client that the stream is alive.
 NO_DIAGNOSES = _DIAGNOSES % b""
 
 

@@ -84,6 +84,7 @@ class Verdicts:
         self._snapshot = Snapshot(0.0)
         #: The kinds of the stream of which the user sees anything.
         self._kinds: set[Kind] = set()
+        #: The objects that are still to be put into the snapshot, each with whether it was deleted.
         self._changes: deque[tuple[api_pb2.Object, bool]] = deque()
         self._has_changes = asyncio.Event()
         #: The objects of the snapshot, by uid. These references keep them in the weak cache of `Shared`.
@@ -105,7 +106,8 @@ class Verdicts:
         self._has_changes.set()
 
     async def send_all(self, now: float, *, asks_scheduler: bool) -> None:
-        """Judge the lists. Empty lines show meanwhile that the stream is alive."""
+        """Judge all listed objects, and send their verdicts. Lines without entries show meanwhile that the
+        stream is alive. With `asks_scheduler`, the diagnosis of a pending pod tries to schedule it."""
         self._snapshot.asks_scheduler = asks_scheduler
         self._snapshot.advance(now)
         while True:
@@ -157,11 +159,13 @@ class Verdicts:
             version = self._shared.decoded(stored)
             obj = version.message
             self._held[obj.metadata.uid] = version
+            # An Event that no rule reads is treated as deleted, so that it is not kept.
             deleted = deleted or (isinstance(obj, Event) and not may_matter(obj))
             snapshot.put(obj, deleted=deleted)
             if deleted:
                 del self._held[obj.metadata.uid]
                 self._sent.pop(obj.metadata.uid, None)
+        # Judge nothing until the snapshot has all queued changes.
         if waiting_changes > _CHANGES_PER_TURN:
             return []
         end = self._clock.monotonic() + _TURN_SECONDS
@@ -170,11 +174,14 @@ class Verdicts:
             snapshot.outdated and len(awaiting_review) < _QUERIES_PER_REVIEW and self._clock.monotonic() < end
         ):
             identity, _ = snapshot.outdated.popitem()
+            # Rules read these objects, but they get no verdict of their own.
             if isinstance(obj := snapshot.objects[identity], Event | ClusterSettings):
                 continue
             try:
                 verdict = diagnose(obj, snapshot)
             except UnreadError as error:
+                # A rule needs a list that the user may or may not see. Ask about that list in its namespace,
+                # and in all of them ("").
                 self._unread.update(
                     Query(each.cls, where) for each in error.queries for where in ("", each.namespace)
                 )
@@ -209,7 +216,8 @@ class Verdicts:
 
 
 def _slim(obj: ApiObject) -> ApiObject:
-    """Return a copy without the large fields that no rule reads. Clearing them would not free memory."""
+    """Return a copy without the large fields that no rule reads. `obj` is changed too, and must not be kept:
+    protobuf does not free the memory of cleared fields."""
     obj.metadata.ClearField("managed_fields")
     obj.metadata.annotations.pop(LAST_APPLIED, None)
     if isinstance(obj, Secret):

@@ -32,9 +32,13 @@ class Query:
 
     #: The selected object or collection. A key without a kind means all kinds.
     key: api_pb2.ObjectKey
+    #: The selected namespace, or "" for all.
     namespace: str
+    #: The kinds whose changes are left out, each as its group and name.
     skipped_kinds: frozenset[tuple[str, str]]
+    #: Whose changes are selected, or "" for everybody's.
     author: str
+    #: Whether changes of the status are shown.
     with_status: bool
     #: `from` and `to` as they are written; "" if they are not.
     start: str
@@ -151,6 +155,7 @@ async def find_start(client: Client, text: str) -> int:
     try:
         return await find_revision(client, text)
     except CompactedError:
+        # If the history still begins at revision 1, nothing was compacted: the time is before the cluster.
         if (await client.history.point()).revision > 1:
             raise
         return 1

@@ -92,7 +92,8 @@ async def _send_revision(
 async def _read_revisions(
     request: ApiRequest, query: Query, wanted: history_pb2.RevisionsRequest, limit: int
 ) -> tuple[list[Document], int]:
-    """Return at most `limit` revisions, and the newest one that was not looked at; 0 if there is none."""
+    """Return at most `limit` revisions, newest first, and the revision at which the next page would begin.
+    That is 0 if there are no older ones. `wanted` is changed."""
     items: list[Document] = []
     wanted.limit = limit
     for _ in range(_MAX_CALLS):

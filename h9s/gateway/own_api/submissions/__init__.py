@@ -38,10 +38,15 @@ _SPEC_FIELDS = ("force", "mode", "namespace", "original", "text")
 class _Spec:
     """The spec of a Submission."""
 
+    #: The manifests, or a Compose file.
     text: str
+    #: The namespace of the objects that name none.
     namespace: str
+    #: One of `_MODES`. See the functions of the same names in `outcomes`.
     mode: str
+    #: For the mode Edit: the text of the object before the user changed it.
     original: str
+    #: Whether to overwrite what others have written, instead of reporting a conflict.
     force: bool
 
 
@@ -147,6 +152,7 @@ def _may_expand(text: str) -> bool:
 
 
 def _require_same_object(reading: Reading, original: Manifest) -> None:
+    """Replace each manifest of `reading` that names another object than `original` by a problem."""
     for other in [each for each in reading.manifests if each.identity != original.identity]:
         reading.manifests.remove(other)
         message = f"this must remain {original.title}: an edit cannot change kind, name or namespace"

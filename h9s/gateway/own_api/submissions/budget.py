@@ -21,6 +21,7 @@ class Budget:
     def __init__(self, workers: Workers, client: Client) -> None:
         self._workers = workers
         self._client = client
+        #: The user's queue, or "" until the first job has asked who the user is.
         self._queue = ""
 
     async def run(self, function: Callable[[*Arguments], R], *arguments: *Arguments) -> R:

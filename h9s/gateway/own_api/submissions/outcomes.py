@@ -118,6 +118,7 @@ def _merged(before: Any, mine: Any, theirs: Any, path: str, contested: list[str]
             old, own, other = (each.get(key, ABSENT) for each in (before, mine, theirs))
             merged[key] = _merged(old, own, other, f"{path}.{key}", contested)
         return {key: value for key, value in merged.items() if value is not ABSENT}
+    # Lists are merged item by item only if all three have the same names in the same order.
     if (names := _names(before)) and names == _names(mine) == _names(theirs):
         items = enumerate(zip(before, mine, theirs, strict=True))
         return [_merged(old, own, other, f"{path}[{index}]", contested) for index, (old, own, other) in items]

@@ -44,6 +44,7 @@ _CONCURRENT_READS = 16
 class _Step:
     manifest: Manifest
     problems: list[Problem]
+    #: The object as it is stored, or None if there is none.
     current: ApiObject | None = None
     #: The object to store, or None if the manifest cannot be written.
     wanted: ApiObject | None = None
@@ -124,7 +125,12 @@ class Transaction:
         return step
 
     async def _commit(self, steps: list[_Step], *, dry_run: bool) -> bool:
-        """Return whether all steps were judged. The request's time limit ends the attempts after races."""
+        """Commit the steps, and give a problem to each one that is refused. After any problem other than a
+        warning, the commit is a dry run.
+
+        Return True once the remaining steps are accepted. Return False if the commit is refused as a whole,
+        or `_MAX_REFUSALS` times. The request's time limit ends the attempts after races.
+        """
         #: The step that the last commit failed at.
         failed: _Step | None = None
 
@@ -166,7 +172,8 @@ class Transaction:
         return False
 
     async def _record_answer(self, work: list[_Step], answer: api_pb2.CommitResponse) -> None:
-        """Turn a commit's warnings into problems, and give the steps that update the objects as stored."""
+        """Turn a commit's warnings into problems. In each step that updates an object, replace `wanted` by
+        the object in the answer."""
         for warning in answer.warnings:
             manifest, path, message = work[warning.operation].manifest, warning.path, warning.message
             if path == WHOLE_KIND:

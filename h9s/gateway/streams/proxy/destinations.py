@@ -63,6 +63,7 @@ async def _pod_destination(request: ApiRequest, name: str, port: str, *, uses_tl
 async def _service_destination(request: ApiRequest, name: str, port: str, *, uses_tls: bool) -> Destination:
     client = request.client
     service = await client.get(services_pb2.Service, name, request.namespace)
+    # Endpoints are found by the name of the Service's port, which is "" for an unnamed one.
     if number := parse_port(port):
         names = [each.name for each in service.spec.ports if each.port == number and each.protocol == "TCP"]
         if not names:

@@ -73,6 +73,7 @@ class ZoneClient:
         await self._apply(zone, records, remove=True)
 
     async def _apply(self, zone: str, records: Sequence[Record], *, remove: bool) -> None:
+        # A zone that the settings name replaces the one found in DNS, if all records lie within it.
         own = self._settings.zone
         if own and all(f".{record.name}".endswith(f".{own}") for record in records):
             zone = own
@@ -92,6 +93,7 @@ class ZoneClient:
     async def _require_harmless(self, alias: str, zone: str) -> None:
         """Raise DnsError if a record at `alias` could harm somebody else. Whoever owns a host chooses where
         its CNAME leads, which may be in the zones of others."""
+        # TXT records below `_domainkey` are the keys that sign a domain's mail (DKIM).
         if not _ALIAS.fullmatch(alias) or "._domainkey." in alias:
             raise DnsError(f"its {_LABEL} leads to {alias}, which cannot be used for validation")
         # A wildcard no longer answers for a name that has any record, or has one below it (RFC 4592).
