@@ -159,6 +159,7 @@ async def _serve(settings: Settings, pki: Pki, secret_keys: Sequence[SecretKey],
     finally:
         await store.stop()
         await connections.close()
+        # A replica whose disk was rolled back has lost what it had acknowledged, so its data must not count.
         if failed.done() and not failed.cancelled() and isinstance(failed.exception(), RolledBackError):
             _, kept = discard_data(settings.data_dir, clock=clock, rng=rng, suffix=data_dir.ROLLED_BACK)
             log.warning(

@@ -16,6 +16,7 @@ class Definitions:
     def __init__(self, store: AppliedState) -> None:
         self._store = store
         self._definitions = DecodedObjects(CustomResourceDefinition)
+        #: The definitions that `_kinds` was made from.
         self._source: object = None
         self._kinds = CustomKinds()
 

@@ -45,6 +45,7 @@ class Health:
             await store.read_barrier(timeout=_TIMEOUT)
         except H9sError as error:
             raise UnavailableError(f"no majority answers: {error.message}") from error
+        # The replica does not know yet whether a restored cluster has replaced its own.
         if succession and succession.is_looking:
             raise UnavailableError("the replica is starting")
 
@@ -55,6 +56,7 @@ class Health:
         because a replica without a majority soon has no leader.
         """
         self._store, self._succession = store, succession
+        # The leadership at the last successful check, or None while this replica cannot serve.
         serves_under: Leadership | None = None
         while True:
             show_status(store.status())

@@ -102,6 +102,7 @@ def make_plan(snapshot: Snapshot, request: bytes, share: slice) -> bytes:
             raise prepared.error
         return prepared.transaction.mutations
 
+    # The leader, whose status this is, counts as connected to itself.
     for replica in status.replicas:
         replica.connected |= replica.id == status.replica_id
     stored = list(map(KeyValue._make, snapshot.stored))

@@ -45,7 +45,8 @@ KEY_BYTES = 32
 _KEY_ID = re.compile(r"[A-Za-z0-9._-]{1,64}")
 
 _PREFIX = collection_prefix(kind_of(config_pb2.Secret))
-#: No serialized object begins like this: no message has a field with the number in its first byte.
+#: Begins every encrypted value. No serialized Secret begins like this: to protobuf, the first byte would mean
+#: field 13, which a Secret does not have.
 _MAGIC = b"h9s:sealed:1:"
 _NONCE_BYTES = 12
 
@@ -126,6 +127,7 @@ class SecretEncryption:
         """Use the first key to encrypt, and all keys to decrypt. `rng` generates the nonces, and must never
         repeat one."""
         self._ciphers = {key.id: AESGCM(key.key) for key in keys}
+        #: The id of the key that encrypts, or "" if there are no keys.
         self._current = keys[0].id if keys else ""
         self._rng = rng
 

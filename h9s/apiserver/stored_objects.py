@@ -35,6 +35,7 @@ class DecodedObjects(Generic[M]):
         self._kind = kind_of(cls)
         self._prefix = f"{self._kind.key_prefix}{namespace}/"
         self._stored: Mapping[str, KeyValue] | None = None
+        #: The objects by key and mod_revision.
         self._decoded: dict[tuple[str, int], M] = {}
         self._objects: tuple[M, ...] = ()
 

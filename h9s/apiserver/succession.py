@@ -91,7 +91,8 @@ class Succession:
         self.is_looking = False
 
     def moved(self) -> list[str]:
-        """Return the present `evidence`. It is asked for at every call, and there seldom is any."""
+        """Return the present `evidence`. This runs for every gRPC call, so it asks for the leadership only if
+        there is any evidence."""
         if self._evidence_without_leader and self._store.leadership().leader_id:
             return self._evidence_with_leader
         return self._evidence_without_leader
@@ -109,6 +110,7 @@ class Succession:
     def admit(self, caller: pki.Identity, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         """Raise UnavailableError if this replica must not serve the call, so that it goes to another one."""
         self.require_in_use()
+        # A cluster that was never restored has the generation 0. A joining machine has no certificate yet.
         if not self._generation or not context.auth_context().get("x509_pem_cert"):
             return
         if generations.of_certificate(certificate_of(context)) == self._generation:
@@ -159,6 +161,8 @@ class Succession:
         return False
 
     async def _look(self) -> None:
+        """Ask the other servers, some nodes and the virtual address for their generations, and update the
+        evidence."""
         view, files = self._store.view(), self._settings.pki
         api_port = self._settings.api_address.rpartition(":")[2]
         apiservers = {one.id: one.api_address for one in self._store.status().replicas}
@@ -181,6 +185,7 @@ class Succession:
                 _generation_at(apiservers[name], pki.APISERVER_NAME, tls),
                 _generation_at(howbelets.get(name, ""), pki.HOWBELET_NAME, tls),
             )
+            # No answer, or one of an earlier generation, leaves the witness as it was.
             if (newest := max(server, node)) >= self._generation:
                 # The apiserver of a trial may only be restarting.
                 was_server = name in self._witnesses and self._witnesses[name].is_server

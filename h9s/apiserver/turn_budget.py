@@ -17,6 +17,7 @@ class TurnBudget:
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._spent = 0
+        #: The requests that wait for a later turn, each with its cost.
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
         self._is_scheduled = False
 

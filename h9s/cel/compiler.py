@@ -31,6 +31,7 @@ from h9s.cel.values import NONE, NUMBERS, LazyFields, Optional, UInt, equal, no_
 
 #: So many nodes of the syntax tree cost one unit of the Budget.
 _NODES_PER_UNIT = 3
+#: Stands for a missing field or entry. None cannot, because it is CEL's null.
 _ABSENT = object()
 #: The types that the key of a map may have.
 _KEYS = (str, int, UInt, bool)
@@ -42,7 +43,9 @@ class Compiler:
     def __init__(self) -> None:
         #: The slots of the variables that come from outside.
         self.variables: dict[str, int] = {}
+        #: The number of slots so far. Slot 0 has the Budget.
         self.frame_size = 1
+        #: The number of nodes that `cost` charges for.
         self._nodes = 0
 
     def cost(self) -> int:
@@ -93,7 +96,8 @@ class Compiler:
 
 
 def _field(value: Any, field: str, unescaped: str) -> Any:
-    """Return a field of the value, or _ABSENT if it has no such field."""
+    """Return a field of the value, or _ABSENT if it has no such field. `unescaped` is the name without
+    Kubernetes' escapes, which is tried second."""
     if type(value) is dict:
         return value[field] if field in value else value.get(unescaped, _ABSENT)
     if type(value) is LazyFields:
@@ -109,6 +113,7 @@ def _select(operand: Code, field: str, optional: bool) -> Code:
         if type(value) is dict and not optional and field in value:
             return value[field]
         wrapped = type(value) is Optional
+        # A selection from an optional value is optional too, even without `?`.
         found = _field(value.value if wrapped else value, field, unescaped)
         if optional or wrapped:
             return NONE if found is _ABSENT else Optional(found)
@@ -184,6 +189,7 @@ def _logical(function: str, operands: list[Code]) -> Code:
 
     An operand that decides the result hides the errors of the others, wherever it stands.
     """
+    # True decides an `||`, and False decides an `&&`.
     decisive = function == "||"
     neutral = not decisive
 
@@ -209,6 +215,8 @@ def _logical(function: str, operands: list[Code]) -> Code:
 
 
 def _alternative(function: str, first: Code, second: Code) -> Code:
+    """Return the code of `.or` or `.orValue`, which evaluates `second` only if `first` is absent."""
+
     def alternative(frame: Frame) -> Any:
         value = first(frame)
         if type(value) is not Optional:
@@ -221,6 +229,7 @@ def _alternative(function: str, first: Code, second: Code) -> Code:
 
 
 def _entry_value(value: Any, optional: bool) -> Any:
+    """Return the value of an entry of a list or map, or _ABSENT if it is optional and to be left out."""
     if not optional:
         return value
     if type(value) is not Optional:

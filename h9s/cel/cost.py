@@ -11,6 +11,7 @@ from h9s.cel.errors import CostError
 EXPRESSION_LIMIT = 1_000_000
 REQUEST_LIMIT = 10_000_000
 CHARACTERS_PER_UNIT = 10
+#: Comparing so many characters costs one unit.
 _COMPARED_PER_UNIT = 1000
 
 

@@ -27,6 +27,7 @@ def expand(name: str, operand: Code, slots: list[int], bodies: list[Code], cost:
     if name in ("optMap", "optFlatMap"):
         return _optional_map(name, operand, slots[0], body)
     turns = _turns(name, operand, slots, cost)
+    # With two bodies, the first is a filter, as in `list.map(x, x > 0, x * 2)`.
     if len(bodies) == 2:
         turns = _filtered(turns, bodies[0])
     match name:
@@ -57,6 +58,7 @@ def _turns(name: str, operand: Code, slots: list[int], cost: int) -> _Turns:
         if not isinstance(over, (list, dict)):
             raise no_overload(name, over)
         charge = frame[0].charge
+        # The macro has one variable, which gets each item of a list or each key of a map.
         if first == last:
             for item in over:
                 frame[first] = item

@@ -59,6 +59,7 @@ class Program:
         except RecursionError:
             raise EvaluationError("a value is nested too deeply") from None
         finally:
+            # Lower the outer floor by what was spent here, which must not count towards the outer limit.
             budget.floor = max(0, outer_floor - (before - budget.left))
         if self._result is not None and not isinstance(value, self._result):
             raise EvaluationError(f"must evaluate to {TYPE_NAMES[self._result]}, not to {type_name(value)}")

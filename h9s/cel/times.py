@@ -13,6 +13,7 @@ SECOND = 10**9
 _UNITS = {
     "ns": 1,
     "us": 10**3,
+    # The micro sign and the Greek letter mu look alike, but are two characters.
     "µs": 10**3,
     "μs": 10**3,
     "ms": 10**6,

@@ -45,7 +45,8 @@ class UnorderedList(list[Any]):
         self.map_keys = tuple(keys)
 
     def by_identity(self, items: Iterable[Any], budget: Budget) -> dict[Any, Any]:
-        """Return the items, each under what makes it the same item in this list."""
+        """Return the items by their identity: the values of `map_keys`, or the whole item if there are no
+        such keys. Of items with the same identity, the last one stays."""
         found = {}
         for item in items:
             by_keys = self.map_keys and type(item) is dict

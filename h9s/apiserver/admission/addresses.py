@@ -138,8 +138,10 @@ class _Allocator:
     ) -> None:
         self._keys = keys
         self._owner = owner
-        #: The addresses in the old version. One of them that belongs to another owner is replaced.
+        #: The Allocations that the old version needed. If the object cannot keep one of these addresses, it
+        #: gets another one instead of an error.
         self._old_claims = {} if old is None else required_allocations(old)
+        #: Whether the old version was already a Service of h9s' own load balancer.
         self._was_balancer = isinstance(old, services_pb2.Service) and uses_builtin_load_balancer(old.spec)
         self._ranges = ranges
         self._index = index

@@ -56,7 +56,8 @@ _RULES = (config_pb2.LimitRange, config_pb2.ResourceQuota)
 
 
 class Admission:
-    """The admission of all objects of one transaction."""
+    """The admission of all objects of one transaction. In all methods, `index` is the position of the
+    object's operation in the Commit."""
 
     def __init__(
         self,
@@ -68,6 +69,7 @@ class Admission:
     ) -> None:
         self._custom_kinds = custom_kinds
         self._keys = keys
+        #: The quotas whose status this transaction has written. `finish` looks at them again.
         self._charged_quotas: list[TrackedKey] = []
         #: The fields about priority that do not act in new pods, by operation.
         self._unmet_priorities: dict[int, list[IgnoredField]] = {}
@@ -110,6 +112,8 @@ class Admission:
             raise _forbidden(new, f'there is no service account "{name}" in its namespace')
         service_accounts.set_account(new, account)
         service_accounts.mount_token(new, account)
+        # This must be found before `set_priority` overwrites the fields. A pod with a controller gets no
+        # warning, because its workload has got it.
         if index not in self._unmet_priorities and controller_of(new) is None:
             self._unmet_priorities[index] = [*priority.unmet_fields(new, self._keys)]
         priority.set_priority(new, self._keys)
@@ -239,6 +243,8 @@ class Admission:
                     raise Details.of_error(error).attach_to(named) from None
 
     def _charge(self, key: TrackedKey, change: ResourceList, *, enforce: bool) -> None:
+        """Add the change to the quota's status. A quota that is not counted yet is counted from scratch if
+        the change adds something, and is otherwise left alone."""
         quota = cast("config_pb2.ResourceQuota", key.decode(RESOURCE_QUOTA))
         adds = any(amount > 0 for amount in change.values())
         if quotas.is_counted(quota):

@@ -51,10 +51,12 @@ class CustomResources(KindSteps):
         strict: bool,
         warnings: list[api_pb2.Warning],
     ) -> None:
+        #: The custom kinds before this transaction.
         self._stored = stored
         self._extensions = extensions
         self._keys = keys
         self._calls = calls
+        #: Whether the caller wants errors in place of warnings.
         self._strict = strict
         self._warnings = warnings
         #: The kinds whose definitions this transaction writes, by group and name.
@@ -266,6 +268,8 @@ class CustomResources(KindSteps):
         return self._in_worker(kind.resource, _OBJECT_SECONDS, function, *arguments)
 
     def _in_worker(self, queue: str, seconds: float, function: Callable[..., T], *arguments: object) -> T:
+        """Return what the function has returned in a worker process. Raises AnswerPendingError until that
+        call has been made: see `commit.deferred_calls`."""
         run = partial(self._extensions.workers.run, function, *arguments, seconds=seconds, queue=queue)
         try:
             return answer_of(self._calls, (function, *arguments), run)

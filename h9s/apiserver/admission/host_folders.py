@@ -40,6 +40,7 @@ def tie(pod: Pod, keys: ReadWriteSet) -> None:
     for claim in _folder_claims(pod.metadata.namespace, keys):
         if not host_folders.is_for(claim, labels):
             continue
+        # These services do not follow the claim. Each has a node of its own, or "" if it is tied to none.
         nodes_apart = host_folders.services_apart(claim)
         if not host_folders.mounts(spec, host_folders.folder_of(claim)):
             placed_with = claim.metadata.annotations.get(host_folders.PLACED_WITH, "").split(",")

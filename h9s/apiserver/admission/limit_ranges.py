@@ -62,6 +62,7 @@ def violations(message: ApiObject, ranges: LimitRanges) -> list[str]:
     """Return how a valid pod or claim violates the limits."""
     if isinstance(message, core_pb2.Pod):
         return _violations_of_pod(message, ranges)
+    # The claim of a host folder uses none of the cluster's storage, so no limit applies to it.
     if isinstance(message, volumes_pb2.PersistentVolumeClaim) and not quotas.is_free(message):
         requests = parse_resource_list(message.spec.resources.requests)
         return [

@@ -24,6 +24,7 @@ def check_phase(caller: Identity, new: Pod, old: Pod, keys: ReadWriteSet) -> Non
     """Raise RefusedError if the new status would let the pod run beside its successor."""
     has_ended, name, node = pods.is_terminal(old), old.metadata.name, old.spec.node_name
     is_node = caller.role == ROLE_NODE or caller is PLANNER
+    # Only a change between running and ended matters, and the pod's node may always report the end.
     if has_ended == pods.is_terminal(new) or (is_node and not has_ended):
         return
     if not node:
@@ -42,11 +43,14 @@ def check_phase(caller: Identity, new: Pod, old: Pod, keys: ReadWriteSet) -> Non
 
 
 def _has_howbelet(name: str, keys: ReadWriteSet) -> bool:
+    """Return whether the Node exists and a howbelet has reported for it. Otherwise none could report the
+    end."""
     value = keys.peek(kind_of(Node), "", name)
     return value is not None and bool(Node.FromString(value).status.node_info.kubelet_version)
 
 
 def _is_recreated(pod: Pod, keys: ReadWriteSet) -> bool:
+    """Return whether the pod belongs to a Deployment with the strategy Recreate."""
     deployment = _controller(_controller(pod, ReplicaSet, keys), Deployment, keys)
     return deployment is not None and deployment.spec.strategy.type == "Recreate"
 

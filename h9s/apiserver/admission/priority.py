@@ -63,6 +63,7 @@ def keep_priority(new: core_pb2.Pod, old: core_pb2.Pod, keys: ReadWriteSet) -> N
     # An unknown policy stays as it is, so that validation refuses it.
     if not old.spec.HasField("priority") or spec.preemption_policy not in ("", NEVER, PREEMPT_LOWER):
         return
+    # If admission would turn these values into the stored ones, the update only repeats the first manifest.
     if _values(spec) != stored and _grant(spec, new.metadata.namespace, keys)[:3] == stored:
         spec.priority_class_name, spec.priority, spec.preemption_policy = stored
     elif not spec.HasField("priority"):

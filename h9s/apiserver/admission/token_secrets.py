@@ -54,6 +54,7 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
     """Store the Secret with a token if it needs one. Return a warning, or ""."""
     context, metadata = draft.context, secret.metadata
     old = None if key.stored is None else Secret.FromString(key.stored.value)
+    # A Secret that this commit deletes and creates again counts as new.
     if old is not None and old.metadata.uid != metadata.uid:
         old = None
     name = metadata.annotations[ACCOUNT_NAME_ANNOTATION]
@@ -82,6 +83,7 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
     kept = b""
     if filled is not None and filled.metadata.annotations[ACCOUNT_UID_ANNOTATION] == account.metadata.uid:
         kept = _token_of(filled)
+    # A dry run signs no token.
     if context.dry_run and not kept:
         return ""
     token = kept or context.tokens.sign_for_secret(account, secret).encode()

@@ -70,8 +70,10 @@ class AuditLog:
     def __init__(self, settings: AuditSettings | None, *, definitions: Definitions, clock: Clock) -> None:
         self._definitions = definitions
         self._clock = clock
+        #: The caller of the last line. `_who` has its encoded fields.
         self._last_caller: Identity | None = None
         self._who = b""
+        #: A cache of the encoded fields that say what an operation does, without the object's name.
         self._actions: dict[tuple[object, ...], bytes] = {}
         self._writer = (
             None

@@ -29,6 +29,7 @@ _WRITES = {
 _VERBS = (*_READS, *_WRITES)
 #: Writes to all other subresources update the object.
 _SUBRESOURCE_WRITES = {"status": _Op.UPDATE_STATUS, "approval": _Op.UPDATE_STATUS, "eviction": _Op.EVICT}
+#: The action that `authorization.authorize_pod_access` checks for each subresource of a pod.
 POD_ACTIONS = {
     "log": "read the logs of",
     "exec": "run commands in",
@@ -36,6 +37,7 @@ POD_ACTIONS = {
     "portforward": "forward ports of",
     "proxy": "forward ports of",
 }
+#: The built-in kinds by group and plural. Events are served in two groups.
 _KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
     ("events.k8s.io", "events"): kind_of(core_pb2.Event)
 }
@@ -44,6 +46,7 @@ _KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
 def denial_of(caller: Identity, access: Attributes, view: View, definitions: Definitions) -> str:
     """Return why the caller does not have this access; "" if it has. For a "*", the caller needs all that it
     stands for."""
+    # An administrator may do everything, except with some of h9s' own kinds, such as Allocations.
     if caller.role == ROLE_ADMIN and access.group != OWN_GROUP:
         return ""
     kinds: list[Kind] = []
@@ -93,12 +96,14 @@ def _is_allowed(caller: Identity, verb: str, kind: Kind, access: Attributes, vie
 
 
 def _authorize(caller: Identity, verb: str, kind: Kind, access: Attributes, view: View) -> None:
+    """Raise ForbiddenError if the call that this verb on the kind would become is refused."""
     if access.subresource in POD_ACTIONS:
         authorization.authorize_pod_access(caller, POD_ACTIONS[access.subresource])
     elif verb in _READS:
         authorization.authorize_read(caller, kind)
         if authorization.sees_only_metadata(caller, kind):
             raise authorization.forbidden(caller, f"read more than the metadata of {kind.plural}")
+        # A `get` or `watch` without a name is for all objects of the kind, as a list is.
         if verb == "list" or not access.name:
             authorization.authorize_collection(caller, kind)
         elif authorization.needs_reference(caller, kind):
@@ -115,5 +120,6 @@ def _authorize(caller: Identity, verb: str, kind: Kind, access: Attributes, view
 
 
 def _current(kind: Kind, access: Attributes, view: View) -> ApiObject:
-    """Return the named object, or else one that belongs to nobody."""
+    """Return the named object, or else an empty one. That is bound to no node, so no node may write it on the
+    grounds that it is its own."""
     return find(view, kind, access.namespace if kind.namespaced else "", access.name) or kind.message()

@@ -81,6 +81,7 @@ def _is_wanted(namespace: str, name: str, view: View) -> bool:
     ingresses = (
         networking_pb2.Ingress.FromString(found.value)
         for found in view.siblings(f"{_INGRESS.key_prefix}{namespace}/")
+        # Searching the bytes rules out most Ingresses before they are decoded.
         if mention in found.value
     )
     naming = [one for one in ingresses if any(tls.secret_name == name for tls in one.spec.tls)]

@@ -69,7 +69,9 @@ class CertificateHolders:
     """Reads identities from certificates, and caches them because parsing is slow."""
 
     def __init__(self, clock: Clock = _SYSTEM_CLOCK) -> None:
+        #: Identities with their source address, by the certificate and the peer of the connection.
         self._known: dict[tuple[bytes, str], Identity] = {}
+        #: Identities without a source address, by certificate.
         self._certificates: dict[bytes, Identity] = {}
         self._clock = clock
         #: The newest certificate of each caller, and when it was first used.
@@ -125,10 +127,13 @@ class Authenticator:
         """
         caller = self.holders.identify(context)
         delegation = _delegation_of(context.invocation_metadata() or ())
+        # Only a gateway may name a user, and `_named_by` refuses all others. They may send a Delegation only
+        # to impersonate, which is handled last.
         if delegation is not None and (caller.role == ROLE_GATEWAY or not _only_impersonates(delegation)):
             caller = await self._named_by(caller, delegation)
         elif caller.name == BEARER_NAME and caller.role == ROLE_USER:
             caller = replace(await self._bearer(context), source=caller.source)
+        # A credential with a validity can be revoked. The certificates of the fixed roles have none.
         if caller.validity is not None:
             caller = await self._users.admit(caller)
         if delegation is not None and delegation.HasField("impersonate"):
@@ -176,6 +181,7 @@ class Authenticator:
         scheme, _, token = dict(tuple(metadata)).get(AUTHORIZATION_KEY, "").partition(" ")
         user = await self._provider.user_of(token) if scheme.lower() == "bearer" else None
         if user is None:
+            # It is no ID token. Of the cluster's own tokens, accept only one that was signed for a sync.
             with suppress(UnauthenticatedError):
                 if (account := self._tokens.verify(token).user).sync:
                     return account
@@ -221,6 +227,8 @@ class Authenticator:
         return user
 
     def _require_impersonation(self, user: Identity) -> None:
+        """Raise ForbiddenError if the user is impersonated by somebody who lacks a permission for that.
+        Administrators may impersonate anybody."""
         real = user.impersonator
         if real is not None and real.role != ROLE_ADMIN:
             for permission in user.impersonation:
@@ -256,6 +264,7 @@ def certificate_of(context: _Context) -> bytes:
 
 
 def _user(name: str, uid: str, *, expires_at: float) -> Identity:
+    """Return the identity of a user's certificate, which holds only while the User with this uid exists."""
     validity = Validity(expires_at=expires_at, objects=(("User", "", name, uid),))
     return Identity(name=name, role=ROLE_USER, uid=uid, validity=validity)
 
@@ -289,6 +298,7 @@ def _delegation_of(metadata: Iterable[Any]) -> Delegation | None:
 
 
 def _remember(cache: dict[Any, Any], key: object, value: object) -> None:
+    """Store the value as the newest entry of the cache. A full cache loses its oldest entry."""
     cache.pop(key, None)
     if len(cache) >= _MAX_CACHED:
         del cache[next(iter(cache))]

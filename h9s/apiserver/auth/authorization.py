@@ -95,20 +95,25 @@ _TOKEN_KIND = kind_of(cluster_pb2.JoinToken)
 _SECRET_KIND = kind_of(config_pb2.Secret)
 _INGRESS_KIND = kind_of(networking_pb2.Ingress)
 _ALLOCATION_KIND = kind_of(network_pb2.Allocation)
+#: The kinds that a node reads only by name, and only where `authorize_reference` allows it.
 _READ_BY_REFERENCE = (_SECRET_KIND, kind_of(config_pb2.ConfigMap))
 _EVENT_KIND = kind_of(core_pb2.Event)
 _LEASE_KIND = kind_of(coordination_pb2.Lease)
 _NODE_LEASES = (UPGRADE, acme.ORDER_LEASE, acme.CHALLENGE_LEASE)
+#: Administrators, and the apiserver itself.
 _UNRESTRICTED = frozenset({ROLE_ADMIN, SYSTEM.role})
+#: The roles that may read and write most kinds, whichever node an object belongs to.
 _WRITERS = frozenset({*_UNRESTRICTED, ROLE_COMPONENT})
 #: The roles that may call the methods for administrators. Users are among them because they reach such a
 #: method only with the permission that `methods.METHODS` names for it.
 _ADMINISTRATORS = frozenset({*_UNRESTRICTED, ROLE_USER})
 _USER_KIND = kind_of(access_pb2.User)
+#: The kinds that extend the API. They are all that a gateway may read for itself.
 _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
 _IMAGE_KIND = kind_of(images_pb2.LoadedImage)
 _STANDBY_KIND = kind_of(image_pins_pb2.StandbyImageSet)
 _MAINTENANCE_KIND = kind_of(maintenance_pb2.Maintenance)
+#: Components may not write these kinds.
 _ADMINISTERED_KINDS = (
     CLUSTER_NETWORK,
     kind_of(cluster_settings_pb2.ClusterSettings),
@@ -140,6 +145,7 @@ def is_through_gateway(caller: Identity) -> bool:
 def authorize_keep_alive(caller: Identity, lease: str) -> None:
     """Allow KeepAlive only to the administrators and components that could as well renew the Lease."""
     permissions = permissions_of(caller)
+    # None means that the caller is not one of h9s's own components, so only its role limits it.
     may_renew = permissions is None or permissions.may_write(_LEASE_KIND, api_pb2.Operation.UPDATE)
     if caller.role not in (ROLE_ADMIN, ROLE_COMPONENT) or not may_renew:
         raise forbidden(caller, "keep identity leases alive")
@@ -159,6 +165,7 @@ def authorize_sign_in_link(caller: Identity) -> None:
         raise forbidden(caller.impersonator, "make a sign-in link for a user whom it impersonates")
     if caller.role not in USER_ROLES:
         raise forbidden(caller, "make a sign-in link: only administrators and users sign in")
+    # A caller has `extra` values only if a token has authenticated it, and not a certificate.
     if caller.extra:
         raise forbidden(caller, "make a sign-in link with an ID token: the page leads to the provider")
 
@@ -190,8 +197,8 @@ def may_read_join_tokens(caller: Identity) -> bool:
 def hidden_kinds(caller: Identity) -> Sequence[Kind]:
     """Return the kinds that are left out when the caller reads all kinds at once.
 
-    Components that need Secrets request that kind. So a Secret that cannot be decrypted does not stop the
-    others.
+    Secrets are hidden from all components: one that needs them asks for that kind by itself. So a Secret that
+    cannot be decrypted does not make the reads of the other components fail.
     """
     if caller.role in _UNRESTRICTED or caller.role == ROLE_USER:
         return (_TOKEN_KIND,) if is_through_gateway(caller) else ()
@@ -218,6 +225,7 @@ def sees_only_metadata(caller: Identity, kind: Kind | None) -> bool:
 def authorize_read(caller: Identity, kind: Kind | None) -> None:
     """Check a Get, List or Watch of a kind. None stands for all kinds that the caller may read. See also
     `authorize_reference`."""
+    # A user has no fixed rights. `Authorizer` decides about users without calling this function.
     if caller.role == ROLE_USER or (caller.role == ROLE_GATEWAY and kind not in _API_KINDS):
         raise forbidden(caller, f"read {kind.plural if kind else 'all kinds'} except on behalf of a user")
     if kind is not None and _is_for_control_plane(caller, kind):
@@ -272,8 +280,12 @@ def authorize_reference(caller: Identity, kind: Kind, namespace: str, name: str,
 
 
 def authorize_any_operation(caller: Identity, kind: Kind) -> None:
-    """Check that the caller may send any operation on the kind, or get a replayed answer, because answers
-    contain the objects. Call this before anything of the kind is read."""
+    """Check that the caller may send operations on the kind at all. Call this before anything of the kind is
+    read.
+
+    The answer to an operation contains the object, also if it is the answer to a retry. So a caller that may
+    not read the kind freely may send no operation on it, not even a CHECK.
+    """
     permissions = permissions_of(caller)
     is_unreadable = permissions is not None and kind in permissions.unreadable
     if (
@@ -291,6 +303,7 @@ def authorize_write(
 ) -> None:
     """Check one operation of a Commit. `current` is the object before the operation, if it exists."""
     authorize_any_operation(caller, kind)
+    # A CHECK only tests a precondition, and writes nothing.
     if verb == api_pb2.Operation.CHECK:
         return
     permissions = permissions_of(caller)
@@ -329,7 +342,8 @@ def authorize_proxies(caller: Identity) -> None:
 
 
 def authorize_pod_access(caller: Identity, action: str) -> None:
-    """Check a call of Logs, Exec or PortForward, or a read of the usage of containers."""
+    """Check a call of Logs, Exec or PortForward, or a read of the usage of containers. `action` completes the
+    refusal "may not ACTION pods". h9s's own components may do only the actions in their `pod_access`."""
     permissions = permissions_of(caller)
     if caller.role not in _WRITERS or (permissions is not None and action not in permissions.pod_access):
         raise forbidden(caller, f"{action} pods")
@@ -388,6 +402,12 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
 def _node_may_write(
     caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: Kind, name: str, current: ApiObject | None
 ) -> bool:
+    """Return whether a node may use this verb on the object. `Authorizer.authorize_change` also checks which
+    fields it changes.
+
+    `current` is None if the object does not exist. A rule that depends on the object then allows the write,
+    so that the node gets NotFoundError.
+    """
     leases = (*_NODE_LEASES, DISK_LEASE_PREFIX + caller.name)
     is_own_lease = kind is _LEASE_KIND and (name in leases or name.startswith(LEASE_PREFIX))
     if kind is _EVENT_KIND or is_own_lease:
@@ -401,7 +421,6 @@ def _node_may_write(
             current, caller.name
         )
     if kind is _POD_KIND and verb in (api_pb2.Operation.UPDATE_STATUS, api_pb2.Operation.DELETE):
-        # If the pod does not exist, the caller gets NotFoundError instead.
         return not isinstance(current, core_pb2.Pod) or current.spec.node_name == caller.name
     if kind in _SNAPSHOT_KINDS and verb == api_pb2.Operation.UPDATE_STATUS:
         return (
@@ -446,7 +465,8 @@ def _is_being_deleted_on(volume: volumes_pb2.PersistentVolume, node_name: str) -
 
 
 def _is_for_control_plane(caller: Identity, kind: Kind) -> bool:
-    """Return whether the kind is one that the caller, a node or a replica, has no use for."""
+    """Return whether the kind is closed to the caller because only administrators and components need it.
+    That holds for Users and custom objects."""
     return caller.role not in _WRITERS and (kind is _USER_KIND or kind.is_custom)
 
 

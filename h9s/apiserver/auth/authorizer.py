@@ -70,6 +70,7 @@ _NAMESPACE_KIND = kind_of(core_pb2.Namespace)
 _ALLOCATION = kind_of(network_pb2.Allocation)
 #: Whoever writes the request to upgrade decides what all machines run.
 _UPGRADES = Attributes("create", OWN_GROUP, "upgrades")
+#: Any one of these verbs on a custom object lets a user have it converted.
 _CONVERTING_VERBS = ("get", "list", "watch", "create", "update", "patch", "delete")
 _MAX_MISSING_ROLES = 3
 
@@ -93,8 +94,8 @@ class Authorizer:
     # Questions
 
     def allows(self, caller: Identity, attributes: Attributes) -> bool:
-        """Return whether the caller, of any role, has the permission. The gateway's request does not
-        count."""
+        """Return whether the caller, of any role, has exactly this permission. Unlike with `allows_call`, the
+        permission for a gateway's REST request does not stand in for it."""
         if caller.role != ROLE_USER:
             return not self.denial(caller, attributes)
         return MASTERS in caller.groups or self.grants(caller, attributes.namespace).allows(attributes)
@@ -135,8 +136,11 @@ class Authorizer:
         return access_review.rules_of(caller, namespace, self._store.view())
 
     def oldest_revision(self, user: Identity, attributes: Attributes) -> int:
-        """Return the revision from which a permission of the user holds. A permission for a namespace does
-        not reach an earlier namespace of that name."""
+        """Return the oldest revision that the user may read with this permission, or 0 for no limit.
+
+        A permission that the user has only in one namespace does not cover an earlier, deleted namespace of
+        the same name. So it begins just before the present namespace was created.
+        """
         if not attributes.namespace or self.allows(user, attributes._replace(namespace="")):
             return 0
         namespace = self._store.view().get(object_key(_NAMESPACE_KIND, "", attributes.namespace))
@@ -174,6 +178,7 @@ class Authorizer:
         if is_notifier(caller):
             notifier_role.authorize_method(caller, name)
         role = caller.role
+        # The direct calls of the other fixed roles are checked by the handler of each method.
         if role != ROLE_USER and role != ROLE_GATEWAY and not is_through_gateway(caller):
             return
         method = METHODS.get(name)
@@ -273,13 +278,17 @@ class Authorizer:
         self, user: Identity, operation: api_pb2.Operation, kind: Kind, namespace: str, name: str
     ) -> None:
         wanted = operation_attributes(operation, kind, namespace, name)
+        # `user.request` is the REST request if the user calls through a gateway, and None for a direct call.
         has_name_in_path = user.request and user.request.name
         if wanted.verb == "create" and not wanted.subresource and not has_name_in_path:
             # The path of a POST has no name, so a rule with resourceNames does not allow it.
             wanted = wanted._replace(name="")
         self.authorize(user, wanted)
+        # An update of the status with `with_metadata` also writes labels and annotations. So a direct caller
+        # needs the permission to update the object itself too.
         if operation.with_metadata and user.request is None:
             self._require(user, wanted._replace(subresource=""))
+        # A CHECK writes nothing. The rest is about writes that need more than the permission for their kind.
         if operation.verb == _Op.CHECK:
             return
         if kind is _ALLOCATION:
@@ -409,6 +418,7 @@ class Authorizer:
             require_within(operation.subresource, kind, new, old)
         elif caller.role == ROLE_USER:
             for subresource in reserved_changes(kind, new, old):
+                # The update changes a field of this subresource, so it needs the subresource's permission.
                 through = _Op(verb=_Op.UPDATE, patch=operation.patch, subresource=subresource)
                 self._require(caller, operation_attributes(through, kind, new.metadata.namespace, name))
 
@@ -457,6 +467,7 @@ def _permission_for(caller: Identity, call: Attributes) -> Attributes:
 
 
 def _changes_window(operation: api_pb2.Operation, new: ClusterSettings, old: ApiObject | None) -> bool:
+    """Return whether the write changes the reboot window, or the status' record of the last one."""
     before = old if isinstance(old, ClusterSettings) else ClusterSettings()
     if operation.verb == _Op.UPDATE_STATUS:
         return new.status.last_reboot_window != before.status.last_reboot_window
@@ -484,6 +495,7 @@ def _authorize_fixed_role(
 
 
 def _writes_metadata(operation: api_pb2.Operation, old: ApiObject | None) -> bool:
+    """Return whether the operation can set labels and annotations."""
     if operation.verb == _Op.CREATE:
         return True
     return old is not None and (operation.verb != _Op.UPDATE_STATUS or operation.with_metadata)

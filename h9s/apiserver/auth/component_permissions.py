@@ -72,7 +72,8 @@ _PERMISSIONS = {
 
 
 def permissions_of(caller: Identity) -> Permissions | None:
-    """Return the caller's permissions, or None if it is not one of h9s's own components."""
+    """Return the caller's permissions, or None if it is not one of h9s's own components. None does not mean
+    that it has no rights: they then follow from its role alone."""
     if caller.role != ROLE_COMPONENT:
         return None
     return _PERMISSIONS.get(caller.name.rpartition(".")[2].removeprefix("howbe-"))

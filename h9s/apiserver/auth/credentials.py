@@ -98,6 +98,7 @@ class Credentials:
         """Return a token for a ServiceAccount or User. This also raises ConflictError."""
         attributes = token_attributes(request)
         bound_objects: list[ApiObject] = []
+        # Users have no namespace, and ServiceAccounts have one.
         if not request.namespace:
             owner: ApiObject = self._user(caller, attributes)
             if request.HasField("bound_object"):
@@ -127,6 +128,8 @@ class Credentials:
     def _sign(
         self, csr: bytes, holder: Identity, seconds: int, *, server_address: str = ""
     ) -> access_pb2.IssueCertificateResponse:
+        """Return a client certificate for `holder`. With `server_address`, return one that can only serve at
+        that IP address."""
         ca = self._identity.current.ca
         certificate = sign_csr(
             ca,
@@ -190,7 +193,8 @@ class Credentials:
             raise forbidden(node, f"have a token for {min(others)!r}: no volume of the pod has this audience")
 
     def _bound_objects(self, request: access_pb2.CreateTokenRequest) -> list[ApiObject]:
-        """Return the object that the token is bound to. A pod is followed by its node."""
+        """Return a list with the object that the token is bound to. For a pod that has a node, that node is
+        the second item."""
         bound = request.bound_object
         if bound.kind not in ("Pod", "Secret", "Node"):
             raise _invalid("spec.boundObjectRef.kind", "a token can be bound to a Pod, a Secret or a Node")
@@ -226,6 +230,8 @@ def _account_of(pod: core_pb2.Pod) -> str:
 
 
 def _lifetime(seconds: int, default: int, most: int) -> int:
+    """Return the requested lifetime, or `default` if `seconds` is 0. Raises InvalidError if it is too short
+    or too long."""
     if seconds and seconds < MIN_SECONDS:
         raise _invalid("spec.expirationSeconds", "may not specify a duration less than 10 minutes")
     if seconds > most:

@@ -23,6 +23,7 @@ ReadObject: TypeAlias = Callable[[Kind, str, str], ApiObject | None]
 _MAX_COMBINATIONS = 2000
 #: Each combination is compared with each rule of the user, who can add any number of those.
 _MAX_COMPARISONS = 100_000
+#: How many missing permissions a refusal lists, and how many values in each of them.
 _MAX_LISTED = 10
 EVERYTHING = (
     rbac_pb2.PolicyRule(verbs=[ANY], api_groups=[ANY], resources=[ANY]),
@@ -41,31 +42,34 @@ def refuse_escalation(
     own permissions in the object's namespace."""
     if old is not None and has_same_effect(new, old):
         return
-    written = Attributes.of_kind("escalate", kind_of(new), new.metadata.namespace, new.metadata.name)
+    # This names the object that is being written, for refusals. Its verb matters only for roles.
+    target = Attributes.of_kind("escalate", kind_of(new), new.metadata.namespace, new.metadata.name)
     if isinstance(new, _ROLES):
-        if not held.allows(written):
+        # The permission `escalate` on a role lets a user put any rule into it.
+        if not held.allows(target):
             # An aggregation rule can collect any rule.
             aggregates = any(
                 isinstance(each, rbac_pb2.ClusterRole) and each.HasField("aggregation_rule")
                 for each in (new, old)
             )
-            _require_held(user, held, EVERYTHING if aggregates else new.rules, written)
+            _require_held(user, held, EVERYTHING if aggregates else new.rules, target)
     elif isinstance(new, _BINDINGS):
         kind = ROLE if new.role_ref.kind == "Role" else CLUSTER_ROLE
         name = new.role_ref.name
-        if not held.allows(Attributes("bind", kind.group, kind.plural, "", written.namespace, name)):
-            role = read(kind, written.namespace if kind.namespaced else "", name)
+        # The permission `bind` on a role lets a user bind it without having its rules.
+        if not held.allows(Attributes("bind", kind.group, kind.plural, "", target.namespace, name)):
+            role = read(kind, target.namespace if kind.namespaced else "", name)
             if not isinstance(role, _ROLES):
                 reason = f"{missing_role(kind.kind, name)}: create it first, or get the permission to bind it"
-                raise forbidden_error(written, reason)
-            _require_held(user, held, role.rules, written)
+                raise forbidden_error(target, reason)
+            _require_held(user, held, role.rules, target)
     elif isinstance(new, access_pb2.User):
         # Adding a group to a User gives that user's credentials the group's permissions.
         old_groups = old.spec.groups if isinstance(old, type(new)) else ()
         for group in sorted({*new.spec.groups} - {*old_groups}):
             needed = Attributes("impersonate", resource="groups", name=group)
             if not held.allows(needed):
-                raise forbidden_error(written, refusal(user.name, needed))
+                raise forbidden_error(target, refusal(user.name, needed))
 
 
 def has_same_effect(new: ApiObject, old: ApiObject) -> bool:
@@ -79,15 +83,17 @@ def _effective_parts(obj: ApiObject) -> list[object]:
 
 
 def _require_held(
-    user: Identity, held: Grants, rules: Sequence[rbac_pb2.PolicyRule], written: Attributes
+    user: Identity, held: Grants, rules: Sequence[rbac_pb2.PolicyRule], target: Attributes
 ) -> None:
+    """Raise ForbiddenError unless the user has every permission in `rules`, or if there are too many to
+    compare. `target` is the role or binding that would grant them."""
     if len(rules) > _MAX_COMBINATIONS:
-        raise _too_large(user, _MAX_COMBINATIONS, written)
+        raise _too_large(user, _MAX_COMBINATIONS, target)
     missing: list[str] = []
     limit = min(_MAX_COMBINATIONS, _MAX_COMPARISONS // max(len(held.rules), 1))
     for count, wanted in enumerate(_to_compare(held, rules)):
         if count == limit:
-            raise _too_large(user, limit, written)
+            raise _too_large(user, limit, target)
         if wanted is not None and not _is_held(held, wanted):
             missing.append(_describe(wanted))
             if len(missing) > _MAX_LISTED:
@@ -98,15 +104,15 @@ def _require_held(
             f"user {quoted(user.name)} (groups={_list(user_info(user).groups)}) is attempting to grant RBAC "
             "permissions not currently held:"
         )
-        raise forbidden_error(written, "\n".join((reason, *missing)))
+        raise forbidden_error(target, "\n".join((reason, *missing)))
 
 
-def _too_large(user: Identity, limit: int, written: Attributes) -> ForbiddenError:
+def _too_large(user: Identity, limit: int, target: Attributes) -> ForbiddenError:
     reason = (
         f"the role has more than {limit} combinations of verbs, resources and names to compare with the "
         f"permissions of user {quoted(user.name)}: split it, or get the permission to escalate or bind it"
     )
-    return forbidden_error(written, reason)
+    return forbidden_error(target, reason)
 
 
 def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[Rule | None]:
@@ -132,6 +138,7 @@ def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[
 
 
 def _is_held(held: Grants, wanted: Rule) -> bool:
+    """Return whether the user has a single permission: one verb, on one path or on one resource."""
     (verb,) = wanted.verbs
     if wanted.paths:
         (path,) = wanted.paths
@@ -139,6 +146,8 @@ def _is_held(held: Grants, wanted: Rule) -> bool:
     (group,), (full_resource,) = wanted.groups, wanted.resources
     resource, _, subresource = full_resource.partition("/")
     names = held.allowed_names(Attributes(verb, group, resource, subresource))
+    # None means that the user has the permission for all objects. Otherwise it has it only for `names`, which
+    # is not enough for a rule without names, because such a rule is for all objects.
     return names is None or bool(wanted.names and wanted.names <= names)
 
 

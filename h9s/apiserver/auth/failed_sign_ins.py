@@ -41,6 +41,8 @@ class FailedSignIns:
             forgiven_at, is_logged = now, False
         if len(self._debts) >= MAX_SOURCES:
             del self._debts[next(iter(self._debts))]
+        # Each failure moves `forgiven_at` one interval ahead. So its distance from now tells how many
+        # failures still count.
         if forgiven_at - now <= (BURST - 1) * INTERVAL_SECONDS:
             self._debts[key] = (forgiven_at + INTERVAL_SECONDS, is_logged)
             return error

@@ -26,6 +26,7 @@ _CALLS = {
 }
 #: Subresources that change their object.
 _CHANGING = frozenset({"scale", "binding", "ephemeralcontainers", "resize", "finalize"})
+#: Subresources that open a connection into a pod.
 _CONNECTING = frozenset({"exec", "attach", "portforward"})
 #: Group, resource, subresource and namespace of the Leases that a gateway makes from Nodes.
 _NODE_LEASES = ("coordination.k8s.io", "leases", "", LEASE_NAMESPACE)
@@ -43,7 +44,8 @@ _STORED_GROUPS = {
 
 
 def needs(request: Attributes, call: Attributes) -> bool:
-    """Return whether the request needs the call."""
+    """Return whether a gateway has to make the gRPC call to serve the REST request. If so, the user's
+    permission for the request covers the call."""
     if request.path or call.path:
         return False
     if request.group == METRICS_GROUP and call.group == METRICS_GROUP:
@@ -52,13 +54,16 @@ def needs(request: Attributes, call: Attributes) -> bool:
     called = (call.group, call.resource, call.subresource)
     if request.verb in _READS and requested == _NODE_LEASES and called == ("", "nodes", ""):
         return call.verb in ("get", "list")
+    # A call must stay in the request's namespace. A Namespace itself is compared by its name, further down.
     if request.namespace != call.namespace and call.resource != "namespaces":
         return False
+    # Creating a Binding is another way to write the subresource `binding` of a pod.
     if (request.group, request.resource) == ("", "bindings"):
         request = request._replace(resource="pods", subresource="binding")
     if request.subresource == "proxy" and len(parts := request.name.split(":")) > 1:
         # NAME:PORT or SCHEME:NAME:PORT.
         request = request._replace(name=parts[-2] or request.name)
+    # A call must be about the requested resource. Only the proxy of a Service goes on to other resources.
     group = _STORED_GROUPS.get((request.group, request.resource), request.group)
     if (group, request.resource) != (call.group, call.resource):
         return request.full_resource == "services/proxy" and not group and _reaches_pod(request, call)
@@ -70,7 +75,9 @@ def needs(request: Attributes, call: Attributes) -> bool:
 
 
 def _is_for_subresource(request: Attributes, call: Attributes) -> bool:
+    """Return whether a request for a subresource needs this call on the same object."""
     subresource = request.subresource
+    # The gateway may read the whole object for any subresource.
     if not call.subresource and call.verb == "get":
         return True
     if subresource in ("status", "approval") or subresource in _CHANGING:

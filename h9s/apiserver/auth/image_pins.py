@@ -29,6 +29,7 @@ def restrict_pin(
     """Raise ForbiddenError unless the node only adds the images of one of its own pods. It may not change
     what is pinned already, because that decides what other nodes run."""
     pod = read(kind_of(core_pb2.Pod), new.metadata.namespace, new.spec.pod_name or "-")
+    # The pod that the pin names must be on the caller's node, and this pin must be the one for that pod.
     expected = (caller.name, key_of(new))
     if not isinstance(pod, core_pb2.Pod) or (pod.spec.node_name, image_pins.pin_key(pod)) != expected:
         raise ForbiddenError(f"node {caller.name!r} may write only the imagepins of its own pods")
@@ -40,6 +41,7 @@ def restrict_pin(
     is_allowed &= (
         len(before.spec.images) <= len(new.spec.images) <= len(image_pins.containers(pod)) + _SPARE_ENTRIES
     )
+    # A new or changed entry must be for a container of the pod, and only some changes are allowed.
     for index, entry in enumerate(new.spec.images):
         earlier = before.spec.images[index] if index < len(before.spec.images) else None
         if entry != earlier:
@@ -53,6 +55,7 @@ def restrict_pin(
 
 
 def _without_images(pin: ImagePin) -> tuple[object, ...]:
+    """Return the parts of a pin that a node must leave as they are."""
     spec, metadata = copy.deepcopy(pin.spec), pin.metadata
     spec.ClearField("images")
     spec.ClearField("pod_name")

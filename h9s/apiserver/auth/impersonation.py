@@ -25,6 +25,7 @@ def impersonated(wanted: UserInfo) -> Identity:
     account = _service_account(wanted.username)
     if account is None or wanted.groups:
         return user_of(wanted)
+    # A ServiceAccount for which no groups are asked gets the groups that its token would have.
     complete = UserInfo(groups=service_account_groups(account[0]))
     complete.MergeFrom(wanted)
     return user_of(complete)
@@ -45,6 +46,7 @@ def permissions_for(wanted: UserInfo) -> list[Attributes]:
 
 
 def _service_account(username: str) -> tuple[str, str] | None:
+    """Return the namespace and name in the user name of a ServiceAccount, or None for any other name."""
     parts = username.removeprefix(SERVICE_ACCOUNT_PREFIX).split(":")
     is_account = username.startswith(SERVICE_ACCOUNT_PREFIX) and len(parts) == 2 and all(parts)
     return (parts[0], parts[1]) if is_account else None

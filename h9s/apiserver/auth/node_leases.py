@@ -37,6 +37,7 @@ def restrict_lease(
     # label that somebody else has added.
     if _rest_of(new) - _rest_of(before):
         raise forbidden(node, f"add labels, owners or finalizers to lease {name!r}")
+    # The Lease of its own disk has no further rules.
     if name == DISK_LEASE_PREFIX + node.name:
         return
     if name in (acme.ORDER_LEASE, acme.CHALLENGE_LEASE):
@@ -46,10 +47,12 @@ def restrict_lease(
     elif name == UPGRADE:
         if new.spec.lease_duration_seconds > _MAX_UPGRADE_SECONDS:
             raise forbidden(node, f"hold lease {name!r} for more than {_MAX_UPGRADE_SECONDS} s at a time")
+        # A node may not release another machine's Lease, and may take it only after it has expired.
         if former_holder not in ("", node.name) and (
             not holder or is_held(before, now=new.spec.renew_time.seconds)
         ):
             raise forbidden(node, f"take lease {name!r} from {former_holder!r}")
+    # `holder_lease("")` is the prefix of the names of all holder Leases.
     elif name.startswith(holder_lease("")):
         # A machine may only clear the holder Lease of another one, as it does when it takes an address over.
         if name != holder_lease(node.name) and (holder or old is None):
@@ -70,6 +73,7 @@ def restrict_lease(
 
 
 def _rest_of(lease: Lease) -> set[object]:
+    """Return the labels, owners and finalizers, which a node may not add. Only VIRTUAL_IP_LABEL is exempt."""
     metadata = lease.metadata
     labels = (each for each in metadata.labels.items() if each[0] != VIRTUAL_IP_LABEL)
     owners = (each.SerializeToString(deterministic=True) for each in metadata.owner_references)

@@ -29,7 +29,8 @@ def authorize_serving(caller: Identity) -> None:
 def authorize_address(node: Identity, status: ClusterStatusResponse, view: View) -> None:
     """Raise ForbiddenError if the node calls from an address of the gateways of other machines."""
     hosts = {each.id: host_of(each.api_address) for each in status.replicas}
-    # Only a program on this replica's machine can call it from its own address.
+    # A server may have a certificate for its own address. A call from this replica's address is allowed too,
+    # because only a program on this very machine can make it.
     if node.source in (hosts.get(node.name), hosts.get(status.replica_id)):
         return
     reserved = set(hosts.values())

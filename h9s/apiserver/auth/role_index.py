@@ -50,9 +50,13 @@ class _Collection:
         #: Changes whenever the objects do.
         self.version = next(_versions)
         self._prefix = f"{kind.key_prefix}{namespace}/"
+        #: The stored objects at the last `follow`. The view returns the same mapping until one changes.
         self._stored: Mapping[str, KeyValue] | None = None
+        #: The mod_revision of each object that is in the index, by key.
         self._revisions: dict[str, int] = {}
+        #: The new and changed objects that are not decoded yet.
         self._changed: list[KeyValue] = []
+        #: Whether `_continue` is scheduled on the event loop.
         self._is_continued = False
 
     def follow(self, view: View, in_turns: bool) -> None:
@@ -68,6 +72,7 @@ class _Collection:
                 raise UnavailableError("this replica is still reading roles and bindings", retry_after=0.05)
 
     def _find_changes(self, stored: Mapping[str, KeyValue]) -> None:
+        """Note which objects have to be decoded, and remove the deleted ones from the index."""
         self._stored, self.version = stored, next(_versions)
         known = self._revisions
         self._changed = [found for found in stored.values() if known.get(found.key) != found.mod_revision]
@@ -128,6 +133,7 @@ class _Bindings(_Collection):
         super().__init__(ROLE_BINDING if namespace else CLUSTER_ROLE_BINDING, namespace)
         #: The roles of each subject, by the name of the binding.
         self._roles: dict[_Subject, dict[str, _RoleRef]] = {}
+        #: The subjects of each binding, by its name.
         self._subjects: dict[str, set[_Subject]] = {}
 
     def roles_of(self, user: Identity) -> Iterator[_RoleRef]:
@@ -159,7 +165,9 @@ class RoleIndex:
         all that is new at once."""
         self._store = store
         self._in_turns = in_turns
+        #: The ClusterRoles and ClusterRoleBindings.
         self._cluster = (_Roles(""), _Bindings(""))
+        #: The Roles and RoleBindings of the namespaces that were asked about.
         self._namespaces: dict[str, tuple[_Roles, _Bindings]] = {}
         #: A cache by user name, groups and namespace. Each entry has the versions of the collections that it
         #: was made from.
@@ -199,6 +207,8 @@ class RoleIndex:
         return found
 
     def _collect(self, user: Identity, local: tuple[_Roles, _Bindings] | None) -> Grants:
+        """Return the rules of all roles that are bound to the user. `local` has the roles and bindings of the
+        namespace, or is None if only those of the cluster count."""
         cluster_roles = self._cluster[0]
         rules: list[Rule] = []
         missing: list[str] = []

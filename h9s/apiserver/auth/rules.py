@@ -56,7 +56,8 @@ class Rule(NamedTuple):
         )
 
     def includes(self, other: Rule) -> bool:
-        """Return whether this rule alone plainly allows all that the other does."""
+        """Return whether this rule alone allows all that the other does. It understands only a whole "*", and
+        not patterns such as `*/scale` or `/api/*`, so False does not prove the opposite."""
         return (
             (ANY in self.resources or other.resources <= self.resources)
             and (ANY in self.verbs or other.verbs <= self.verbs)
@@ -75,6 +76,7 @@ class Grants:
         self.rules = tuple(dict.fromkeys(rules))
         #: Roles that bindings of the user refer to, and that do not exist.
         self.missing_roles = missing_roles
+        #: The cache of `allowed_names`.
         self._names: dict[tuple[object, ...], frozenset[str] | None] = {}
 
     def allows(self, attributes: Attributes) -> bool:

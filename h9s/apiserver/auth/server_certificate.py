@@ -122,6 +122,7 @@ class ServerIdentity:
         """
         loaded = Pki.load(settings)
         own = loaded.credential.certificate
+        # A certificate of another CA is renewed too: that is how a replica follows a change of the CA.
         if CertificateInfo.of(own).is_due(self._clock.wall()) or not is_signed_by(own, [loaded.authority]):
             loaded = Pki(
                 ca=loaded.ca, credential=renew(loaded.ca, loaded.credential.certificate, clock=self._clock)
@@ -136,6 +137,8 @@ class ServerIdentity:
             self._announce()
 
     def _announce(self) -> None:
+        """Update the metrics of the current certificates, log if they are not valid, and call the
+        callbacks."""
         own, ca = self.current.credential, self.current.ca
         publish_expiry(own.certificate, ca.certificate)
         if problem := problem_of(own, ca.certificate, now=self._clock.wall()):

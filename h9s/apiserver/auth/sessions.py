@@ -88,6 +88,8 @@ class Sessions:
     async def _create_link(
         self, caller: Identity, provider: str = "", *, valid_until: float, timeout: float
     ) -> Issued:
+        """Store a new link and return it. `provider` is the uid of the provider's setting, or "" if the
+        caller has a certificate."""
         now = int(self._clock.wall())
         code = self._rng.randbytes(_CODE_BYTES).hex()
         holder = author_of(caller)

@@ -39,6 +39,7 @@ def require_within(subresource: str, kind: Kind, new: ApiObject, old: ApiObject)
             raise _unknown(kind, subresource)
         is_within = True
     elif subresource == resize.SUBRESOURCE and isinstance(new, core_pb2.Pod) and isinstance(old, type(new)):
+        # `written` gives the pod that results if only what a resize may change is taken from `new`.
         is_within = resize.written(old, new).spec == new.spec
     elif field := _FIELDS.get((kind.kind, subresource)):
         is_within = _spec_without(new, field) == _spec_without(old, field)

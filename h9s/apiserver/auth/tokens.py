@@ -29,6 +29,7 @@ from h9s.syntax.caches import cached_property
 SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
 _ALGORITHM = "ES256"
+#: The claims that name the objects of a ServiceAccount's token, and of a User's token.
 _CLAIM, _OWN_CLAIM = "kubernetes.io", "h9s.io"
 _SESSION_CLAIM, _SYNC_CLAIM = "h9s.io/session", "h9s.io/sync"
 #: Signed links have an issuer of their own, so that `verify` never accepts one as a token.
@@ -243,6 +244,7 @@ def _subject_claims(owner: ApiObject, others: Sequence[ApiObject]) -> dict[str, 
         kind_of(each).kind.lower(): {"name": each.metadata.name, "uid": each.metadata.uid}
         for each in (owner, *others)
     }
+    # An owner without a namespace is a User, and any other is a ServiceAccount.
     namespace, name = owner.metadata.namespace, owner.metadata.name
     if not namespace:
         return {"sub": name, _OWN_CLAIM: objects}
@@ -277,6 +279,8 @@ def _token_of(claims: Mapping[str, Any]) -> Token:
         owner = claims[_SESSION_CLAIM]
         role = owner["role"]
         lease = owner["lease"]
+        # The session holds while these objects exist. An administrator has no User, and a provider's user has
+        # the provider's setting instead.
         objects = [("User", "", claims["sub"], owner["uid"])] if role == ROLE_USER else []
         if "provider" in owner:
             objects = [setting_object(owner["provider"])]

@@ -7,7 +7,8 @@ from h9s.pki import ROLE_ADMIN, ROLE_NODE, ROLE_USER, Identity
 
 AUTHENTICATED = "system:authenticated"
 MASTERS = "system:masters"
-#: The roles of people and their programs. A gateway may ask only for these, and only they impersonate.
+#: The roles of people and their programs. A gateway may call only on behalf of these, and only they
+#: impersonate. Of the two, only ROLE_USER gets its rights from roles and bindings; ROLE_ADMIN has fixed ones.
 USER_ROLES = (ROLE_ADMIN, ROLE_USER)
 #: The identity of the apiserver's own writes. Certificates cannot have this role, so no caller can.
 SYSTEM = Identity(name="h9s-apiserver", role="h9s:system")

@@ -52,6 +52,7 @@ class _Facts(NamedTuple):
 
     mod_revision: int
     uid: str
+    #: When credentials stop holding because the object is being deleted, in seconds since 1970.
     ends_at: float
     #: The groups of a User. None for other kinds.
     groups: tuple[str, ...] | None
@@ -64,7 +65,9 @@ class Users:
         self._store = store
         self._encryption = encryption
         self._clock = clock
+        #: When the last successful read barrier began (monotonic). The state is at least that recent.
         self._confirmed_at = -math.inf
+        #: A cache by store key, so that an unchanged object is not decoded again.
         self._facts: dict[str, _Facts] = {}
 
     async def admit(self, claimed: Identity) -> Identity:
@@ -80,6 +83,7 @@ class Users:
             # The object may be so new that this replica has not applied it.
             await self._confirm_state()
             owner = self._require_objects(claimed)
+        # The groups are those of the stored User. Other owners have none, so the token's groups stay.
         is_same = owner.groups is None or owner.groups == claimed.groups
         return claimed if is_same else replace(claimed, groups=owner.groups or ())
 
@@ -94,6 +98,7 @@ class Users:
     def require_valid(self, caller: Identity) -> None:
         """Raise UnauthenticatedError if the credential of an admitted caller has ended, and UnavailableError
         if the call has to be made again because the user's groups have changed."""
+        # An impersonated user has no credential. The one to check is that of the real caller.
         user = caller.impersonator or caller
         if user.validity is None:
             return
@@ -157,6 +162,8 @@ class Users:
         return facts
 
     async def _require_recent_state(self, user: Identity) -> None:
+        """Wait for a read barrier unless there was one lately. Administrators are exempt, as the module's
+        docstring explains."""
         if user.role == ROLE_USER and self._clock.monotonic() - self._confirmed_at > _MAX_AGE_SECONDS:
             await self._confirm_state()
 

@@ -66,6 +66,7 @@ class TransactionBuilder:
         self._tokens = tokens
         self._large_commits = asyncio.Lock()
         self._heavy_commits = asyncio.Lock()
+        #: The time of the last build, in whole seconds. Builds within one second share the message.
         self._now = Timestamp()
 
     def weights(self, commit: PendingCommit) -> list[int]:
@@ -90,6 +91,7 @@ class TransactionBuilder:
         # commits have a lock of their own: one may take seconds, and the controllers' batches must not wait
         # for it.
         async with self._heavy_commits if is_heavy else self._large_commits:
+            # Without waiters, all callers have timed out while the commit waited for the lock.
             if is_heavy and not commit.waiters:
                 raise TimeoutExpiredError("the commit has waited too long for other large objects")
             try:

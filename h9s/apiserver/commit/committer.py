@@ -132,6 +132,7 @@ class Committer:
         self._flow_control = FlowControl(clock=clock)
         self._leadership = store.leadership()
         self._pending = PendingCommits(clock=clock)
+        #: The renewals of Leases that wait to be prepared together.
         self._renewals: list[PendingCommit] = []
         #: Keeps running tasks alive, because the event loop has only weak references to them.
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -231,6 +232,8 @@ class Committer:
         self._on_prepared(commit, prepared)
 
     async def _make_calls(self, commit: PendingCommit, calls: DeferredCalls) -> None:
+        """Make the calls that the last build has noted. If all callers have timed out meanwhile, keep the
+        commit for a moment, so that a retry can join it and use the answers."""
         await calls.make()
         if not commit.waiters:
             await asyncio.sleep(_RETRY_SECONDS)
@@ -319,6 +322,7 @@ class Committer:
         """Build the transaction again, because the guard of `key` has failed. "" is the key of `_NEVER`."""
         if key:
             metrics.REDECISIONS.inc()
+        # If the commit writes that key too, it competes with other writers, and so waits in the key's queue.
         if key != commit.queued_key and any(key == mutation.key for mutation in transaction.mutations):
             self._enqueue(commit, key)
         else:

@@ -38,6 +38,7 @@ class Creates:
 
     def __init__(self, draft: Draft) -> None:
         self._draft = draft
+        #: The last pod that `_copy_replica` may copy, if any.
         self._replica_template: _ReplicaTemplate | None = None
         #: The metadata of the object that is being added, once its name has been generated.
         self._generated: ObjectMeta | None = None
@@ -105,6 +106,8 @@ class Creates:
         if generated or is_mutable:
             # Some names are reserved, and a mutation may have added rules or subjects.
             self._authorize(index, operation, kind, new)
+        # Only the leader says whether a node and its components are alive. A node may not set these
+        # conditions.
         keep_liveness = context.caller.role == ROLE_NODE
         object_metadata.prepare_create(
             kind, new, uid=new_uid(context.rng), now=context.now, keep_liveness=keep_liveness

@@ -28,6 +28,7 @@ def add_delete(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     context = draft.context
     if draft.dynamic is not None:
         change = Change(index, operation, kind, None, obj, key.revision)
+        # A deletion has no object to change, but mutating webhooks are asked too, and may deny it.
         if draft.dynamic.may_mutate(change):
             draft.dynamic.mutate(change)
         draft.dynamic.validate(change)

@@ -62,6 +62,7 @@ class Draft:
             now=context.now,
             rng=context.rng,
         )
+        #: The kind and key of each operation's object, in the order of the operations.
         self.results: list[tuple[Kind, TrackedKey]] = []
         self.warnings: list[api_pb2.Warning] = []
         #: The roles and bindings that are written, by the index of their operation.
@@ -69,6 +70,7 @@ class Draft:
         #: The Ingresses that are written, by the index of their operation. Each comes with its old version,
         #: whose warnings are not repeated.
         self.ingresses: dict[int, tuple[Ingress, Ingress | None]] = {}
+        #: Whether custom kinds were looked up, which reads the store without going through `keys`.
         self._has_read_definitions = False
         #: Asks the webhooks and policies. It is None if none is configured.
         self.dynamic: AdmissionCalls | None = None

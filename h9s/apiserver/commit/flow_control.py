@@ -72,6 +72,7 @@ class _Queue:
 
     def __init__(self, priority: Priority) -> None:
         self.writes: deque[_QueuedWrite] = deque()
+        #: The number of operations in all of `writes`.
         self.size = 0
         self._depth = metrics.FLOW_WAITING.labels(priority.value)
         self._wait_seconds = metrics.FLOW_WAIT_SECONDS.labels(priority.value)
@@ -104,6 +105,7 @@ class FlowControl:
         self._started = self._ended = clock.monotonic()
         #: When a write was last preferred because it had waited for long.
         self._last_preferred = self._started
+        #: The moving average of the time that one operation takes to build. It begins with a guess.
         self._seconds_per_operation = 0.0002
 
     def check(self, priority: Priority) -> UnavailableError | None:
@@ -136,6 +138,7 @@ class FlowControl:
             self._run(now, size, write)
 
     def _expected_wait(self, priority: Priority) -> float:
+        """Return the seconds that the queued writes of this and all higher priorities will take."""
         size = 0
         for each, queue in self._queues.items():
             size += queue.size

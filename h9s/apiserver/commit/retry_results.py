@@ -81,6 +81,8 @@ class RetryResults:
 
 
 def _authorize(operations: Sequence[api_pb2.Operation], caller: Identity) -> None:
+    """Raise ForbiddenError if a fixed role may not send these operations. Users are checked later, by
+    `visible_results`."""
     if caller.role == ROLE_USER:
         return
     for index, operation in enumerate(operations):
@@ -109,6 +111,7 @@ def _results(
                 OperationResult(kind.type_url, found.value, found.create_revision, found.mod_revision)
             )
         elif change is not None and change.previous is not None and operation.verb != api_pb2.Operation.CHECK:
+            # The commit has deleted the object, so the result is its last version.
             last = change.previous
             results.append(OperationResult(kind.type_url, last.value, last.create_revision, revision))
         else:

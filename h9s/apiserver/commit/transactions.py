@@ -109,6 +109,7 @@ def build_in_steps(
     run again after some calls."""
     draft = Draft(view, context)
     creates = Creates(draft)
+    # `spent` is the weight of the operations since the last pause.
     calls, index, spent = context.calls, 0, 0
     weights = weights or [0] * len(operations)
     step = _STEP_OPERATIONS if calls is None else _STEP_OPERATIONS_WITH_CALLS
@@ -181,6 +182,8 @@ def _finish(draft: Draft) -> PreparedTransaction:
 
 
 def _result(kind: Kind, key: TrackedKey) -> OperationResult:
+    """Return an operation's object after the transaction, or its last version if it is deleted. A revision of
+    0 stands for that of the transaction, which is not known yet."""
     stored, value = key.stored, key.value
     create_revision = 0 if stored is None else stored.create_revision
     if value is None:

@@ -126,6 +126,7 @@ class _Update:
         writes_metadata = writes_spec or operation.with_metadata
         if is_gone and isinstance(new, CustomResourceDefinition):
             draft.custom.require_no_objects(new)
+        # A Node for which no pod CIDR was free tries again with every write, also of its status.
         if not is_gone and (writes_spec or object_metadata.lacks_pod_range(new)):
             draft.admission.addresses.allocate(new, old, index)
         if writes_metadata:
@@ -162,6 +163,7 @@ class _Update:
         key.always_write |= draft.context.is_outdated(object_key(kind, metadata.namespace, metadata.name))
         if is_gone:
             draft.admission.addresses.release(old, index)
+        # A status reports what has happened already, so no quota refuses it.
         enforce = self.operation.verb != _UPDATE_STATUS
         draft.admission.charge_quota(old, None if is_gone else new, index, enforce=enforce)
         draft.results.append((kind, key))
@@ -214,6 +216,7 @@ def _updated(
     """Return what the operation takes from `sent`, with the rest of `old` and with defaults. The result may
     be `sent` itself."""
     if operation.verb == _UPDATE_STATUS:
+        # Only the leader says whether a node and its components are alive, so a node's write keeps that.
         keep_liveness = draft.context.caller.role == ROLE_NODE
         new = draft.steps(kind).with_status(kind, old, sent, keep_liveness)
         if operation.with_metadata:

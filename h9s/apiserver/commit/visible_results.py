@@ -44,6 +44,8 @@ def visible_results(
     if len(results) > 1:
         results = _bounded(operations, results)
     if caller.role == ROLE_USER:
+        # Nothing needs hiding from a gateway, which shows only the answer to its request, or from a user who
+        # has written all of the objects.
         if replayed_in is None and (caller.request is not None or all(map(_shows_object, operations))):
             return results
         visible = []
@@ -54,6 +56,7 @@ def visible_results(
                 error.operation = index
                 raise
         return visible
+    # h9s's own components get only the metadata of Secrets.
     if caller.role == ROLE_COMPONENT and permissions_of(caller) is not None:
         return [
             result._replace(value=encode(metadata_only(_decoded(result))))
@@ -84,6 +87,7 @@ def _bounded(
 
 
 def _shows_object(operation: api_pb2.Operation) -> bool:
+    """Return whether the operation lets its caller see the result without the permission `get`."""
     return operation.verb in (_Op.CREATE, _Op.UPDATE, _Op.UPDATE_STATUS) and not operation.subresource
 
 

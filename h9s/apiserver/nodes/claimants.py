@@ -58,8 +58,10 @@ class _Holder(NamedTuple):
 
 @dataclass
 class _Probe:
-    """One look at a holder, which all daemons of a claimant share. `until` is a monotonic time."""
+    """One check of whether a holder answers, which all daemons of a claimant share. Its result is reused up
+    to the monotonic time `until`."""
 
+    #: The claimant, and the address of the holder.
     subject: tuple[Claimant, str]
     task: asyncio.Task[bool | None]
     until: float = float("inf")
@@ -71,6 +73,7 @@ class Claimants:
     def __init__(self, store: Store, ask: AskForCertificate, *, cluster_id: str, clock: Clock) -> None:
         self._store, self._ask, self._clock = store, ask, clock
         self._generation = generations.of_cluster(cluster_id)
+        #: The last probe for each name.
         self._probes: dict[str, _Probe] = {}
 
     async def admit(self, claimant: Claimant, *, timeout: float) -> None:

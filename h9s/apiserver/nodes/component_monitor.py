@@ -128,10 +128,12 @@ class ComponentMonitor:
         self._clock = clock
         #: By node and component: the last report.
         self._reported: dict[str, dict[str, _Report]] = {}
+        #: The term in which the reports were collected, or 0 while this replica does not lead.
         self._term = 0
         self._checked_at = self._leader_since = clock.monotonic()
         #: By key: unchanged nodes are not decoded again.
         self._nodes: dict[str, _Node] = {}
+        #: The stored Nodes that `_nodes` was made from.
         self._found: list[KeyValue] = []
 
     async def run(self) -> None:

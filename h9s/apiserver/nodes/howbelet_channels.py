@@ -45,6 +45,7 @@ class HowbeletChannels:
     def __init__(self, *, ca: bytes, credential: Credential) -> None:
         self.config = ClientConfig(servers=(), ca=ca, certificate=credential.certificate, key=credential.key)
         self._channels: dict[tuple[str, bool], grpc.aio.Channel] = {}
+        #: The channels with an earlier certificate, on which calls may still be running.
         self._retired = DrainingChannels()
         self._hangs = HangDetector(self._check_health)
 

@@ -115,6 +115,7 @@ class NodeHealth:
         self._nodes: dict[str, _Node] = {}
         #: How many nodes are silent for no known reason.
         self._silent = 0
+        #: When this replica was last short of processor time.
         self._held_up_at = float("-inf")
 
     def heartbeat(self, name: str, *, now: float) -> bool:
@@ -165,7 +166,7 @@ class NodeHealth:
             del self._nodes[gone]
 
     def nodes_to_probe(self, *, now: float) -> list[str]:
-        """Return the nodes that must be probed now."""
+        """Return the nodes that must be probed now, and record that they are being probed."""
         silent = {
             name: node
             for name, node in self._nodes.items()
@@ -203,6 +204,7 @@ class NodeHealth:
                 deadline = min(deadline, since + _SLOW_GRACE * self.grace_period)
             node.deadline = max(node.deadline, deadline)
             node.has_answered_probe = True
+        # The connection broke and the machine does not answer either, so the node is lost early.
         elif node.is_disconnected and not node.is_stopped and not node.has_answered_probe:
             node.deadline = min(
                 node.deadline, max(now, node.last_probe + _DISCONNECTED_GRACE * self.grace_period)
@@ -233,6 +235,8 @@ class NodeHealth:
         return sum(node.has_heartbeat for node in self._nodes.values())
 
     def _condition(self, name: str, ready: tuple[str, str], now: float) -> ReadyCondition | None:
+        """Return the condition Ready that the node should have, or None to keep the stored one. A node that
+        is found not to be ready stops counting as having a heartbeat."""
         node = self._node(name, now)
         if node.is_shutting_down:
             node.has_heartbeat = False

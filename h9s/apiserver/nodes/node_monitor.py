@@ -74,6 +74,7 @@ class NodeMonitor:
         self._node_health = NodeHealth(grace_period=grace_period)
         self._interval = grace_period / _CHECKS_PER_GRACE_PERIOD
         self._wake = asyncio.Event()
+        #: The Raft term of the last check. In a new term, all that is known of the nodes is forgotten.
         self._term = 0
         #: The time of the last check, on the monotonic clock.
         self._checked_at = clock.monotonic()

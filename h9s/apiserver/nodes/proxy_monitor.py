@@ -40,9 +40,11 @@ class ProxyMonitor:
         self._others = OtherProxies()
         #: The revision up to which it has read the slices.
         self._revision = 0
+        #: The waiting callers, each with the uid of its pod.
         self._waiting: dict[asyncio.Future[int], str] = {}
         self._has_waiter = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
+        #: The term in which this replica leads, or 0 while it does not.
         self._term = 0
         store.on_leadership_change(self._set_leadership)
 

@@ -52,6 +52,8 @@ async def keep_server_labels(store: Store, committer: Committer, clock: Clock) -
 
 
 def _next_step(node: Node, view: View, clock: Clock) -> Operation | None:
+    """Return the operation that labels the node, or else the one that writes the event about why not. Return
+    None if that event is stored already."""
     labeled = copy.deepcopy(node)
     labeled.metadata.labels[CONTROL_PLANE_LABEL] = "true"
     if not (workload := _displaced(view, node, labeled)):

@@ -60,6 +60,7 @@ class Provider:
         self._fetch: asyncio.Task[None] | None = None
         #: When the last fetch ended (monotonic), and why it failed.
         self._fetched_at, self._problem = -math.inf, ""
+        #: How many requests of sign-ins are waiting for the provider.
         self._requests = 0
 
     def has_verified(self, text: str) -> bool:
@@ -168,6 +169,7 @@ class Provider:
         return self._clock.monotonic() - self._fetched_at
 
     async def _keep_current(self) -> None:
+        """Fetch the keys again if they are too old, or if the last fetch has failed."""
         if not self._problem and self._age() >= MAX_AGE_SECONDS:
             await asyncio.shield(self._fetching())
         elif self._problem and self._age() >= PAUSE_SECONDS:
@@ -175,6 +177,7 @@ class Provider:
             self._fetching()
 
     def _fetching(self) -> asyncio.Task[None]:
+        """Return the task that fetches the keys, and start one if none is running."""
         if self._fetch is None or self._fetch.done():
             self._fetch = asyncio.create_task(self._fetch_keys(), name="provider-keys")
         return self._fetch

@@ -30,9 +30,10 @@ class Read:
     key: api_pb2.ObjectKey
     #: None: all kinds.
     kind: Kind | None
-    #: The name that a field selector asks for.
+    #: The name that a field selector `metadata.name=...` asks for, or "". Rules with resourceNames match it.
     selected: str
-    #: Whether the read goes beyond the recent revisions, which lists and watches need.
+    #: Whether the caller asks for the past as such. A list or watch at a given revision does not count,
+    #: because clients need that to page and to resume; `require_visible` limits how far back it may go.
     is_history: bool
 
     @property
@@ -82,6 +83,7 @@ class ReadAccess:
         """Return the reads of the history of each kind that the caller may list in the namespace ("":
         everywhere). If it may list all kinds, return one read without a kind. Raises ForbiddenError if it may
         not read the history there."""
+        # Only the direct call of a user is narrowed to some kinds. All others must be allowed to list all.
         if caller.role != ROLE_USER or caller.request is not None:
             return [await self.begin(caller, "list", api_pb2.ObjectKey(), is_history=True, timeout=timeout)]
         authorizer = self._authorizer
@@ -105,11 +107,13 @@ class ReadAccess:
         self._authorizer.authorize_read(caller, read.verb, read.kind, read.key, selected=read.selected)
         if caller.role != ROLE_USER:
             authorization.authorize_history(caller, read.kind, asked=read.is_history)
+        # A direct call needs the permission for the history in addition. Behind a gateway, `oldest_revision`
+        # limits a user who lacks it.
         elif read.is_history and caller.request is None:
             self._authorizer.authorize(caller, _history_of(read))
 
     def oldest_revision(self, read: Read) -> int:
-        """Return the oldest revision that the caller may see.
+        """Return the oldest revision that the caller may see, or 0 for no limit.
 
         A user without the permission for the history sees the recent revisions, as in Kubernetes. One whose
         permission is for a namespace does not see an earlier namespace of that name.
@@ -160,6 +164,7 @@ def secret_history(namespace: str) -> Attributes:
 
 
 def _history_of(read: Read) -> Attributes:
+    """Return the permission for the history in the read's namespace."""
     return Attributes("get", OWN_GROUP, "history", namespace=read.attributes.namespace)
 
 

@@ -26,6 +26,7 @@ _OBJECT_COST = 200
 _REQUIREMENT_COST = 20
 #: So many bytes are decoded, or copied into a response and sent, at a cost of 1.
 _COPIED_BYTES = 16
+#: A larger object is parsed in a worker process.
 _INLINE_BYTES = 32 * 1024
 _WORKER_SECONDS = 10.0
 _MAX_CACHED = 16_384
@@ -44,6 +45,7 @@ class CustomObjectReads:
         self.budget = TurnBudget(_TURN_COST)
         self._workers = workers
         self._cached: OrderedDict[_CacheKey, _Texts] = OrderedDict()
+        #: The jobs that workers are running. Reads that need the same texts wait for the same job.
         self._jobs: dict[_CacheKey, asyncio.Task[_Texts]] = {}
 
     async def content_texts(self, found: KeyValue, paths: frozenset[str]) -> _Texts:
@@ -87,6 +89,8 @@ class CustomObjectFilter:
     def __init__(self, reads: CustomObjectReads, labels: Selector, fields: FieldSelector) -> None:
         self._reads = reads
         self._labels = labels
+        #: The requirements that can be checked without parsing the JSON. `_content` has the others, each as a
+        #: path, a text, and whether the field must be equal to that text.
         self._fields = FieldSelector(tuple(one for one in fields.requirements if not is_in_content(one.path)))
         self._content = [
             (one.path, _shortened(one.value), one.equal)
@@ -98,8 +102,8 @@ class CustomObjectFilter:
         self._cost = _OBJECT_COST + _REQUIREMENT_COST * (len(labels.requirements) + len(fields.requirements))
 
     async def selected(self, found: KeyValue | None) -> KeyValue | None:
-        """Return the value if it is selected, in a turn that has time to copy it. Raises the errors of
-        `Workers.run`."""
+        """Return the value if it is selected, and otherwise None. This also takes the budget for copying the
+        value into a response. Raises the errors of `Workers.run`."""
         if found is None:
             return None
         budget, copy_cost = self._reads.budget, len(found.value) // _COPIED_BYTES

@@ -34,18 +34,21 @@ from h9s.store.model import KeyValue
 from h9s.store.protocol import View
 
 _KINDS: tuple[type[ApiObject], ...] = (Deployment, DaemonSet, Job, Pod, Service, Secret)
+#: Matches the labels of h9s and Kubernetes themselves, which the view leaves out.
 _OF_THE_CLUSTER = re.compile(r"(?:[^/]*\.)?(?:h9s|kubernetes|k8s)\.io/")
 _PORT = re.compile(r"[0-9]{1,5}/(?:tcp|udp|sctp)")
 _OBJECTS_PER_TURN = 200
 
 
 class DockerViewReader:
-    """Remembers the part of each namespace until one of its objects changes."""
+    """Makes the view in parts: one with the nodes, and one with the services of each namespace. The part of a
+    namespace is cached until one of its objects changes."""
 
     def __init__(self, encryption: SecretEncryption) -> None:
         self._encryption = encryption
         self._namespaces = DecodedObjects(Namespace)
         self._nodes = DecodedObjects(Node)
+        #: By namespace: the stored objects of each of `_KINDS`, and the part that was made from them.
         self._parts: dict[str, tuple[list[Mapping[str, KeyValue]], DockerViewPart]] = {}
 
     def shown_namespaces(self, view: View) -> list[str]:
@@ -58,6 +61,7 @@ class DockerViewReader:
         for namespace in self.shown_namespaces(view):
             sources = [stored_in(view, kind, namespace) for kind in _KINDS]
             known = self._parts.get(namespace)
+            # The view returns the same mapping for as long as none of its objects changes.
             if known is None or not all(map(operator.is_, sources, known[0])):
                 known = sources, await self._part(view, namespace)
             parts[namespace] = known
@@ -77,6 +81,7 @@ class DockerViewReader:
             *await of_stacks(view, Deployment, namespace),
         ]
         part = DockerViewPart()
+        # If a service has several workloads, only the last in the list counts.
         for owner, workload in {_owner(each): each for each in workloads}.items():
             spec = workload.spec.template.spec
             if not all(owner):
@@ -113,6 +118,8 @@ def _owner(message: ApiObject) -> tuple[str, str]:
 
 
 def _service(view: View, workload: Deployment | DaemonSet | Job, container: Container) -> DockerService:
+    """Return the service of one container, without its running containers. Its description comes from a
+    Secret, or is inferred from the workload if there is no such Secret for this namespace."""
     namespace = workload.metadata.namespace
     named = find(view, Service, namespace, container.name) or Service()
     secret = find(view, Secret, namespace, docker_view.description_name(container.name))
@@ -126,6 +133,7 @@ def _service(view: View, workload: Deployment | DaemonSet | Job, container: Cont
         else _inferred(workload, container, named),
         stack=_owner(workload)[0],
         image=container.image,
+        # A headless Service has the cluster IP "None".
         cluster_ip=named.spec.cluster_ip.replace("None", ""),
         created_at=workload.metadata.creation_timestamp.seconds,
     )

@@ -62,6 +62,7 @@ class PagedListViews:
 
     def __init__(self, store: Store) -> None:
         self._store = store
+        #: The cached views, by revision and keys.
         self._kept: dict[tuple[int, KeyRange], View] = {}
 
     async def at(self, revision: int, keys: KeyRange) -> View:
@@ -81,7 +82,7 @@ class PagedListViews:
         return await store.read_history(lambda past: past.view(revision, keys))
 
     def keep(self, view: View, keys: KeyRange) -> None:
-        """Cache the view for the next page."""
+        """Cache the view for the next page, unless the cache is full or the view is too large."""
         kept = (view.revision, keys)
         size = len(view.changed) if isinstance(view, OldRevisionView) else 0
         if kept in self._kept or len(self._kept) >= _MAX_KEPT_VIEWS or size > _MAX_KEPT_OBJECTS:
@@ -102,12 +103,15 @@ async def fill_page(
 ) -> None:
     """Put the selected objects after the key `after` into `response`, decrypted; at most `limit` (0: all).
 
-    Set the continue token where there is more. `version_of` gives what to list in place of a stored value.
+    Set the continue token where there is more. `version_of` gives what to list in place of a stored value, or
+    None to leave the object out.
     """
     response.revision = view.revision
     # Without a limit, this counts down from -1 and never reaches 0.
     remaining = limit or -1
     size = 0
+    # `scanned` is the last key that was read from the view. `after` goes into the continue token, and moves
+    # only to keys that the caller may read.
     scanned = after
     while True:
         found = view.scan(selection.prefix, after=scanned, limit=_SLICE)

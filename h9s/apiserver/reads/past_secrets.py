@@ -24,11 +24,15 @@ class PresentSecrets:
 
     def __init__(self, store: Store) -> None:
         self._store = store
+        #: The revision at which the request began. Versions that are written later are never hidden.
         self._began_at = store.revision
 
     def present(self, found: KeyValue) -> KeyValue | None:
-        """Return the version that is stored now, for the later pages of a list. A watch from the list's
-        revision sends it again."""
+        """Return the version of a Secret that is stored now, or None if it was deleted.
+
+        The later pages of a list show this in place of the version at the list's revision. A watch from that
+        revision then sends the same version again.
+        """
         return self._store.view().get(found.key) if found.key.startswith(SECRET.key_prefix) else found
 
     def require_present(self, found: KeyValue) -> KeyValue:
@@ -84,6 +88,8 @@ def hide_changes(changes: Iterable[history_pb2.RevisionChange]) -> None:
 
 
 def _hide(*states: api_pb2.Object | None) -> None:
+    """Hide the values in two versions of a Secret, the earlier and the later, in place. Either may be
+    None."""
     before, after = (None if each is None else _decoded(each) for each in states)
     for stored, hidden in zip(states, without_secret_values(before, after), strict=True):
         if stored is not None and hidden is not None:

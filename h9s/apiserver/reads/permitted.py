@@ -52,23 +52,31 @@ class PermittedReads:
         self._caller, self._verb = caller, verb
         self._store, self._authorizer, self._access = store, authorizer, access
         self._kinds = [kind_by(key.group, key.kind) for key in keys]
-        self._decided_at = self._confirmed_at = store.revision
+        #: `_reads` was computed at the revision `_decided_at`, and last compared with the caller's
+        #: permissions at the revision `_rechecked_at`.
+        self._decided_at = self._rechecked_at = store.revision
+        #: One read for each kind that is permitted everywhere, or for each namespace in which it is.
         self._reads = self._permitted()
 
     def for_list(self, revision: int) -> Selection | None:
-        """Return the objects of the one kind that the caller may see at `revision` (0: now). Return None if
-        its permissions allow none. This writes the audit log."""
+        """Return the selection for a list of the one kind at `revision` (0: now). This writes the audit log.
+
+        Return None if the caller may not list the kind anywhere, or lacks the permission for a revision that
+        old. The client is then told that the kind is forbidden, which an empty selection does not say.
+        """
         access = self._access
         reads = [read for read in self._reads if not revision or access.may_look_back(read, revision)]
         if not reads:
             return None
         self._record()
+        # A namespace that was created after the revision is not forbidden, but only empty: the objects of an
+        # earlier namespace of that name are left out.
         visible = [read for read in reads if not revision or revision >= access.oldest_revision(read)]
         return _Collections(self._kinds[0].key_prefix, visible)
 
     def for_watch(self, after_revision: int) -> Selection:
-        """Return the objects of all kinds. This writes the audit log. Raises CompactedError,
-        UnavailableError."""
+        """Return the selection for a watch of all the kinds. This writes the audit log. Raises
+        CompactedError, UnavailableError."""
         if after_revision > self._decided_at:
             # The watch would skip the changes of permissions in between.
             raise UnavailableError(f"this replica has not applied revision {after_revision} yet")
@@ -81,8 +89,10 @@ class PermittedReads:
         """Raise CompactedError if the caller has to list again, because the change may have given it more or
         less to see. Call this for each change that a watch passes."""
         caller = self._caller
+        # The only other role that gets here is that of administrators, whose rights no stored object changes.
         if caller.role != ROLE_USER:
             return
+        # A user's permissions depend on roles and bindings, and on the groups in its own User.
         if change.key.startswith(_RBAC_PREFIX):
             if not may_concern(caller, change):
                 return
@@ -90,16 +100,22 @@ class PermittedReads:
             return
         # If the change is from before the watch began, it is not known what the caller could see until then.
         # So it counts as a change of the permissions.
-        if change.revision <= self._decided_at or not self._is_still_the_same(change.revision):
+        if change.revision <= self._decided_at or not self._recheck_permissions(change.revision):
             raise CompactedError(f"the permissions of {caller.name!r} have changed")
 
-    def _is_still_the_same(self, revision: int) -> bool:
-        if revision <= self._confirmed_at:
+    def _recheck_permissions(self, revision: int) -> bool:
+        """Return whether the caller may still read the same after the change at `revision`.
+
+        This compares with the present state and notes its revision, so that one comparison serves for all
+        changes up to there. The watch must end if the result is False.
+        """
+        if revision <= self._rechecked_at:
             return True
-        self._confirmed_at = self._store.revision
+        self._rechecked_at = self._store.revision
         return self._permitted() == self._reads
 
     def _permitted(self) -> list[Read]:
+        """Return the reads that the caller's permissions allow now."""
         found = {
             kind: [self._read(kind)] if self._is_permitted_everywhere(kind) else [] for kind in self._kinds
         }
@@ -136,6 +152,8 @@ class PermittedReads:
         by_kind: dict[Kind | None, Read] = {}
         for read in self._reads:
             assert read.kind is not None
+            # A kind that is read in one namespace is logged with that namespace. A kind that is read in
+            # several is logged without any, like a read in the whole cluster.
             by_kind[read.kind] = self._read(read.kind) if read.kind in by_kind else read
         for read in by_kind.values():
             self._access.record(read)

@@ -40,6 +40,7 @@ class ObjectCache:
     """Decodes stored values, and caches the messages. Do not change them."""
 
     def __init__(self) -> None:
+        #: By key and mod_revision: the message and its stored size. `_bytes` is the sum of these sizes.
         self._cached: dict[tuple[str, int], tuple[ApiObject, int]] = {}
         self._bytes = 0
 
@@ -65,6 +66,7 @@ class Selection:
     - `kind` is None for all kinds. A watch of a custom kind ends with its definition.
     - `custom` selects custom objects in place of `selects`. It is None if there are none, and outside the
       event loop.
+    - `metadata_only` and `for_notifier` reduce what the caller gets of each object: see `shown_part`.
     """
 
     __slots__ = (
@@ -141,6 +143,7 @@ class NarrowedSelection(Selection):
     def covers(self, key: str) -> bool:
         if key.startswith(self._skipped) or not key.startswith(self._prefixes):
             return False
+        # A key has the form /GROUP/KIND/NAMESPACE/NAME.
         return self._whole.covers(key) and (not self._namespace or key.split("/")[3:4] == [self._namespace])
 
 
@@ -168,6 +171,7 @@ def select(
     if kind is None:
         if key.group or key.namespace or key.name:
             raise InvalidError("a key without a kind means every object: leave out group, namespace and name")
+        # An older client cannot decode the kinds that came after its feature level.
         too_new = (each for each in KINDS if each.feature_level > key.feature_level)
         return Selection(
             "/",
@@ -216,6 +220,7 @@ def shown_part(found: KeyValue, *, metadata_only: bool, for_notifier: bool) -> K
     return found
 
 
+#: The cache of `_kind_and_url`, by the beginning of the key: /GROUP/KIND.
 _KINDS: dict[str, tuple[Kind, str]] = {}
 
 
@@ -248,6 +253,7 @@ def _node_name(fields: FieldSelector) -> str:
 def _predicate(
     labels: Selector, fields: FieldSelector, objects: ObjectCache, kind: Kind | None
 ) -> Predicate | None:
+    """Return the test for the selectors, or None if there are none and so all objects are selected."""
     if not labels and not fields:
         return None
     # A selected object must contain the texts that the selectors ask for. Protobuf stores strings as they

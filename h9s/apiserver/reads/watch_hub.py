@@ -63,6 +63,7 @@ class Watcher:
         kind = selection.kind
         #: The key of the custom kind's definition, or "" if there is none.
         self.definition_key = ""
+        #: The revision of that definition. A deletion before it is that of an earlier definition.
         self._definition_revision = 0
         if kind is not None and kind.definition is not None:
             self.definition_key = object_key(DEFINITION, "", kind.definition.metadata.name)
@@ -71,15 +72,18 @@ class Watcher:
         self._is_undefined = False
         self._bookmark_periods = bookmark_periods
         self._require_leader = require_leader
+        #: How many bookmark periods have passed since the last response.
         self._silent_periods = 0
         self._hub = hub
         self._selection = selection
+        #: Whether each event also has the object as it was before the change.
         self._previous = previous
         #: All changes up to this revision were delivered.
         self.revision = after_revision
         #: The next revision that may have a change for this watch, or 0 if the watch has caught up.
         self._next_revision = after_revision + 1 if after_revision < hub.revision else 0
         self._bookmark_due = True
+        #: Set while `next` waits for something to happen.
         self._woken: asyncio.Future[None] | None = None
 
     async def next(self) -> api_pb2.WatchResponse:
@@ -144,6 +148,7 @@ class Watcher:
         return not self._next_revision or self._after >= self._hub.store.oldest_recent_revision
 
     async def _read(self) -> api_pb2.WatchResponse:
+        """Return the next events from the history in memory, and advance the cursor. There may be none."""
         response = api_pb2.WatchResponse()
         if not self._next_revision:
             self.revision = max(self.revision, self._hub.revision)
@@ -178,7 +183,8 @@ class Watcher:
     async def _fill(
         self, response: api_pb2.WatchResponse, records: Sequence[tuple[int, tuple[Change, ...]]]
     ) -> bool:
-        """Add the records to the response until it is full. Return whether it has all of them."""
+        """Add the events of the records to the response, and advance the cursor. Return False if it has
+        stopped because the response is full or the watched kind's definition was deleted."""
         size, selection = 0, self._selection
         custom = selection.custom
         for revision, changes in records:
@@ -268,6 +274,7 @@ class WatchHub:
         self._count = 0
         #: The watchers of custom kinds, by the key of the definition.
         self._by_definition: dict[str, dict[Watcher, None]] = {}
+        #: Set when a role or binding changes, so that the watches are authorized again.
         self._roles_changed = asyncio.Event()
         #: How many bookmark periods in a row have begun without a leader.
         self._leaderless_periods = 0
@@ -360,6 +367,7 @@ class WatchHub:
     def _notify(self, change: Change, revision: int) -> None:
         key, watchers = change.key, self._watchers
         prefixes = key_prefixes(key)
+        # A change concerns the watchers of all kinds, of its kind, of its namespace, and of its very key.
         places = [(prefix, "") for prefix in ("/", *prefixes, key)]
         if self._node_watchers and key.startswith(POD.key_prefix):
             places += ((prefix, node) for prefix in prefixes for node in _nodes_of(change))
@@ -369,6 +377,7 @@ class WatchHub:
         if key.startswith(_RBAC_PREFIX):
             self._roles_changed.set()
         elif change.current is None:
+            # If the deleted object is a definition, the watches of its kind have to end.
             for watcher in self._by_definition.get(key, ()):
                 watcher.notify(revision)
 
@@ -411,6 +420,7 @@ class CurrentVersionFilter:
     def __init__(self, view: View, key: str) -> None:
         """Note the current version of `key` in `view`, which is the state at the start of the watch."""
         found = view.get(key)
+        #: The oldest mod_revision that the caller may see.
         self._first = view.revision + 1 if found is None else found.mod_revision
 
     def apply(self, response: api_pb2.WatchResponse) -> None:

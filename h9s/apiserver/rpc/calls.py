@@ -131,12 +131,15 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
         caller, is_recorded = None, False
         try:
             caller = await self.authenticator.authenticate(context)
+            # This refuses calls between a restored cluster and the one that it has replaced.
             self.succession.admit(caller, context)
             if caller.role == ROLE_USER:
                 decide = functools.partial(self.authorizer.authorize_method, caller, method)
                 await self.authorizer.confirmed(caller, decide, timeout=self.timeout(context))
             else:
                 self.authorizer.authorize_method(caller, method)
+                # A daemon names its machine in its user agent. It is refused if another machine already runs
+                # under that name.
                 agent = dict(context.invocation_metadata() or ()).get("user-agent", "")
                 if caller.name and (claimant := Claimant.of_agent(str(agent))):
                     await self.claimants.admit(

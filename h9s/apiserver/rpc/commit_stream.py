@@ -67,7 +67,9 @@ class CommitStreamSession:
         #: The size of the last response.
         self._size = 0
         self._keepalive: asyncio.TimerHandle | None = None
+        #: Set when there is a response to write, or when reading has ended.
         self._progress = asyncio.Event()
+        #: Set when a response was written, so that `_read` checks its limits again.
         self._can_read = asyncio.Event()
 
     async def run(self, requests: AsyncIterator[api_pb2.CommitStreamRequest], write: Write) -> None:
@@ -115,6 +117,7 @@ class CommitStreamSession:
             self._schedule_keepalive()
         on_done = partial(self._on_done, item.tag, self._committer.clock.monotonic())
         caller = self._caller
+        # On a gateway's stream, each Commit can be for another REST request.
         if caller.gateway and item.HasField("request"):
             caller = replace(caller, request=item.request, source=item.request.source_address)
         if self._authenticate is not None:

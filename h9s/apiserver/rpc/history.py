@@ -134,6 +134,8 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
         caller: Identity,
         context: ServicerContext,
     ) -> tuple[Selection, int]:
+        """Return what `_select` does, for a request with a filter. Kinds that the caller may not list are
+        left out instead of being refused."""
         if key.kind:
             raise InvalidError("a filter is for a key without a kind")
         reads = await self._access.begin_history(caller, wanted.namespace, timeout=self.timeout(context))
@@ -231,7 +233,8 @@ def _walk(
 
 
 def _walk_all(past: HistoryView, keys: KeyRange, after: int, up_to: int) -> Iterator[RevisionRecord]:
-    """As `_walk`, newest first, for keys that nearly every revision changes: an index would not help."""
+    """Yield the revisions of a range, newest first, in windows of consecutive revisions. This is for keys
+    that nearly every revision changes, where an index would not help."""
     for last in range(up_to, after, -_READ_REVISIONS):
         yield from past.records(keys, after=max(after, last - _READ_REVISIONS), up_to=last, newest_first=True)
 
@@ -273,6 +276,7 @@ def _differences(
     response = history_pb2.DiffResponse(from_revision=first, to_revision=last)
     keys = selection.keys
     if after_key:
+        # Appending a zero byte gives the first possible key after `after_key`.
         keys = KeyRange(after_key + "\0", keys.end)
     size = 0
     for key, difference in past.differences(keys, after=first, up_to=last).items():

@@ -139,6 +139,7 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
         """
         await self.store.read_barrier(timeout=self.timeout(context))
         view = self.store.view()
+        # The cluster's own tokens have "server" or "worker" as their id. All others are in the store.
         if request.token_id in ROLES:
             self._require_tokens().require(request.token_id, request.token_secret)
         else:

@@ -46,6 +46,7 @@ class JoinTokenFile:
     def __init__(self, path: Path, *, cluster_id: str) -> None:
         self.path = path
         self._cluster_id = cluster_id
+        #: The modification time, size and inode of the file when it was last read.
         self._version: tuple[int, ...] = ()
         self._tokens = JoinTokens()
         #: The derived key of each token. It is cached because deriving it takes long.

@@ -101,6 +101,7 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
     async def AuthorizeKill(
         self, request: cluster_pb2.AuthorizeKillRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.AuthorizeKillResponse:
+        """Check that the caller may kill a replica, and write that to the audit log. This kills nothing."""
         authorize_members(caller)
         if not request.dry_run:
             permission = METHODS["AuthorizeKill"].permission
@@ -116,6 +117,7 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
             raise UnsupportedError("this apiserver's store has no other members")
         try:
             yield self.administration
+        # Nothing was done, and the caller asks the leader next. So this is not logged.
         except NotLeaderError:
             raise
         except H9sError as error:

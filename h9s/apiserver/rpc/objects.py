@@ -114,6 +114,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         view = await self._view(read, revision, selection.keys)
         version_of: Callable[[KeyValue], KeyValue | None] | None = None
         if revision and (secrets := self._present_secrets(read, selection)):
+            # The caller may not see past values of Secrets. If one has changed since the revision, a first
+            # page fails, and a later page shows the present value so that the list can be finished.
             version_of = secrets.present if request.continue_token else secrets.require_present
         response = await self._page(view, selection, after=after, limit=request.limit, version_of=version_of)
         self._access.record(read, metadata_only=selection.metadata_only)
@@ -125,6 +127,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     ) -> None:
         """The changes of a collection, until the caller ends it. Raises CompactedError."""
         if request.kinds:
+            # This never returns.
             await self._watch_permitted(request, caller, context)
         key = request.key
         read = await self._begin(caller, "watch", request, context, is_history=False)
@@ -138,6 +141,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
             after = self.store.revision
         kind = read.kind
         by_reference = needs_reference(caller, kind)
+        # With `previous`, events contain old versions of the objects.
         authorize_history(caller, kind, asked=request.previous)
         current = CurrentVersionFilter(self.store.view(), selection.prefix) if by_reference else None
         secrets = self._present_secrets(read, selection)
@@ -240,7 +244,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         _require_whole_objects(request)
         revision, after = request.revision, ""
         if request.continue_token:
-            # The caller's permissions may have changed since: its watch will tell.
+            # The token is checked only against the kind, because the caller's permissions may have changed
+            # since the last page. The watch that follows the list reports such a change.
             of_kind = Selection(kind_by(request.key.group, request.key.kind).key_prefix)
             revision, after = ContinueToken.decode(request.continue_token, selection=of_kind)
         revision = await self._revision(request, revision, context)
@@ -293,7 +298,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         store = self.store
         store.require_current()
         if revision > store.revision or not (revision or request.stale_ok):
-            # This replica may only not have applied the revision yet.
+            # A read of the latest state needs a barrier. So does a revision that is unknown here, because
+            # this replica may just be behind.
             await store.read_barrier(timeout=self.timeout(context))
         if not revision and request.at_ms:
             return await revision_at(store, request.at_ms)

@@ -160,6 +160,7 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         response.notes.extend(f"In this plan, {sentence(each)}." for each in stuck[:_MOST_STUCK])
         if len(stuck) > _MOST_STUCK:
             response.notes.append(f"In total, {len(stuck)} objects stay as they are: see `howbectl why`.")
+        # Empty outcomes are skipped, because changing the unset field `change` would set it.
         for outcome in filter(lambda each: each.ByteSize(), (response.change, *response.losses)):
             pods = [each for each in outcome.pods if may_list("", "Pod", each.workload.namespace)]
             hidden = {each.fate for each in outcome.pods if not may_list("", "Pod", each.workload.namespace)}

@@ -65,6 +65,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         first = await self._first_request(requests, caller, "exec", context)
         if first is None or not first.HasField("start"):
             raise InvalidError("the first message of an exec must have start")
+        # The special command ARCHIVE copies files, and is allowed for a container that has stopped.
         is_archive = first.start.command[:1] == [ARCHIVE]
         await self._enter(caller, "exec", first, requests, context, must_run=not is_archive)
 

@@ -51,7 +51,9 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
     rng: random.Random
 
     def __post_init__(self) -> None:
+        #: The EndpointSlices that name the gateways.
         self._slices = DecodedObjects(EndpointSlice, API_NAMESPACE)
+        #: How many steps are in progress, by the client's network.
         self._pending = Counter[str]()
 
     @grpc_method
@@ -115,6 +117,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
             raise RefusedError(
                 "the cluster has no OpenID Connect provider: use `howbectl oidc set` to add one"
             )
+        # Steps that end in "-page" are for the web page, which gets a session in place of tokens.
         if step in ("begin-page", "begin"):
             return await flows.authorize(provider, uri, offline=step == "begin", rng=self.rng)
         if step == "begin-device":

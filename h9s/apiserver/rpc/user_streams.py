@@ -51,6 +51,7 @@ async def serve_while_valid(
         nonlocal reason
         if reason is None and not timer.cancelled():
             reason = error
+            # Letting the time limit expire now cancels the handler.
             limit.reschedule(0)
 
     def check() -> None:

@@ -74,8 +74,10 @@ class IdentityLeases:
     async def _end(self, found: KeyValue) -> None:
         lease = Lease.FromString(found.value)
         now = int(self._clock.wall())
+        # Other Leases of the namespace are no identity leases.
         if COMPONENT_LABEL not in lease.metadata.labels:
             return
+        # WATCHED_SECONDS is the long duration of a Lease that is kept alive through the leader.
         if lease.spec.lease_duration_seconds == WATCHED_SECONDS:
             lease.spec.renew_time.FromSeconds(now - _CHECKS_UNTIL_SILENT * _CHECK_SECONDS)
             lease.spec.lease_duration_seconds = KEEP_ALIVE_SECONDS

@@ -105,6 +105,7 @@ def _completed(current: DefaultObject, wanted: DefaultObject) -> DefaultObject:
     completed = copy.deepcopy(current)
     completed.metadata.labels.update(wanted.metadata.labels)
     field = "subjects" if isinstance(wanted, ClusterRoleBinding) else "rules"
+    # A binding that somebody has pointed at another role must not get the default subjects.
     if getattr(current, "role_ref", None) == getattr(wanted, "role_ref", None):
         items = getattr(completed, field)
         items.extend([each for each in getattr(wanted, field) if each not in items])

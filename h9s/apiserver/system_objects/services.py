@@ -225,6 +225,7 @@ class SystemServices:
 async def resolve(host: str) -> str:
     """Return an IPv4 address of a host; "" if there is none."""
     number = number_of(host)
+    # The host is an IPv4 address already. 0.0.0.0 does not count as one.
     if number >= 0:
         return host if number else ""
     try:

@@ -47,6 +47,7 @@ class _Link:
     endpoint: Endpoint
     connection: Connection
     exchange: Exchange
+    #: False once the connection has been kept for another call.
     is_new: bool = True
 
 
@@ -72,6 +73,7 @@ class _Pool:
     """What the calls to one webhook share."""
 
     def __init__(self) -> None:
+        #: Limits the calls that run. `calls` also counts those that wait for a slot.
         self.slots = asyncio.Semaphore(MAX_CALLS)
         self.calls = 0
         self.tls: TlsClient | None = None
@@ -84,7 +86,8 @@ class _Pool:
         self.expiry: asyncio.TimerHandle | None = None
 
     def take(self, endpoints: list[Endpoint]) -> _Link | None:
-        """Return an idle connection to one of the endpoints."""
+        """Return an idle connection to one of the endpoints, or None. Connections to other endpoints that it
+        meets on the way are closed."""
         for link in reversed(list(self.idle)):
             if link.endpoint in endpoints:
                 self.idle.pop(link).cancel()

@@ -13,7 +13,9 @@ from h9s.cel.errors import EvaluationError
 from h9s.cel.library.overloads import Overload, succeeds
 from h9s.cel.values import TYPE_NAMES
 
+#: The groups are the scheme, the authority, the path and the query.
 _URL = re.compile(r"(?:([A-Za-z][A-Za-z0-9+.-]*):(?://([^/?#]*))?|(?=/))([^?#]*)(?:\?([^#]*))?(?:#.*)?")
+#: The groups are the host name and the port.
 _HOST = re.compile(r"(\[[^\]]*\]|[^\x00- #/?@\\^`{|}]*?)(?::([0-9]*))?")
 _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
@@ -110,6 +112,7 @@ def _contains_cidr(cidr: CIDR, other: CIDR) -> bool:
 
 
 def _is_link_local_multicast(ip: IP) -> bool:
+    # These are the addresses in 224.0.0.0/24, and IPv6 multicast addresses whose scope is 2.
     packed = ip.address.packed
     if ip.address.version == 4:
         return packed[:3] == b"\xe0\0\0"

@@ -74,6 +74,7 @@ def _concatenate(budget: Budget, a: list[Any], b: list[Any]) -> list[Any]:
 
 def _in_list(budget: Budget, value: Any, items: list[Any]) -> bool:
     if type(value) is str:
+        # Python's own `in` is right for strings, and faster than `equal`, so it costs less.
         budget.charge_text(len(items) * (1 + len(value) // 100))
         return value in items
     budget.charge(len(items))
@@ -155,6 +156,7 @@ OVERLOADS = [
     Overload("in", (object, list), bool, _in_list, metered=True),
     Overload("in", (object, dict), bool, _in_map, metered=True),
     *(
+        # `metered` keeps `size` from being charged for the length of a string.
         Overload(name, (kind,), int, lambda _, sized: len(sized), metered=True)
         for name in ("size", ".size")
         for kind in (str, bytes, list, dict)

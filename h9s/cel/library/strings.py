@@ -21,6 +21,7 @@ _UPPER = str.maketrans(string.ascii_lowercase, string.ascii_uppercase)
 _QUOTED = str.maketrans({old: f"\\{new}" for old, new in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)})
 #: Unicode's white space. Python's own idea of it also has four control characters.
 _SPACE = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
+#: A clause of `format`, such as `%.2f`. The groups are the precision and the verb.
 _CLAUSE = re.compile(r"%(?:\.([0-9]{1,3}))?(.?)", re.DOTALL)
 #: What one call into RE2 costs.
 _MATCH_UNITS = 6

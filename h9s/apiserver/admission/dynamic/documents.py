@@ -83,6 +83,7 @@ def _parse(text: bytes) -> Any:
 def _document(shown: Shown) -> Document:
     obj = shown.message()
     metadata = obj.metadata
+    # Show the resourceVersion as the Kubernetes API has it, which is not the plain revision.
     if metadata.resource_version.isdecimal():
         revision = resource_versions.object_revision(
             int(metadata.resource_version), metadata.namespace, metadata.name
@@ -128,6 +129,7 @@ def _read(shown: Shown, live: ApiObject, before: Document, after: Document) -> A
     }
     new = from_document(after, kind_of(live)).message
     new.metadata.resource_version = live.metadata.resource_version
+    # JSON does not show all that is stored, so fields that the mutation left alone are taken from `live`.
     keep_unchanged(new, live, shown.api_version)
     if isinstance(new, CustomObject) and isinstance(live, CustomObject):
         new.plural = live.plural

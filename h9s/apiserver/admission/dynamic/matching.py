@@ -96,6 +96,8 @@ def _namespace_labels(request: AdmissionRequest) -> Mapping[str, str] | None:
 
 
 def _object_labels(request: AdmissionRequest) -> list[Mapping[str, str]]:
+    """Return the labels of each object that an objectSelector is tried on. A connection has no such object,
+    so no selector matches it."""
     if request.operation == CONNECT:
         return []
     if request.subresource in _OWN_KINDS:
@@ -115,6 +117,7 @@ def _selects_resource(rule: Rule, kind: Kind, operation: str, subresource: str) 
 
 
 def _selects_name(rule: Rule, name: str) -> bool:
+    """Return whether the rule is for this name. Only the rules of policies can be limited to names."""
     if isinstance(rule, webhooks_pb2.RuleWithOperations):
         return True
     return not rule.resource_names or name in rule.resource_names

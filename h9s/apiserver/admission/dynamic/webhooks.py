@@ -59,8 +59,10 @@ class _Configured:
     def __init__(self, cls: type[_Configuration], webhook_type: str) -> None:
         self._configurations = DecodedObjects[_Configuration](cls)
         self._type = webhook_type
+        #: The configurations that `_webhooks` was made from.
         self._source: object = None
         self._webhooks: list[_Webhook] = []
+        #: The cache of `candidates`, by kind, operation and subresource.
         self._candidates: dict[tuple[Kind, str, str], list[_Webhook]] = {}
 
     def all(self, view: View) -> list[_Webhook]:

@@ -26,8 +26,10 @@ class BoundPolicies(Generic[P, B]):
     def __init__(self, policy: type[P], binding: type[B]) -> None:
         self._policies: DecodedObjects[P] = DecodedObjects(policy)
         self._bindings: DecodedObjects[B] = DecodedObjects(binding)
+        #: The policies and the bindings that `_pairs` was made from.
         self._sources: tuple[object, object] = (None, None)
         self._pairs: list[tuple[P, B]] = []
+        #: The cache of `candidates`.
         self._candidates: dict[Hashable, list[tuple[P, B]]] = {}
 
     def at(self, view: View) -> list[tuple[P, B]]:

@@ -156,6 +156,8 @@ class Policies:
     async def _params(
         self, policy: Policy, binding: Binding, request: AdmissionRequest
     ) -> AsyncIterator[_Params]:
+        """Yield each parameter object that the policy runs with. Without parameters it runs once. If they
+        cannot be found, the policy's failurePolicy decides between a refusal and no further run."""
         if not policy.spec.HasField("param_kind") or not binding.spec.HasField("param_ref"):
             yield _Params()
             return
@@ -187,7 +189,9 @@ class _Findings:
         self.refusal: AdmissionError | None = None
         self.warnings: list[str] = []
         self._request = request
+        #: The failures of bindings with the action Audit.
         self._audited: list[dict[str, Any]] = []
+        #: The distinct values of each audit annotation, in their order.
         self._annotations: dict[str, dict[str, None]] = {}
 
     def may_grow(

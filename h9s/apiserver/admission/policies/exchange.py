@@ -26,6 +26,7 @@ class Inputs(NamedTuple):
     request: bytes
     namespace: bytes
     params: bytes
+    #: The answers to the access checks that earlier runs of the job have asked for.
     answers: Mapping[AccessCheck, bool]
 
 
@@ -33,8 +34,11 @@ class Failure(NamedTuple):
     """A validation that is false, or an error."""
 
     message: str
+    #: True if an expression could not be evaluated, and False if a validation is false.
     is_error: bool = True
+    #: The index of the validation in its policy.
     position: int = 0
+    #: The validation's `reason`, which decides the HTTP status of a refusal.
     reason: str = ""
 
 

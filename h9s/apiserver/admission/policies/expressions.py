@@ -31,8 +31,10 @@ class Environment:
         self.request: dict[str, Any] = orjson.loads(inputs.request)
         self.object: dict[str, Any] | None = self.request.pop("object", None)
         self._answers = inputs.answers
+        #: The access checks that expressions have made, and that `_answers` lacks.
         self._unanswered: dict[AccessCheck, None] = {}
         self._definitions = {variable.name: variable.expression for variable in variables}
+        #: The value or the error of each of the policy's variables that has been used so far.
         self._computed: dict[str, Any] = {}
         self._values = {
             "object": self.object,

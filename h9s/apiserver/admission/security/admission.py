@@ -157,6 +157,7 @@ class Security:
     ) -> None:
         if found := _verdict(policy.audit, pod):
             self._audit(index, "audit-violations", f"would violate {found}")
+        # A pod that violates the enforced standard is refused, so it needs no warning about that one.
         is_enforced = isinstance(pod, core_pb2.Pod) and policy.warn == policy.enforce
         if not is_enforced and (found := _verdict(policy.warn, pod)):
             self._warn(index, f"would violate {found}")
@@ -185,6 +186,7 @@ class Security:
 
     def _admit_namespace(self, new: core_pb2.Namespace, old: ApiObject | None, index: int) -> None:
         name, before = new.metadata.name, (old or core_pb2.Namespace()).metadata
+        # Invalid labels that are stored already do not block an update.
         known = list(policy_errors(before))
         if problems := [each for each in policy_errors(new.metadata) if each not in known]:
             raise errors.invalid(NAMESPACE, name, problems)
@@ -195,6 +197,8 @@ class Security:
         policy = policy_of(new.metadata)
         earlier = policy_of(before)
         standard, earlier_standard = policy.enforce, earlier.enforce
+        # Existing objects are never removed. If the rules may have become stricter, the caller is told of
+        # those that break them.
         if standard.level != PRIVILEGED and (
             standard.level > earlier_standard.level or standard.version != earlier_standard.version
         ):

@@ -110,6 +110,7 @@ def _baseline(pod: _Pod) -> Iterator[Violation]:
     empty detail for a rule that the pod keeps. `violations` drops those."""
     spec = pod.spec
     yield _apparmor(pod)
+    # Rules under `is_baseline` are skipped at the level restricted, which has a stricter rule for the same.
     if pod.is_baseline or pod.version < 22:
         yield Violation("non-default capabilities", _added_capabilities(pod, _CAPABILITIES))
     shared = {"hostNetwork": spec.host_network, "hostPID": spec.host_pid, "hostIPC": spec.host_ipc}
