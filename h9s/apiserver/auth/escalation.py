@@ -130,11 +130,19 @@ def _to_compare(held: Grants, rules: Iterable[rbac_pb2.PolicyRule]) -> Iterator[
             yield None
             continue
         none: frozenset[str] = frozenset()
-        verbs, groups, resources, _, paths = ([frozenset({text}) for text in sorted(each)] for each in rule)
+        verbs = _singletons(rule.verbs)
+        groups = _singletons(rule.groups)
+        resources = _singletons(rule.resources)
+        paths = _singletons(rule.paths)
         for group, resource, verb in itertools.product(groups, resources, verbs):
-            yield Rule(verb, group, resource, rule.names, none)
+            yield Rule(verbs=verb, groups=group, resources=resource, names=rule.names, paths=none)
         for path, verb in itertools.product(paths, verbs):
-            yield Rule(verb, none, none, none, path)
+            yield Rule(verbs=verb, groups=none, resources=none, names=none, paths=path)
+
+
+def _singletons(texts: frozenset[str]) -> list[frozenset[str]]:
+    """Return a set of one for each text, in sorted order."""
+    return [frozenset({text}) for text in sorted(texts)]
 
 
 def _is_held(held: Grants, wanted: Rule) -> bool:
