@@ -34,8 +34,8 @@ def claim_objects(owner: ApiObject, selector: Selector, candidates: Iterable[M])
     """Find out which candidates the owner controls, and which to adopt or release.
 
     Objects that are being deleted are neither adopted nor released, and an owner that is being deleted does
-    neither. An empty selector matches nothing. `adopt` and `release` have no more objects than one commit may
-    write.
+    neither. An empty selector matches nothing. `adopt` and `release` are each cut to one batch
+    (`first_batch`); the rest is left to the next decision.
     """
     held, adopt, release = [], [], []
     is_owner_deleted = owner.metadata.HasField("deletion_timestamp")

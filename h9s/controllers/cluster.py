@@ -92,6 +92,7 @@ class Cluster:
         self.custom_objects = self.cache.custom_objects
         self.custom_objects_by_kind = Index(self.custom_objects, lambda obj: (kind_of(obj),))
         self.custom_objects_by_namespace = Index(self.custom_objects, _namespace)
+        #: One index for each kind, by the values of `_owners`.
         self._by_owner: list[Index[Any, str]] = [
             Index(collection, _owners)
             for collection in (*self.cache.collections, self.custom_objects, self.secrets.informer)
@@ -135,6 +136,7 @@ class Cluster:
 
     def dependents_of_kind(self, kind: Kind) -> list[ApiObject]:
         """Return the objects that have an owner of this custom kind."""
+        # `_owners` also indexes an object under the key prefix of each of its owners' custom kinds.
         return self.dependents(kind.key_prefix)
 
     def selected_pods(self, service: services_pb2.Service) -> list[core_pb2.Pod]:
@@ -152,7 +154,7 @@ class Cluster:
         return self._pods_by_label.get(min(keys, key=self._pods_by_label.count))
 
     def records_of(self, pod: core_pb2.Pod) -> list[replication_pb2.ReplicatedVolume]:
-        """Return the records of the pod's replicated volumes."""
+        """Return the records (the ReplicatedVolume objects) of the pod's replicated volumes."""
         if not self.replicated_volumes:
             return []
         found = []

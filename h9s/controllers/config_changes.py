@@ -27,6 +27,7 @@ from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote, format_names
 
+#: The class, namespace and name of a workload.
 _Key: TypeAlias = tuple[type[Any], str, str]
 #: One entry of the annotation: NAME=DATA@REVISION.
 _ENTRY = re.compile(r"([^=]+)=([^@]+)@([0-9]{1,19})")
@@ -42,6 +43,7 @@ class Version(NamedTuple):
     revision: int
 
 
+#: The version of a ConfigMap or Secret that does not exist.
 ABSENT = Version("absent", 0)
 
 
@@ -85,7 +87,8 @@ def decide(workload: Workload, versions: Mapping[str, Version]) -> Decision:
     for name, is_optional in sorted(followed(workload).items()):
         old = recorded.get(name)
         new = versions.get(name)
-        # The watch of Secrets can be behind what an earlier leader has recorded.
+        # Other data counts as a change only at a later revision. The watch of Secrets can be behind what an
+        # earlier leader has recorded, and a deleted object has the revision 0.
         if old and new and new.data != old.data and new.revision > old.revision:
             causes.append(name)
         elif old or (new == ABSENT and not is_optional):
@@ -103,6 +106,7 @@ def decide(workload: Workload, versions: Mapping[str, Version]) -> Decision:
         return Decision((operations.update(changed),))
     names = format_names(causes)
     revision = max(versions[name].revision for name in causes)
+    # Any change of the template makes the workload's controller replace the pods.
     changed.spec.template.metadata.annotations[CONFIG_CHANGE] = f"{names} at revision {revision}"
     note = EventNote(workload, "Normal", "ConfigChanged", f"{names} changed, so the pods will be replaced")
     return Decision((operations.update(changed),), (note,))

@@ -171,6 +171,8 @@ class ControlLoop(Generic[K]):
             self._forgetting = asyncio.get_running_loop().call_later(RESUME_SECONDS, self._forget)
 
     async def _add_everything(self) -> None:
+        """Enqueue the keys of all existing objects, as if each were new, and the controller's initial
+        keys."""
         for watch in self._controller.watches():
             handler = self._handler(watch)
             for index, obj in enumerate(watch.collection.items(), 1):
@@ -260,6 +262,7 @@ class ControlLoop(Generic[K]):
 
 
 def _message(note: EventNote, written: Sequence[api_pb2.Object]) -> str:
+    """Return the note's message, followed by the names of the objects that its operations have written."""
     names = [
         from_object(written[index]).metadata.name
         for index in note.operations

@@ -83,6 +83,7 @@ def history_of(owner: RevisionOwner, revisions: Sequence[apps_pb2.ControllerRevi
     newest = alike[-1]
     if newest is own[-1]:
         return History(tuple(own), newest, ())
+    # This is a rollback: an older revision has the current template, and becomes the latest.
     renewed = copy.deepcopy(newest)
     renewed.revision = latest + 1
     others = tuple(each for each in own if each is not newest)
@@ -138,4 +139,5 @@ def _order(revision: apps_pb2.ControllerRevision) -> tuple[int, int, str]:
 
 
 def _is_stored(revision: apps_pb2.ControllerRevision) -> bool:
+    """Return whether the revision was read from the store, and is not one that is yet to be created."""
     return bool(revision.metadata.resource_version)

@@ -61,12 +61,13 @@ def decide(observed: ObservedCronJob) -> Decision:
     cron_job = observed.cron_job
     if cron_job.metadata.HasField("deletion_timestamp"):
         return NOTHING_TO_DO
+    # The cluster was restored from a backup, and the files that its Jobs use are not back yet.
     if backups.GATE in cron_job.metadata.annotations:
         return wait_for_restore(cron_job)
     own = [job for job in observed.jobs if is_controlled_by(job, cron_job)]
     run = _Run(cron_job, own)
     requeue_after: float | None = None
-    if _last(cron_job, observed.now) > observed.now + _CLOCK_SECONDS:
+    if _last_handled_time(cron_job, observed.now) > observed.now + _CLOCK_SECONDS:
         run.count_from(observed.now)
     if not cron_job.spec.suspend:
         try:
@@ -76,14 +77,14 @@ def decide(observed: ObservedCronJob) -> Decision:
         else:
             if observed.may_start:
                 run.start_if_due(schedule, observed)
-            upcoming = schedule.next_after(observed.now, since=_last(cron_job, observed.now))
+            upcoming = schedule.next_after(observed.now, since=_last_handled_time(cron_job, observed.now))
             requeue_after = upcoming - observed.now if upcoming is not None else None
     run.delete_old()
     decision = run.decision(requeue_after)
-    return _or_without(decision, observed) if run.is_starting else decision
+    return _with_fallback(decision, observed) if run.is_starting else decision
 
 
-def _or_without(decision: Decision, observed: ObservedCronJob) -> Decision:
+def _with_fallback(decision: Decision, observed: ObservedCronJob) -> Decision:
     """Return the decision. If the apiserver refuses the Job, because of a quota for example, all other
     changes are made, an event is recorded, and the Job is retried later."""
 
@@ -98,8 +99,8 @@ def _or_without(decision: Decision, observed: ObservedCronJob) -> Decision:
 def due_time(cron_job: batch_pb2.CronJob, schedule: cron_schedules.Schedule, now: float) -> float | None:
     """Return the latest scheduled time that was not started yet, in seconds since 1970; None if no Job is
     due."""
-    due = schedule.latest(after=_last(cron_job, now), until=now)
-    return due if due is not None and due > _since(cron_job, now) else None
+    due = schedule.latest(after=_last_handled_time(cron_job, now), until=now)
+    return due if due is not None and due > _start_window_begin(cron_job, now) else None
 
 
 def job_name(cron_job: batch_pb2.CronJob, schedule: cron_schedules.Schedule, due: float) -> str:
@@ -121,9 +122,11 @@ class _Run:
         self._cron_job = cron_job
         self._own = own
         self._status = copy.deepcopy(cron_job.status)
+        #: Whether the commit creates a Job.
         self.is_starting = False
         self._changes: list[api_pb2.Operation] = []
         self._event_notes: list[EventNote] = []
+        #: The unfinished Jobs, oldest first.
         self._active = sorted((job for job in own if not is_finished(job)), key=_age)
         self._observe()
 
@@ -141,7 +144,7 @@ class _Run:
         due = due_time(cron_job, schedule, observed.now)
         if due is None:
             return
-        since = _since(cron_job, observed.now)
+        since = _start_window_begin(cron_job, observed.now)
         if schedule.count(after=since, until=due, limit=_MANY_MISSED + 1) > _MANY_MISSED:
             message = "Too many missed start times: only the last one is started"
             self.note("Warning", "TooManyMissedTimes", message)
@@ -156,6 +159,7 @@ class _Run:
             del self._status.active[:]
         self._status.last_schedule_time.CopyFrom(Timestamp(seconds=int(due)))
         job = new_job(cron_job, job_name(cron_job, schedule, due))
+        # The name is taken. This time still counts as started, since the status has it now.
         if any(other.metadata.name == job.metadata.name for other in observed.jobs):
             if all(other.metadata.name != job.metadata.name for other in self._own):
                 message = f"Job {job.metadata.name} already exists and has another owner"
@@ -176,7 +180,9 @@ class _Run:
         }
         defaults = {COMPLETE: _SUCCESSFUL_KEPT, FAILED: _FAILED_KEPT}
         for kind, (given, limit) in limits.items():
-            newest_first = sorted((job for job in self._own if _has(job, kind)), key=_age, reverse=True)
+            newest_first = sorted(
+                (job for job in self._own if _has_condition(job, kind)), key=_age, reverse=True
+            )
             kept = limit if given else defaults[kind]
             for job in newest_first[kept:][:BATCH_SIZE]:
                 if not job.metadata.HasField("deletion_timestamp"):
@@ -201,19 +207,20 @@ class _Run:
             if job is None:
                 self.note("Normal", "MissingJob", f"Active job went missing: {known.name}")
             elif is_finished(job):
-                how = COMPLETE if _has(job, COMPLETE) else FAILED
+                how = COMPLETE if _has_condition(job, COMPLETE) else FAILED
                 self.note("Normal", "SawCompletedJob", f"Saw completed job: {known.name}, condition: {how}")
         del status.active[:]
         for job in self._active:
             reference = object_reference(job)
+            # Otherwise each change of the Job would change the CronJob's status.
             reference.resource_version = ""
             status.active.append(reference)
-        ends = [job.status.completion_time.seconds for job in self._own if _has(job, COMPLETE)]
+        ends = [job.status.completion_time.seconds for job in self._own if _has_condition(job, COMPLETE)]
         if ends and max(ends) > status.last_successful_time.seconds:
             status.last_successful_time.CopyFrom(Timestamp(seconds=max(ends)))
 
 
-def _last(cron_job: batch_pb2.CronJob, now: float) -> float:
+def _last_handled_time(cron_job: batch_pb2.CronJob, now: float) -> float:
     """Return the last scheduled time that was started; or, if it is later, when the CronJob was created or
     its schedule changed. Earlier times are not started."""
     started = cron_job.status.HasField("last_schedule_time")
@@ -223,15 +230,15 @@ def _last(cron_job: batch_pb2.CronJob, now: float) -> float:
     return float(max(last.seconds, changed_at if changed_at <= now + _CLOCK_SECONDS else 0))
 
 
-def _since(cron_job: batch_pb2.CronJob, now: float) -> float:
+def _start_window_begin(cron_job: batch_pb2.CronJob, now: float) -> float:
     """Return the time after which a scheduled time can still be started, given `startingDeadlineSeconds`."""
-    last, spec = _last(cron_job, now), cron_job.spec
+    last, spec = _last_handled_time(cron_job, now), cron_job.spec
     if spec.HasField("starting_deadline_seconds"):
         return max(last, now - spec.starting_deadline_seconds)
     return last
 
 
-def _has(job: batch_pb2.Job, kind: str) -> bool:
+def _has_condition(job: batch_pb2.Job, kind: str) -> bool:
     return conditions.is_true(job.status.conditions, kind)
 
 

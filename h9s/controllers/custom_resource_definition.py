@@ -28,6 +28,7 @@ def decide(
     remaining = [obj for obj in objects if not obj.metadata.HasField("deletion_timestamp")]
     if remaining:
         return Decision(tuple(operations.delete(obj) for obj in first_batch(remaining)))
+    # All are being deleted. The removal of each enqueues the definition again.
     if objects:
         return NOTHING_TO_DO
     # The garbage collector leaves an object alone whose owner's kind is unknown. So the definition stays

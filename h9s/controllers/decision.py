@@ -85,7 +85,8 @@ def pod_notes(owner: ApiObject, first: int, *, created: int = 0, deleted: int = 
 
 
 def first_batch(objects: Sequence[M]) -> list[M]:
-    """Return the first objects, as many as one commit may write, but at least one if there are any."""
+    """Return the first objects, as many as one commit may write, but at least one if there are any. The size
+    of the first one does not count toward `BATCH_BYTES`."""
     sizes = accumulate(each.ByteSize() for each in objects[1:BATCH_SIZE])
     return list(objects[: 1 + sum(size <= BATCH_BYTES for size in sizes)])
 

@@ -116,6 +116,7 @@ def _expected(observed: ObservedDisruption) -> int:
                 f"{controller.kind} {controller.name} does not implement the scale subresource:"
                 " its pods can only be protected by minAvailable as a number"
             )
+    # The set counts a Deployment once, even if its pods belong to several ReplicaSets.
     return sum(scale.replicas for scale in {observed.scales[uid] for uid in controllers})
 
 
@@ -182,6 +183,7 @@ class DisruptionController(Controller[Key]):
     def _observe(
         self, old: policy_pb2.PodDisruptionBudget | None, new: policy_pb2.PodDisruptionBudget | None
     ) -> None:
+        """Keep `_selectors` up to date."""
         if old is not None and (known := self._selectors.get(old.metadata.namespace)):
             known.pop(key_of(old), None)
             if not known:
@@ -191,6 +193,7 @@ class DisruptionController(Controller[Key]):
             self._selectors.setdefault(new.metadata.namespace, {})[key_of(new)] = selector
 
     def _keys_of_scale(self, old: Any, new: Any) -> Iterable[Key]:
+        """Yield all budgets of the namespace of a workload that is created, deleted or scaled."""
         if old is not None and new is not None and old.spec.replicas == new.spec.replicas:
             return
         namespace = (old if new is None else new).metadata.namespace

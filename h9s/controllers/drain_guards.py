@@ -38,6 +38,8 @@ class DrainGuardController(Controller[str]):
         if (drain_guard := cluster.pods.get(drain_guards.NAMESPACE, drain_guards.name_for(key))) is not None:
             ending = (operations.unchanged(node), operations.delete(drain_guard))
             return NOTHING_TO_DO if node.spec.unschedulable else Decision(ending)
+        # A cordoned node needs a guard if it has the primary of a volume, or a copy that no ready and
+        # uncordoned node could stand in for.
         records = kept_on(cluster.replicated_volumes.items(), key) if node.spec.unschedulable else []
         is_primary = any(each.status.primary == key for each in records)
         if not is_primary and not last_on(records, key, cluster.nodes.items()):

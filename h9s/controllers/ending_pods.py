@@ -49,5 +49,6 @@ def affected_pods(
 
 
 def _ready(node: core_pb2.Node | None) -> meta_pb2.Condition:
+    """Return the node's condition Ready, or an empty condition if that or the node is missing."""
     ready = None if node is None else conditions.get(node.status.conditions, READY)
     return meta_pb2.Condition() if ready is None else ready

@@ -94,6 +94,7 @@ class ImagePinController(Controller[Workload]):
         self._pods_by_claim = Index(
             cluster.pods, lambda pod: {(pod.metadata.namespace, name) for name in storage.claim_names(pod)}
         )
+        #: The collections in which a workload is looked up, by its kind.
         self._owners: dict[str, Any] = {
             **cluster.scalable,
             "DaemonSet": cluster.daemon_sets,
@@ -101,10 +102,10 @@ class ImagePinController(Controller[Workload]):
             "CronJob": cluster.cron_jobs,
             "Pod": cluster.pods,
         }
-        #: The nodes that have images, as if they had no pods.
+        #: The nodes whose runtime uses images, by name. Their pods are left out.
         self._nodes: dict[str, ObservedNode] = {}
         #: For each workload that lacks a working standby: a function that says whether a node could be one.
-        self._wishes: dict[Workload, Callable[[str], bool]] = {}
+        self._wanted_standbys: dict[Workload, Callable[[str], bool]] = {}
         #: For workloads with many pods: the earliest time of the next decision.
         self._not_before: dict[Workload, float] = {}
         #: For nodes whose disk had no room for an image: until when others are preferred.
@@ -127,7 +128,7 @@ class ImagePinController(Controller[Workload]):
         if (left := self._not_before.get(key, now) - now) > 0:
             return Decision(requeue_after=left)
         self._not_before.pop(key, None)
-        self._wishes.pop(key, None)
+        self._wanted_standbys.pop(key, None)
         pins = sorted(self._by_workload.get(key), key=image_pins.last_use, reverse=True)
         pods_by_pin = defaultdict[object, list[Pod]](list)
         if pins:
@@ -137,6 +138,7 @@ class ImagePinController(Controller[Workload]):
             self._not_before[key] = now + count * _SECONDS_PER_POD
         owner = self._owner(key)
         is_used = any(key_of(pin) in pods_by_pin for pin in pins)
+        # How many more pins without pods may stay. Not every kind of owner has a history limit.
         history_left = max(_HISTORY, getattr(getattr(owner, "spec", None), "revision_history_limit", 0))
         changes: list[api_pb2.Operation] = []
         wait = None
@@ -146,6 +148,7 @@ class ImagePinController(Controller[Workload]):
             if not changed.metadata.owner_references:
                 changed.metadata.owner_references.extend(_references(key, owner, own_pods, self._owners))
             if is_used:
+                # The mark says that the workload has had no pod since it came back from a backup.
                 changed.spec.restored = False
             if own_pods:
                 wait = earliest(wait, self._update_used(changed, own_pods))
@@ -165,7 +168,11 @@ class ImagePinController(Controller[Workload]):
         return None if found is None or found.metadata.HasField("deletion_timestamp") else found
 
     def _update_idle(self, pin: ImagePin, *, is_latest: bool) -> tuple[bool, float | None]:
-        """Change a pin without pods in place. Return whether it stays, and when to look again."""
+        """Change a pin without pods in place. Return whether it stays, and in how many seconds to look again.
+
+        `is_latest` says that the workload has no pods of any pin, and used this pin last. Only that pin keeps
+        its standby nodes, for a while.
+        """
         spec = pin.spec
         if not spec.HasField("idle_since"):
             spec.idle_since.CopyFrom(now_timestamp(self._clock))
@@ -173,6 +180,8 @@ class ImagePinController(Controller[Workload]):
         if not is_latest or idle >= _IDLE_SECONDS:
             del spec.standby_nodes[:]
         if not pin.metadata.owner_references:
+            # A pin without an owner is kept for a while if it comes from a backup, or its images were on some
+            # node.
             is_kept = bool(spec.restored or spec.recent_nodes) and idle < _ORPHAN_SECONDS
             return is_kept, _LOOK_SECONDS
         wait = _IDLE_SECONDS - idle if spec.standby_nodes else None
@@ -191,6 +200,7 @@ class ImagePinController(Controller[Workload]):
         nodes_in_use = {each.spec.node_name for each in running}
         states = {name: self._state(name, pin) for name in spec.standby_nodes}
         recent = [name for name in spec.recent_nodes if states.get(name) != image_pins.FAILED]
+        # A pod with a replicated volume can only move to the other copy, so that node is its standby.
         standby, wait = self._second_copies(own), None
         if standby is None:
             standby, wait = self._choose_standby(pin, pod, nodes_in_use, recent, states)
@@ -230,6 +240,7 @@ class ImagePinController(Controller[Workload]):
         the pin's pods, and are never chosen.
         """
         key = _workload_of(pin)
+        # No other node would take over such a pod.
         if key.kind in ("Pod", "DaemonSet") or pods.is_pinned(pod) or self._is_tied(pod):
             return [], None
         suits = self._test_for(pod)
@@ -260,16 +271,18 @@ class ImagePinController(Controller[Workload]):
         ranks = {name: rank(name) for name in known if suits(name)}
         if all(each.lacks_room for each in ranks.values()):
             for name in known:
+                # A known node that has only just become not ready keeps its place for now.
                 if (left := _AWAY_SECONDS - self._away_seconds(name)) > 0:
                     return [name], left
-            others = (name for name in self._ring(key) if name not in used and suits(name))
+            others = (name for name in self._nodes_in_sample_order(key) if name not in used and suits(name))
             ranks |= {name: rank(name) for name in islice(others, _SAMPLE)}
         if not ranks:
-            self._wishes[key] = lambda name: name not in used and suits(name)
+            self._wanted_standbys[key] = lambda name: name not in used and suits(name)
             return [], None
         best = min(ranks, key=ranks.__getitem__)
         if states.get(best) == image_pins.FAILED:
-            self._wishes[key] = recent.__contains__
+            # Decide again when one of the recent nodes changes, since only these rank higher.
+            self._wanted_standbys[key] = recent.__contains__
         must_check_room = any(requirements.requests) or ranks[best].lacks_room
         return [best], (_ROOM_SECONDS if must_check_room else None)
 
@@ -314,7 +327,7 @@ class ImagePinController(Controller[Workload]):
 
         return suits
 
-    def _ring(self, key: Workload) -> list[str]:
+    def _nodes_in_sample_order(self, key: Workload) -> list[str]:
         """Return the names of all nodes, beginning with one that depends on the workload."""
         names = list(self._nodes)
         start = zlib.crc32(str(key).encode()) % (len(names) or 1)
@@ -346,12 +359,12 @@ class ImagePinController(Controller[Workload]):
         if old and new and observed_node(old) == observed_node(new):
             return
         yield from map(_workload_of, self._by_standby.get(node.metadata.name))
-        yield from (key for key, would_do in self._wishes.items() if would_do(node.metadata.name))
+        yield from (key for key, would_do in self._wanted_standbys.items() if would_do(node.metadata.name))
 
     def _keys_of_pod(self, old: Pod | None, new: Pod | None) -> Iterable[Workload]:
         if not self._pins:
             return ()
-        if old and new and _what_matters(old) == _what_matters(new):
+        if old and new and _fields_for_pins(old) == _fields_for_pins(new):
             return ()
         found = (key for pod in (old, new) if pod is not None for key in _workloads_of_pod(pod))
         return [key for key in found if key in self._by_workload]
@@ -377,6 +390,7 @@ class ImagePinController(Controller[Workload]):
         return [key for pod in self._pods_by_claim.get((namespace, claim)) for key in _workloads_of_pod(pod)]
 
     def _keys_of_set(self, old: StandbyImageSet | None, new: StandbyImageSet | None) -> Iterable[Workload]:
+        """Return the workloads for whose images the node newly reports a failure."""
         failed = sorted(key for key, _ in _failures(new) - _failures(old))
         return [_workload_of(pin) for key in failed if (pin := self._pins.get(*key)) is not None]
 
@@ -391,6 +405,7 @@ def _workloads_of_pod(pod: Pod) -> tuple[Workload, ...]:
 
 
 def _failures(images: StandbyImageSet | None) -> set[tuple[Key, str]]:
+    """Return the pin's key and the message for each image that the node has failed to get."""
     return {
         ((wanted.namespace, wanted.pin), report.message)
         for wanted, report in image_pins.reports(images)
@@ -398,11 +413,13 @@ def _failures(images: StandbyImageSet | None) -> set[tuple[Key, str]]:
     }
 
 
-def _what_matters(pod: Pod) -> tuple[object, ...]:
+def _fields_for_pins(pod: Pod) -> tuple[object, ...]:
+    """Return the fields of a pod whose change enqueues its workload."""
     return pod.status.phase, pod.metadata.HasField("deletion_timestamp"), eventual_controller_of(pod)
 
 
 def _names_one_node(terms: Terms) -> bool:
+    """Return whether the terms of a node affinity allow only one node, by its name or hostname."""
     return len(terms) == 1 and any(
         each.key in (storage.HOSTNAME_LABEL, NAME_FIELD) and each.operator == "In" and len(each.values) == 1
         for each in (*terms[0].labels, *terms[0].fields)

@@ -39,6 +39,7 @@ def decide(observed: ObservedLoadBalancer) -> Decision:
     if service.metadata.HasField("deletion_timestamp") or has_other_class:
         return NOTHING_TO_DO
     updated = copy.deepcopy(service)
+    # A Service of another type gets no addresses, and so loses those that it had as a LoadBalancer.
     updated.status.ClearField("load_balancer")
     for address in _addresses(observed):
         updated.status.load_balancer.ingress.add(ip=address, ip_mode="VIP")

@@ -27,6 +27,7 @@ def can_move(
     Free capacity is ignored on purpose: room can be made, and a pending replacement shows that it is needed.
     """
     owner = controller_of(pod)
+    # The replacement of such a pod would be for the same node.
     if pods.was_created_with_node(pod) or (owner is not None and owner.kind == "DaemonSet"):
         return False
     requirements = requirements_of(pod)
@@ -56,6 +57,8 @@ def tied_folder(pod: core_pb2.Pod, claims: Collection[volumes_pb2.PersistentVolu
 
 
 def _claim_names(pod: core_pb2.Pod) -> set[str]:
+    """Return the names of the claims that the pod names itself, without those of its ephemeral volumes. A
+    volume of another type adds an empty name."""
     return {volume.persistent_volume_claim.claim_name for volume in pod.spec.volumes}
 
 
@@ -85,6 +88,7 @@ def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVol
 def _held_by_volume(
     pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]
 ) -> Details | None:
+    """Return why the pod cannot move if it uses one of `node_volumes`, and otherwise None."""
     node, namespace, names = pod.spec.node_name, pod.metadata.namespace, _claim_names(pod)
     held = [
         volume

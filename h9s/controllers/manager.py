@@ -67,6 +67,7 @@ class ControllerManager:
         self._cluster = Cluster(client)
         self.nodes = self._cluster.nodes
         self._recorder = EventRecorder(client, COMPONENT)
+        #: Serves the states of objects as metrics, while this process leads.
         self.states = StateExporter(self._cluster.cache, audience=settings.state_metrics)
         self._loops: list[ControlLoop[Any]] = [
             ControlLoop(controller, client=client, cache=self._cluster.cache, recorder=self._recorder)

@@ -286,8 +286,8 @@ def _case_of(observed: ObservedNode, node: core_pb2.Node, pod: core_pb2.Pod, *, 
 
 
 def _takes_explanations(node: core_pb2.Node) -> bool:
-    """Return whether a pod that stays on the node may say so in its status. A howbelet that runs says it
-    better."""
+    """Return whether this controller may write into a pod's status why the pod stays on the node. It may not
+    if only the container runtime is away: the howbelet then runs, and writes that status itself."""
     return why_not_ready(node) != RUNTIME_UNAVAILABLE
 
 
@@ -364,7 +364,8 @@ def _evict(
 
 
 def _explained(pod: core_pb2.Pod, eviction: _Eviction) -> core_pb2.Pod:
-    """Return the pod with a status that says why it is on a lost node, since it stays in all lists."""
+    """Return the pod with a status that says that its node is lost, since the pod is still listed. For other
+    evictions, return the pod unchanged."""
     if eviction.reason != _NODE_NOT_READY:
         return pod
     changed = copy.deepcopy(pod)

@@ -47,7 +47,9 @@ class NodeLifecycleController(Controller[str]):
     def __init__(self, cluster: Cluster, *, eviction_timeout_seconds: float) -> None:
         super().__init__(cluster)
         self._eviction_timeout_seconds = eviction_timeout_seconds
+        #: When each node was first seen not ready. All times here are monotonic seconds.
         self._not_ready_since: dict[str, float] = {}
+        #: By node: when each of its NoExecute taints was first seen.
         self._tainted_since: dict[str, dict[TaintKey, float]] = {}
         #: When each pod, by uid, was first seen bound.
         self._bound_since: dict[str, float] = {}
@@ -58,9 +60,11 @@ class NodeLifecycleController(Controller[str]):
         #: When each pod was first seen given up by its howbelet, by node and uid.
         self._given_up_since: dict[str, dict[str, float]] = {}
         #: The nodes with pods that stay only until another node can run them.
-        self._keeping: set[str] = set()
+        self._with_staying_pods: set[str] = set()
+        #: The names of the ready nodes.
         self._ready: set[str] = set()
         self._leading_since = 0.0
+        #: Since when at least one node has been ready without interruption.
         self._some_ready_since = 0.0
         #: By node: the event about its last change of readiness, until a decision records it.
         self._announcements: dict[str, EventNote] = {}
@@ -76,7 +80,7 @@ class NodeLifecycleController(Controller[str]):
                 lambda _old, _new: [*self._not_ready_since, *self._given_up_since],
             ),
             *(
-                Watch(each, lambda _old, _new: sorted(self._keeping))
+                Watch(each, lambda _old, _new: sorted(self._with_staying_pods))
                 for each in (self._cluster.nodes, self._cluster.volumes, self._cluster.claims)
             ),
         )
@@ -91,7 +95,7 @@ class NodeLifecycleController(Controller[str]):
         announcement = self._announcements.pop(key, None)
         node = self._cluster.nodes.get("", key)
         is_troubled = key in self._not_ready_since or key in self._given_up_since
-        self._keeping.discard(key)
+        self._with_staying_pods.discard(key)
         if announcement is None and node is not None and not is_troubled and not node.spec.taints:
             # The node is healthy. Each new pod enqueues it, so return before all its pods are read.
             return NOTHING_TO_DO
@@ -99,7 +103,7 @@ class NodeLifecycleController(Controller[str]):
         with_primary = self._with_primary_on(key, members) if key in self._not_ready_since else {}
         staying = self._staying(key, members) if is_troubled else frozenset()
         if staying:
-            self._keeping.add(key)
+            self._with_staying_pods.add(key)
         decision = decide(
             ObservedNode(
                 name=key,
@@ -193,10 +197,12 @@ class NodeLifecycleController(Controller[str]):
     def _volumes_on(
         self, node: str, members: Iterable[core_pb2.Pod]
     ) -> tuple[volumes_pb2.PersistentVolume, ...]:
+        """Return the volumes of the pods that only this node can use, without replicated ones."""
         local = (one for one in self._volumes_of(members) if not replication.is_replicated(one))
         return tuple(one for one in local if is_only_on(one, node, self._cluster.nodes.items()))
 
     def _observe(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
+        """Keep the times and sets about nodes up to date."""
         node = new if new is not None else old
         assert node is not None
         name = node.metadata.name
@@ -219,6 +225,7 @@ class NodeLifecycleController(Controller[str]):
             self._announcements[name] = _announcement(new)
 
     def _observe_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
+        """Keep the times and sets about pods up to date."""
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
             self._bound_since.pop(old.metadata.uid, None)
         if new is not None and new.spec.node_name:
@@ -272,7 +279,8 @@ def _group_of(record: ReplicatedVolume) -> str:
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-    """Return the node of a pod that was just bound, evicted or deleted: further pods there may be due."""
+    """Return the node of a pod that was just bound, deleted or told that its node is lost, or that its
+    howbelet has given up or taken back. Further pods there may be due."""
     if new is None or not new.spec.node_name:
         return ()
     if old is None or not old.spec.node_name:

@@ -36,6 +36,7 @@ def decide(node: core_pb2.Node | None) -> Decision:
         return NOTHING_TO_DO
     changed = copy.deepcopy(node)
     for key, _, effect in sorted(differences):
+        # Each difference is a taint to remove if the node has it, and to add if not.
         found = [each for each in changed.spec.taints if (each.key, each.effect) == (key, effect)]
         if found:
             changed.spec.taints.remove(found[0])

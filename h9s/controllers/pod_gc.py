@@ -78,8 +78,8 @@ class PodGarbageCollector(Controller[str]):
 
 
 def _keys(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-    """Yield the one key, when a pod terminates or a terminated pod is deleted; and the node of a deleted
-    pod."""
+    """Yield `_EVERYTHING` for any change of a terminated pod, and the node of a deleted pod that has yet to
+    stop."""
     either = old if new is None else new
     if either is not None and pods.is_terminal(either):
         yield _EVERYTHING

@@ -31,6 +31,7 @@ def decide(quota: config_pb2.ResourceQuota, *, due: bool) -> Decision:
     counted = quota.status.hard == quota.spec.hard and quota.status.used.keys() == quota.spec.hard.keys()
     if counted and not due:
         return Decision(requeue_after=RECOUNT_SECONDS)
+    # The status is written as it is: the apiserver fills in the new count.
     return Decision((operations.update_status(quota),), requeue_after=RECOUNT_SECONDS)
 
 

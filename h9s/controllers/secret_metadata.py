@@ -25,7 +25,8 @@ class SecretMetadata:
     """The metadata of all Secrets, without their content."""
 
     def __init__(self, client: Client) -> None:
-        # The garbage collector waits until this has reached the revision of other objects.
+        # The garbage collector waits until this informer has reached the revision of other objects. With rare
+        # bookmarks, its revision could lag by half a minute.
         self.informer = Informer(client, Secret, metadata_only=True, rare_bookmarks=False)
         self._client = client
 

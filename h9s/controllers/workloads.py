@@ -40,6 +40,7 @@ class WorkloadController(Controller[Key]):
         return self._keys_in(namespace, lambda each: self._selector(each).matches(part.metadata.labels))
 
     def _keys_in(self, namespace: str, is_wanted: Callable[[Any], bool]) -> list[Key]:
+        """Return the keys of the namespace's workloads for which `is_wanted` is true."""
         return [key_of(each) for each in self._by_namespace.get(namespace) if is_wanted(each)]
 
     def _watch_obstacles(self, lacks_pods: Callable[[Any], bool]) -> Sequence[Watch[Key]]:

@@ -121,6 +121,7 @@ class Conntrack:
 
 
 def _flow(message: Message) -> Flow:
+    """Decode a flow. Its endpoint is the source of the reply direction."""
     found = attributes(message.payload)
     original = attributes(found[_TUPLE_ORIGINAL])
     reply = attributes(found[_TUPLE_REPLY])

@@ -35,6 +35,7 @@ def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str
     if ["-N", "DOCKER-USER"] not in lines and ["-P", "FORWARD", "DROP"] not in lines:
         # There is no Docker, and the chain's policy does not drop packets.
         return []
+    # Rules are counted from 1. Without a jump, ours go to the top of the chain.
     jump_position = jumps[0] if jumps else 0
     rules = [
         [flag, str(network), "-m", "comment", "--comment", comment, "-j", "ACCEPT"]

@@ -66,7 +66,11 @@ class Link:
 
 @dataclass(frozen=True)
 class KernelRoute:
-    """A route. If `gateway` is None, the destination is on the link."""
+    """A route. If `gateway` is None, the destination is on the link.
+
+    `index` is that of the device. `on_link` makes the kernel accept a gateway that is in none of the device's
+    subnets.
+    """
 
     destination: IPv4Network
     gateway: IPv4Address | None
@@ -177,6 +181,7 @@ class Links:
                 inner_name=inner_name,
                 inner_address=inner_address,
             )
+        # The device was created in its bridge, so this only turns hairpin mode on.
         self.attach_to_bridge(name, bridge=0)
 
     def attach_to_bridge(self, name: str, bridge: int) -> None:
@@ -280,7 +285,11 @@ class Links:
     def set_overlay_entries(
         self, index: int, *, machines: Set[tuple[str, IPv4Address]], gateways: Set[tuple[IPv4Address, str]]
     ) -> None:
-        """Make these the only forwarding and neighbour entries of an overlay."""
+        """Make these the only forwarding and permanent neighbour entries of an overlay.
+
+        `machines` are the forwarding entries: a hardware address, and the host behind it. `gateways` are the
+        neighbour entries: an address, and its hardware address.
+        """
         old_machines = self.machines(index)
         old_gateways = self.neighbours(index)
         for hardware_address, machine in old_machines - machines:

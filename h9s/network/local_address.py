@@ -28,6 +28,7 @@ def is_local(address: str) -> bool:
             if error.errno == errno.EADDRNOTAVAIL:
                 return False
             raise
+    # The bind has worked. That proves nothing if sockets may bind to any address.
     return not _may_bind_anywhere(family) or _is_routed_here(address)
 
 

@@ -63,8 +63,11 @@ class ManagedTable:
         # One thread for all calls to the kernel, so that they do not block the event loop.
         self._executor = ThreadPoolExecutor(1, thread_name_prefix="nftables")
         self._lock = asyncio.Lock()
+        #: Whether the kernel's table is known to be as this process has written it.
         self._is_intact = False
+        #: Wakes `run`, which restores the table.
         self._damaged = asyncio.Event()
+        #: The changes of the table that were read but not yet checked for damage.
         self._seen = TableChanges()
         #: The netlink port of libnftables, which identifies our own changes; 0: not known yet.
         self._own_port = 0
@@ -138,7 +141,7 @@ class ManagedTable:
             self._check_for_damage()
 
     def _check_for_damage(self) -> None:
-        """Check whether another program has changed the table."""
+        """Mark the table as damaged and wake `run` if another program has changed it, or events were lost."""
         self._seen.add(self._events.take())
         seen, self._seen = self._seen, TableChanges()
         if self._is_intact and (seen.lost or seen.authors - {self._own_port, self._batches.port_id}):

@@ -25,10 +25,12 @@ _DELETE_ADDRESS = 21
 _NEW_ROUTE = 24
 _DELETE_ROUTE = 25
 _MAIN_TABLE = 254
+#: The protocol number of the routes that the kernel adds itself, such as that to a device's subnet.
 _BY_KERNEL = 2
 _DELETE_NEIGHBOUR = 29
 _DELETE_RULE = 33
 _IFF_UP = 0x1
+#: The prefix length of a single address.
 _WHOLE_ADDRESS = 32
 _PERMANENT = 0x80
 #: The number of the subsystem nftables, which is the high byte of a message's type.
@@ -69,6 +71,7 @@ def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> boo
         protocol = payload[5]
         return table == _MAIN_TABLE and protocol == _BY_KERNEL
     if message_type == _DELETE_ROUTE:
+        # The sixth byte is the route's protocol number.
         return payload[5] == watch_filter.route_protocol
     if message_type == _DELETE_NEIGHBOUR:
         return struct.unpack_from("=i", payload, 4)[0] in watch_filter.static_neighbours

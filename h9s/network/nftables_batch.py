@@ -121,6 +121,7 @@ class Batch:
         self._table = attribute(_TABLE_NAME, _text(table))
         #: Type, flags and payload.
         self.messages: list[tuple[int, int, bytes]] = []
+        #: How many anonymous maps the batch has. The count gives each an id within the transaction.
         self._sets = 0
 
     def add_chain(self, name: str) -> None:
@@ -259,6 +260,8 @@ class BatchSocket:
             raise NftablesError(f"nftables refuses: {error.strerror}") from error
 
     def _take_answer(self, last: int) -> None:
+        """Read the kernel's answers. Raises OSError if one is an error, or if the message with the sequence
+        number `last` was not acknowledged."""
         # The kernel has queued all its answers when `send` returns, so there is no need to wait.
         is_done = False
         failure = 0
@@ -268,6 +271,7 @@ class BatchSocket:
             except BlockingIOError:
                 break
             offset = 0
+            # An answer has a header of 16 bytes and then the negated errno, which is 0 in an acknowledgement.
             while offset + 20 <= len(data):
                 length, kind, _, sequence, _, code = struct.unpack_from("=IHHIIi", data, offset)
                 if kind == _ERROR:

@@ -9,7 +9,9 @@ from dataclasses import dataclass, field
 
 from h9s.network.netlink import NETLINK_NETFILTER, attribute
 
+#: The number of nftables among netfilter's subsystems, which is the high byte of a message's type.
 _SUBSYSTEM = 10
+#: The multicast group for changes of nftables.
 _GROUP = 7
 #: The first attribute of every message about something in a table.
 _TABLE_NAME = 1

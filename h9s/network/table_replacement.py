@@ -19,6 +19,7 @@ logger = logging.getLogger(__name__)
 # The family of all tables of h9s, by its name and its number.
 FAMILY = "ip"
 FAMILY_NUMBER = 2
+#: Finds the names of base chains, those with a hook, in the commands that define a table.
 _BASE_CHAIN = re.compile(r"chain (\S+) \{\s+type \w+ hook ")
 
 

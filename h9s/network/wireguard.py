@@ -40,6 +40,8 @@ class WireGuardPeer:
 
     `endpoint` is its address and port, or None if that is unknown or is to be left as it is. `handshake` is
     the wall-clock time of the last handshake, or 0 if there was none.
+
+    `ranges` are the addresses that are routed to it, which WireGuard calls its allowed IPs.
     """
 
     ranges: frozenset[IPv4Network] = frozenset()
@@ -220,6 +222,7 @@ class _ProgramDevice:
                 while line := answer.readline().strip():
                     name, _, value = line.partition("=")
                     found.append((name, value))
+            # A complete answer ends with `errno`, which is 0 on success.
             if number := abs(int(dict(found).get("errno", errno.ECONNRESET))):
                 raise OSError(number, os.strerror(number))
         return found

@@ -140,7 +140,8 @@ class ClusterCopy:
     def __init__(self, stored: Sequence[KeyValue], *, revision: int, now: float, admit: Admit) -> None:
         self.clock = _Clock(now)
         self.cluster = Cluster(cast("Client", _Reader(self)))
-        #: The uids of pods that no controller evicts from a lost node.
+        #: The uids of pods on a lost node that the `Shortcut` deals with. `pods_by_node` leaves them out, so
+        #: that no controller evicts them.
         self.hidden: set[str] = set()
         self.cluster.pods_by_node = _PodsByNode(self.cluster, self.hidden)
         self.scheduling = state.SchedulingState()
@@ -154,8 +155,10 @@ class ClusterCopy:
         self.pending = Index(self.cluster.pods, lambda pod: () if pod.spec.node_name else (True,))
         self._admit = admit
         self._collections = {each.cls: each for each in self.cluster.cache.collections}
+        #: All keys and their values, in the form that the store keeps them in.
         self._groups = EMPTY
         self._revision = revision
+        #: A heap of delayed keys: when each is due, a number that breaks ties, its controller and the key.
         self._timers: list[tuple[float, int, Controller[Any], Hashable]] = []
         #: By uid: how many commits of a workload have created something.
         self._creations = Counter[str]()
@@ -304,6 +307,8 @@ class ClusterCopy:
         if self.hidden and cycle.nominations:
             self.scheduling.forget_all_assumed()
             raise NoShortcutError
+        # These commits concern the pods that got no node. The first operation of each writes that pod's
+        # status.
         for operations in commits_of(cycle._replace(bindings=[]), now_timestamp(self.clock)):
             with self._scheduling(cast("Pod", from_any(operations[0].object))):
                 self.commit(operations)
@@ -321,6 +326,8 @@ class ClusterCopy:
             self.scheduling.observe(pod, None)
 
     def _carry_out(self, controller: Controller[Any], key: Hashable, decision: Decision) -> None:
+        """Commit a controller's decision, record a failure in `refusals`, and set the timer that the decision
+        asks for."""
         failure, subject = decision.failure, controller.event_object(key)
         creates = any(each.verb == each.CREATE for each in decision.operations)
         if creates and subject is not None and (why := self._why_endless(subject)):
@@ -357,6 +364,7 @@ class ClusterCopy:
         return ""
 
     def _write(self, values: Iterable[tuple[str, bytes | None]]) -> None:
+        """Store the values at the next revision. None deletes a key."""
         revision = self._revision = self._revision + 1
         view = self.view
         changes: list[tuple[str, KeyValue | None]] = []
@@ -369,6 +377,7 @@ class ClusterCopy:
         self._store(changes)
 
     def _store(self, changes: Sequence[tuple[str, KeyValue | None]]) -> None:
+        """Change the keys, and then the caches of the controllers. None deletes a key."""
         editor = KeyspaceEditor(self._groups)
         for key, found in changes:
             if found is not None:
@@ -388,8 +397,8 @@ class ClusterCopy:
 
 
 def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Controller[Any]]:
-    """Return the controllers that decide which pods there are, and where they can run. Each waits for those
-    before it."""
+    """Return the controllers that decide which pods there are, and where they can run. A controller gets its
+    turn only when those before it have nothing to do."""
     return (
         NodeLifecycleController(cluster, eviction_timeout_seconds=EVICTION_SECONDS),
         ReplicatedVolumeController(cluster),
@@ -424,6 +433,7 @@ def _enqueue(queue: dict[Hashable, None], watch: Watch[Any], old: Any, new: Any)
 
 
 def _creation(found: KeyValue | None) -> int:
+    """Return the revision at which a key was created, or 0 if it does not exist."""
     return 0 if found is None else found.create_revision
 
 

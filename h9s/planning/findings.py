@@ -10,6 +10,7 @@ from h9s.diagnosis.verdict import Verdict, sentence
 from h9s.errors import H9sError
 from h9s.presentation.plans import DEGRADED, NOTICE, OUTAGE
 
+#: The severity for each level of a verdict. Any other level, such as "idle", gives a notice.
 _SEVERITIES = {"error": OUTAGE, "warning": DEGRADED}
 
 

@@ -28,6 +28,7 @@ def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) ->
         seen.add((workload, name))
         key = image_pins.pin_key(pod)
         pin = (cluster.cache.of(ImagePin).get(*key) if key else None) or ImagePin()
+        # For each missing image: why the node could not pull it in advance, or "".
         missing: dict[str, str] = {}
         without_registry = []
         for container in image_pins.containers(pod):
@@ -55,6 +56,8 @@ def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) ->
 
 
 def _report(cluster: Cluster, node: str, pin: ImagePin, entry: PinnedImage | None) -> StandbyImageReport:
+    """Return what the node has reported about the pinned image. The report is empty unless the node is a
+    standby of the pin."""
     images = cluster.cache.of(StandbyImageSet).get("", node) if node in pin.spec.standby_nodes else None
     found = (report for wanted, report in image_pins.reports(images, key_of(pin)) if wanted.image == entry)
     return next(found, StandbyImageReport())

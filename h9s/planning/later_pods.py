@@ -19,8 +19,8 @@ from h9s.planning.workloads import Workloads
 
 
 class LaterPods:
-    """Tells what has become worse for future pods since it was made. It looks at the running pods of the
-    given namespaces only."""
+    """Finds the problems of future pods that have arisen since this object was created. Of running pods, it
+    checks only those of the given namespaces."""
 
     def __init__(
         self, cluster_copy: ClusterCopy, nodes: Nodes, workloads: Workloads, namespaces: Iterable[str] = ()
@@ -29,6 +29,7 @@ class LaterPods:
         self._namespaces = sorted(namespaces)
         #: The pod of each CronJob after admission, by the CronJob's uid and generation.
         self._admitted: dict[tuple[str, int], Pod] = {}
+        #: The keys of the problems that exist already, and are not reported.
         self._known = {key for key, _ in self._troubles()}
 
     def findings(self) -> Iterable[PlanFinding]:
@@ -36,6 +37,8 @@ class LaterPods:
         return {key: each for key, each in self._troubles() if key not in self._known}.values()
 
     def _troubles(self) -> Iterator[tuple[object, PlanFinding]]:
+        """Yield each problem after a key that identifies it: the workload, or a CronJob's uid and
+        generation."""
         cluster = self._copy.cluster
         for pod in (pod for name in self._namespaces for pod in cluster.pods_by_namespace.get(name)):
             why, advice = (
@@ -74,6 +77,7 @@ class LaterPods:
             # The claim of an ephemeral volume is created with the pod, so it is not missing.
             volume.ClearField("ephemeral")
         node = spec.node_name or self._copy.scheduling.try_pod(pod)
+        # No node takes the pod. If room is what it lacks, it may still get some by preemption.
         if not isinstance(node, str):
             may_preempt = spec.priority > 0 and any(each.shortage for each in node.counted())
             return None if may_preempt else self._workloads.misfit(pod)

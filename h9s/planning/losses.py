@@ -82,8 +82,10 @@ class Machines:
         )
 
     def _data(self, lost: set[str]) -> Iterator[PlanFinding]:
+        """Yield the volumes, images, snapshots and host paths whose only copy is on the lost machines."""
         cluster, only_there = self._cluster, partial(self._copies.is_only_on, lost)
         yield from starmap(finding, self._copies.only_on(lost))
+        # These volumes name no node, so their files are wherever their pods run.
         for volume in self._copies.unplaced:
             claim = volume.spec.claim_ref
             users = (
@@ -120,6 +122,8 @@ class Machines:
                 and host_folders.node_of(claim) == pod.spec.node_name
             ):
                 paths = [it for it in paths if not host_folders.is_inside(it, host_folders.folder_of(claim))]
+        # Find the Deployment of a stack's service. Its annotations may say that a path is shared between
+        # machines.
         is_of_stack = STACK_LABEL in labels and SERVICE_LABEL in labels
         owner = controller_of(pod) if is_of_stack else None
         replica_set = owner and self._cluster.replica_sets.get(namespace, owner.name)
@@ -154,11 +158,15 @@ class Machines:
         lost_addresses = addresses_of_gone - _addresses_of(left, "InternalIP", "ExternalIP")
         network = cluster.networks.get("", cluster_network.NAME)
         used_and_lost: set[str] = set()
-        has_holder = _serve(
+        # Whether a machine is left that could hold the addresses from the pools of load balancers.
+        has_holder = _any_has_condition(
             SERVICE_PROXY_READY, (each for each in left if EXCLUDED_LABEL not in each.metadata.labels)
         )
-        loses_ingress = _serve(INGRESS_CONTROLLER_READY, gone) and not _serve(INGRESS_CONTROLLER_READY, left)
+        loses_ingress = _any_has_condition(INGRESS_CONTROLLER_READY, gone) and not _any_has_condition(
+            INGRESS_CONTROLLER_READY, left
+        )
         ingresses: list[Any] = cluster.cache.of(networking_pb2.Ingress).items()
+        # The virtual addresses of lost servers, which other servers would take over.
         moving_addresses = {each.shared.vip for each in self._servers if each.name in lost}
         successors = [each for each in self._servers if each.name not in lost]
         for obj in (*cluster.services.items(), *ingresses):
@@ -169,7 +177,7 @@ class Machines:
                 if obj.spec.type == "NodePort":
                     used_and_lost |= lost_addresses
                 is_pooled = bool(own and network and load_balancer_address(obj, network))
-                is_lost = is_pooled and _serve(SERVICE_PROXY_READY, gone) and not has_holder
+                is_lost = is_pooled and _any_has_condition(SERVICE_PROXY_READY, gone) and not has_holder
             else:
                 is_lost = loses_ingress and not own.isdisjoint(addresses_of_gone)
                 if is_lost:
@@ -202,6 +210,8 @@ def is_local(replica: cluster_pb2.Replica) -> bool:
 
 
 def _written_host_paths(pod: core_pb2.Pod) -> list[str]:
+    """Return the host paths that an active pod mounts for writing. A DaemonSet's pod has none that count,
+    since it is not replaced on another machine."""
     paths = {each.name: each.host_path.path for each in pod.spec.volumes if each.HasField("host_path")}
     if not paths or not pods.is_active(pod):
         return []
@@ -214,7 +224,7 @@ def _written_host_paths(pod: core_pb2.Pod) -> list[str]:
     )
 
 
-def _serve(condition: str, nodes: Iterable[core_pb2.Node]) -> bool:
+def _any_has_condition(condition: str, nodes: Iterable[core_pb2.Node]) -> bool:
     """Return whether the condition is True on any of the nodes."""
     return any(conditions.is_true(node.status.conditions, condition) for node in nodes)
 

@@ -43,12 +43,13 @@ class Nodes:
         unwell = [
             pod
             for pod in self._cluster.pods.items()
-            if not pods.is_ready(pod) and pods.is_active(pod) and self._is_served(pod)
+            if not pods.is_ready(pod) and pods.is_active(pod) and self._has_ready_node(pod)
             if not self.obstacle(pod)[0] and not _is_starting(pod, cluster_copy.clock.now)
         ]
         #: The uids of the pods that are not ready in the real cluster, for a cause that a plan cannot see.
         self._unwell = {pod.metadata.uid for pod in unwell}
-        #: The revisions that have such a pod, and no ready one. Their new pods do no better.
+        #: The revisions that have such a pod, and no ready one. Their new pods are taken not to become ready
+        #: either.
         self._failing = set(map(revision_of, unwell))
         if unwell:
             self._failing -= {revision_of(pod) for pod in self._cluster.pods.items() if pods.is_ready(pod)}
@@ -57,13 +58,16 @@ class Nodes:
         self._cluster.pods.add_handler(self._observe_pod)
 
     def lose(self, names: Collection[str]) -> None:
-        """Let these machines fall silent. Their peers notice that, and so does the leader."""
+        """Simulate the loss of these machines: their nodes' readiness becomes unknown, and the copies of
+        their replicated volumes lose their connection."""
         now = now_timestamp(self._copy.clock)
         for record in self._cluster.replicated_volumes.items():
             if any(each.node_name in names for each in record.status.copies):
                 has_primary = record.status.primary not in names
+                # A primary that is left records that it goes on without its peer.
                 changed = replication_records.fenced(record, now) if has_primary else copy.deepcopy(record)
                 for each in changed.status.copies:
+                    # This is DRBD's word for "waiting for a connection".
                     each.report.connection = "WFConnection"
                 self._copy.put(changed)
         for node in filter(None, (copy.deepcopy(self._cluster.nodes.get("", name)) for name in names)):
@@ -112,7 +116,10 @@ class Nodes:
         return "", ""
 
     def _stop(self) -> bool:
-        found = [pod for pod in self._waiting.values() if not pods.is_active(pod) and self._is_served(pod)]
+        """End the deleted pods on ready nodes, and return whether there were any."""
+        found = [
+            pod for pod in self._waiting.values() if not pods.is_active(pod) and self._has_ready_node(pod)
+        ]
         for pod in found:
             ended = copy.deepcopy(pod)
             ended.status.phase = pods.FAILED
@@ -121,11 +128,12 @@ class Nodes:
         return bool(found)
 
     def _start(self) -> bool:
+        """Start the waiting pods that can start, and return whether there were any."""
         now = now_timestamp(self._copy.clock)
         found = [
             copy.deepcopy(pod)
             for pod in self._waiting.values()
-            if self._is_served(pod) and pod.metadata.uid not in self._unwell
+            if self._has_ready_node(pod) and pod.metadata.uid not in self._unwell
             if revision_of(pod) not in self._failing and not self.obstacle(pod)[0]
         ]
         for pod in found:
@@ -151,6 +159,7 @@ class Nodes:
             self._copy.commit(changes)
 
     def _serve_volumes(self) -> bool:
+        """Do the nodes' next step for each replicated volume, and return whether there was any."""
         changed = list(filter(None, map(self._next_record, self._cluster.replicated_volumes.items())))
         self._copy.put(*changed)
         return bool(changed)
@@ -172,7 +181,7 @@ class Nodes:
             return replication_records.taken_over(record, now_timestamp(self._copy.clock))
         return replication_records.handed_over(record)
 
-    def _is_served(self, pod: core_pb2.Pod) -> bool:
+    def _has_ready_node(self, pod: core_pb2.Pod) -> bool:
         return pod.spec.node_name in self.ready
 
     def _observe_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> None:
@@ -189,6 +198,7 @@ class Nodes:
 
 
 def _is_starting(pod: core_pb2.Pod, now: float) -> bool:
+    """Return whether the pod is young, and none of its containers has failed."""
     return now - pod.metadata.creation_timestamp.seconds < _STARTING_SECONDS and all(
         not each.restart_count and each.state.waiting.reason in _STARTING_REASONS
         for each in pods.container_statuses(pod.status)

@@ -36,7 +36,10 @@ CONTESTED = (
 
 
 class Planner:
-    """Answers one request. What the cluster is doing anyway is finished first, and is no part of the plan."""
+    """Answers one request. What the cluster is doing anyway is finished first, and is no part of the plan.
+
+    `shows_nodes` says whether the caller may know what each node has and lacks.
+    """
 
     def __init__(
         self, cluster_copy: ClusterCopy, replicas: Sequence[cluster_pb2.Replica], *, shows_nodes: bool
@@ -45,6 +48,7 @@ class Planner:
         self._nodes = Nodes(cluster_copy)
         self._nodes.settle()
         self._workloads = Workloads(cluster_copy, self._nodes, shows_nodes=shows_nodes)
+        #: Whether workloads compete for room in any outcome, so that the plan gets the note `CONTESTED`.
         self._is_contested = False
 
     def plan(self, request: PlanRequest, share: slice = slice(None)) -> PlanResponse:
@@ -87,6 +91,7 @@ class Planner:
         return response
 
     def _change(self, operations: Sequence[api_pb2.Operation]) -> PlanOutcome:
+        """Carry out the operations, evictions last, and return the outcome. The copy keeps these changes."""
         self._workloads.begin()
         cluster = self._copy.cluster
         writes = [each for each in operations if each.verb != _Op.EVICT]
@@ -95,6 +100,7 @@ class Planner:
         later = LaterPods(self._copy, self._nodes, self._workloads, namespaces)
         routes = Routes(self._copy, namespaces)
         written: list[ApiObject] = [obj for each in writes if (obj := self._make(each)) is not None]
+        # The Jobs of a deleted CronJob count as written too, since they are deleted with it.
         for gone in [each for each in written if isinstance(each, batch_pb2.CronJob)]:
             if cluster.cache.of(batch_pb2.CronJob).get(*key_of(gone)) is None:
                 written += cluster.dependents(gone.metadata.uid)
@@ -106,7 +112,8 @@ class Planner:
         return outcome
 
     def _make(self, operation: api_pb2.Operation) -> ApiObject | None:
-        """Carry out one operation, whatever has changed since it was made; return its object."""
+        """Carry out one operation without its preconditions, and return its object. An operation that only
+        names an object gives None if that does not exist."""
         if not operation.HasField("object"):
             key = operation.key
             kind = kind_by(key.group, key.kind)
@@ -117,13 +124,15 @@ class Planner:
         obj = from_any(operation.object)
         obj.metadata.resource_version = ""
         if isinstance(obj, config_pb2.Secret):
+            # The copy holds no data of Secrets.
             self._copy.put(config_pb2.Secret(metadata=obj.metadata))
         else:
             self._copy.commit([_Op(verb=operation.verb, object=to_any(obj))])
         return obj
 
     def _evict(self, waiting: Sequence[api_pb2.Operation]) -> list[PlanFinding]:
-        """Evict as a drain does, and let the cluster settle. Returns why pods stay."""
+        """Evict as a drain does: let the cluster settle and retry the refused evictions, until no further one
+        succeeds. Returns why pods stay."""
         while True:
             refused = []
             for operation in waiting:
@@ -139,6 +148,7 @@ class Planner:
     def _loss(
         self, machines: Machines, later: LaterPods, lost: list[str], shortcut: Shortcut | None
     ) -> PlanOutcome:
+        """Return the outcome of losing these machines, and leave the copy as it was."""
         outcome = PlanOutcome(
             findings=machines.findings(lost),
             voters=len(machines.voters),
@@ -149,6 +159,7 @@ class Planner:
             with self._copy.trial(), ExitStack() as stack:
                 self._workloads.begin()
                 self._nodes.lose(lost)
+                # Without a majority nothing can be written, so no controller runs.
                 if has_majority and shortcut is not None and self._nodes.ready:
                     stack.enter_context(shortcut.settled(lost))
                 elif has_majority:
@@ -173,6 +184,8 @@ class Planner:
         self._is_contested |= bool(winners) and len(winners | losers) > 1
 
     def _lacks_room(self, pod: Pod) -> bool:
+        """Return whether the pod is unschedulable, and some node refuses it for lack of resources."""
+        # `try_pod` returns a node's name, or else why there is none.
         refusal = self._copy.scheduling.try_pod(pod) if pods.is_unschedulable(pod) else ""
         return not isinstance(refusal, str) and any(each.shortage for each in refusal.counted())
 

@@ -44,7 +44,8 @@ class _Backing(NamedTuple):
 
 
 class Routes:
-    """Tells what has become worse for the Services and Ingresses of some namespaces since it was made."""
+    """Finds what has become worse for the Services and Ingresses of some namespaces since this object was
+    created."""
 
     def __init__(self, copy: ClusterCopy, namespaces: Collection[str]) -> None:
         self._copy, self._cluster, self._namespaces = copy, copy.cluster, namespaces
@@ -55,6 +56,8 @@ class Routes:
         """Yield the Services and Ingresses that have become worse. A Service whose workload only lacks pods
         is left to the finding of that workload."""
         for service, now in self._backings():
+            # A new Service is treated as if it had matched something, so that it is reported if it matches
+            # nothing.
             before = self._before.get(key_of(service), _Backing(now.selector, serves=False, exists=True))
             is_diverted = before.serves and not now.serves and before.selector != now.selector
             if is_diverted or (before.exists and not now.exists):
@@ -69,6 +72,7 @@ class Routes:
                 yield finding(ingress, verdict)
 
     def _backings(self) -> Iterator[tuple[Service, _Backing]]:
+        """Yield each Service with a selector in the namespaces, and what that selector finds."""
         by_label: defaultdict[tuple[str, tuple[str, str]], set[tuple[_Labels, bool]]] = defaultdict(set)
         for namespace, labels, is_ready in set(self._labelled()):
             for label in labels:
@@ -117,6 +121,7 @@ class Routes:
                     )
 
     def _problem(self, ingress: Ingress, wanted: IngressServiceBackend) -> str:
+        """Return why the backend of an Ingress leads nowhere, or "" if it does not."""
         service = self._cluster.services.get(ingress.metadata.namespace, wanted.name)
         if service is None:
             return f"there is no Service {wanted.name}"

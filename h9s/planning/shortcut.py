@@ -45,7 +45,7 @@ class Shortcut:
         self._lowest_priority = min((pod.spec.priority for pod in self._cluster.pods.items()), default=0)
         #: The changes (old, new) that the scheduler and the workloads were told of, so that they can be
         #: undone.
-        self._told: list[tuple[Pod | None, Pod]] = []
+        self._notified: list[tuple[Pod | None, Pod]] = []
 
     @contextmanager
     def settled(self, lost: Collection[str]) -> Iterator[None]:
@@ -66,7 +66,7 @@ class Shortcut:
                     evicted = copy.deepcopy(pod)
                     new = copy.deepcopy(successor)
                     evicted.metadata.deletion_timestamp.SetInParent()
-                    self._tell(pod, evicted)
+                    self._notify(pod, evicted)
                     new.metadata.uid = new.metadata.name = f"{pod.metadata.uid}/next"
                     waiting.append(new)
             waiting = [pod for pod in waiting if not self._place(pod)]
@@ -78,33 +78,36 @@ class Shortcut:
             if not all(can_move(pod, (), self._cluster.nodes.items()) for pod in waiting):
                 raise NoShortcutError
             for pod in waiting:
-                self._tell(None, pod)
+                self._notify(None, pod)
             self._copy.hidden.clear()
             yield
         finally:
             self._copy.hidden.clear()
-            while self._told:
-                old, new = self._told.pop()
+            while self._notified:
+                old, new = self._notified.pop()
                 self._copy.scheduling.observe(new, old)
                 self._workloads.observe(new, old)
 
     def _place(self, pod: Pod) -> bool:
+        """Give the pod a node in place, as the scheduler would, and return whether one takes it."""
         node = self._copy.scheduling.try_pod(pod)
         if not isinstance(node, str):
             return False
         pod.spec.node_name = node
         pod.status.conditions.add(type="Ready", status=str(not self._nodes.obstacle(pod)[0]))
-        self._tell(None, pod)
+        self._notify(None, pod)
         return True
 
-    def _tell(self, old: Pod | None, new: Pod) -> None:
+    def _notify(self, old: Pod | None, new: Pod) -> None:
+        """Show a pod's change to the scheduler and the workloads, without storing it."""
         self._copy.scheduling.observe(old, new)
         self._workloads.observe(old, new)
-        self._told.append((old, new))
+        self._notified.append((old, new))
 
     def _successor(self, pod: Pod) -> Pod | None:
         """Return the pod that would replace this one, or None if this one is not a plain replica."""
         owner = controller_of(pod)
+        # A pod that tolerates an unreachable node is not evicted at the usual time.
         if owner is None or taints.untolerated(pod.spec.tolerations, _UNREACHABLE) is None:
             return None
         if owner.uid not in self._successors:
@@ -117,6 +120,7 @@ class Shortcut:
         return successor if successor and _resources(successor) == _resources(pod) else None
 
     def _new_pod(self, replica_set: apps_pb2.ReplicaSet) -> Pod | None:
+        """Return the ReplicaSet's next pod after admission, or None if its pods are not plain replicas."""
         owner = controller_of(replica_set)
         top = (
             replica_set

@@ -29,6 +29,7 @@ from h9s.planning.nodes import Nodes
 from h9s.presentation import plans
 from h9s.syntax.durations import human_duration
 
+#: The kinds of workloads that a plan can simulate, by name.
 _CLASSES: dict[str, type[Any]] = {
     cls.__name__: cls
     for cls in (
@@ -96,20 +97,26 @@ class _Standing:
 
 
 def _hindrance(reason: str, cause: str, next_step: str = "") -> Verdict:
+    """Return a verdict that only names a cause. `_Standing.verdict` adds its effect on the workload."""
     return Verdict("warning", reason, cause, next_step)
 
 
 class Workloads:
-    """Follows the pods of a copy."""
+    """Tracks the pods of each workload in a copy, and says what a change has done to them.
+
+    `shows_nodes` says whether findings may reveal what each node has and lacks.
+    """
 
     def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes, *, shows_nodes: bool) -> None:
         self._shows_nodes = shows_nodes
         self._copy, self._cluster, self._nodes = cluster_copy, cluster_copy.cluster, nodes
         #: The nodes that the plan loses or cordons. No advice suggests using them.
         self._given_up: set[str] = set()
+        #: The results of `of`, by the uid of an object's controller.
         self._by_owner: dict[str, Workload] = {}
         #: The pods of each workload, by uid.
         self._pods: defaultdict[Workload, dict[str, core_pb2.Pod]] = defaultdict(dict)
+        #: How many pods of each workload are ready and not being deleted.
         self._serving = Counter[Workload]()
         # `begin` clears the following fields.
         #: The pods that each changed workload had before its first change.
@@ -184,6 +191,7 @@ class Workloads:
 
     def observe(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
         """Note that a pod has been created, changed or deleted."""
+        # The new version is counted first, so that a mere update of the only serving pod is no pause.
         for pod, sign in ((new, 1), (old, -1)):
             if pod is None or is_drain_guard(pod):
                 continue
@@ -215,6 +223,7 @@ class Workloads:
         """Yield the pods of the workload that the change starts, ends or leaves pending."""
         for uid, pod in (before | after).items():
             old, node = before.get(uid), pod.spec.node_name
+            # The pod is unchanged, and its node is not lost.
             if old is pod and uid in after and node not in lost:
                 continue
             is_gone = uid not in after or pod.metadata.HasField("deletion_timestamp")
@@ -487,6 +496,8 @@ def _bound_to_lost_node(pod: core_pb2.Pod) -> Verdict:
 
 
 def _not_replaced(workload: Workload, preempted: Collection[str]) -> Verdict:
+    """Return why a workload stays without a pod when no more specific cause is known. `preempted` are the
+    uids of its preempted pods."""
     if workload.kind == "Pod":
         why = f"it is {'preempted' if preempted else 'gone'}, and has no owner that would replace it"
         return _hindrance("NotReplaced", why, "Run it with a Deployment.")

@@ -141,6 +141,8 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
         if arguments.metrics_address:
             serve_metrics(arguments.metrics_address)
 
+        # The backend's mode is known only when the proxy has opened it. The enforcement of policies waits for
+        # it.
         mode: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         dns = ClusterDns(nodes=nodes, clock=clock, rng=rng)
 
@@ -188,6 +190,8 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
             )
             recorder = EventRecorder(client, COMPONENT, host=",".join(nodes))
             async with asyncio.TaskGroup() as group:
+                # After a change, `_label` is called only for its side effect: it records the current CAs with
+                # the label.
                 renewal = CertificateRenewal(
                     arguments.client_config, client, on_change=partial(_label, arguments=arguments)
                 )
@@ -210,6 +214,7 @@ def _label(config: ClientConfig, arguments: Arguments) -> str:
 
 
 def _clean_up(label: str, data_dir: Path) -> None:
+    """Remove the proxy's tables, routes and DNS address from this machine. Raises UsageError."""
     if os.geteuid() != 0:
         # Only root can have made rules.
         return
@@ -234,6 +239,7 @@ def _exclusive(label: str) -> Iterator[None]:
     """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as lock:
         try:
+            # A name that begins with a zero byte is no file, and the kernel frees it when the process ends.
             lock.bind(f"\0{COMPONENT}-{label}")
         except OSError as error:
             if error.errno != errno.EADDRINUSE:

@@ -27,6 +27,7 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
     peers = []
     ends: dict[str, IPv4Address] = {}
     for node in nodes:
+        # Only nodes with an IPv4 pod range that use the cluster's transport have an end of the tunnel.
         if "." not in node.spec.pod_cidr or not connects_pods(node):
             continue
         name, pods = node.metadata.name, IPv4Network(node.spec.pod_cidr)
@@ -40,6 +41,7 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
             peers.append((pods, end))
     return ClientPaths(
         own_end=own,
+        # A machine without an end of its own has no peers, and nodes that share its end need no tunnel.
         peers=tuple((pods, end) for pods, end in peers if own not in (None, end)),
         node_sources=_sources(others),
     )

@@ -30,8 +30,10 @@ class HealthChecks:
         self._retry_seconds = retry_seconds
         self._lock = asyncio.Lock()
         self._checks: dict[ServiceKey, HealthCheck] = {}
+        #: The addresses and ports to listen at.
         self._wanted: set[tuple[str, int]] = set()
         self._servers: dict[tuple[str, int], asyncio.Server] = {}
+        #: Those of them for which a failure has been logged.
         self._failed: set[tuple[str, int]] = set()
 
     async def update(self, changed: dict[ServiceKey, HealthCheck | None], addresses: frozenset[str]) -> None:

@@ -72,9 +72,11 @@ class LocalApi:
         self._own = own
         self._rng = rng
         self._timings = timings
+        #: The gateways that were last known to be ready.
         self._listed: set[Address] = set()
         #: Both sides of each connection that is forwarded to a gateway.
         self._connections: defaultdict[Address, set[asyncio.StreamWriter]] = defaultdict(set)
+        #: For each gateway that is no longer listed: the timer that closes its connections.
         self._draining: dict[Address, asyncio.TimerHandle] = {}
 
     def set_gateways(self, addresses: Iterable[Address]) -> None:
@@ -163,6 +165,7 @@ class LocalApi:
                         return answer
         finally:
             for attempt in attempts:
+                # An attempt that has finished too cannot be cancelled, and may have a connection to close.
                 if not attempt.cancel() and (unused := attempt.result()):
                     unused.writer.close()
         raise ConnectionError("no gateway answers")

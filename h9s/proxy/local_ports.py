@@ -84,6 +84,7 @@ def has_listener(lines: Iterable[str], key: FrontendKey) -> bool:
             # The kernel lists all TCP listeners before any connection.
             return False
         host, _, port = own.partition(":")
+        # The address may be mapped into IPv6. All zeros mean that the socket listens at every address.
         is_ours = host.endswith(address) or not host.strip("0")
         if is_ours and state == _LISTENING[key.protocol] and int(port, 16) == key.port:
             return True
@@ -175,6 +176,8 @@ class LocalPortFilter:
         return replace(rules, frontends=tuple(self._without(rules, conflicts)))
 
     def _without(self, rules: ServiceRules, conflicts: Collection[FrontendKey]) -> Iterator[Frontend]:
+        """Yield the frontends that are neither in `conflicts` nor at an external address that is another
+        node's."""
         elsewhere = self._machine.other_node_addresses
         for frontend in rules.frontends:
             is_elsewhere = frontend.kind in _EXTERNAL and frontend.key.address in elsewhere
@@ -182,6 +185,7 @@ class LocalPortFilter:
                 yield frontend
 
     def _is_in_use(self, frontend: Frontend) -> bool:
+        """Return whether the frontend would take a port from a program of this machine."""
         key = frontend.key
         if frontend.kind not in _EXTERNAL or key.address in self._machine.other_node_addresses:
             return False

@@ -86,6 +86,8 @@ def rules_of(
 
 
 def _other_ports(frontends: Iterable[Frontend]) -> OtherPorts | None:
+    """Return where the unlisted ports of a cluster IP go: to the endpoints of its first frontend, if that has
+    any."""
     first = next((each for each in frontends if each.kind is AddressKind.CLUSTER_IP), None)
     if first is None or not first.internal.endpoints:
         return None
@@ -110,6 +112,7 @@ def _frontends(
         external += [
             (AddressKind.LOAD_BALANCER, ingress.ip, port.port)
             for ingress in service.status.load_balancer.ingress
+            # With the mode Proxy, traffic must pass the load balancer itself.
             if ingress.ip_mode != "Proxy"
         ]
     external = [each for each in external if is_ipv4(each[1])]
@@ -172,7 +175,9 @@ class ProxyState:
         #: What `take_changes` has returned so far.
         self._returned: dict[ServiceKey, ServiceRules] = {}
         self._returned_machine = Machine()
+        #: The Services to compute again.
         self._dirty: set[ServiceKey] = set()
+        #: The cluster IPs whose entry in `_reserved` may have changed.
         self._dirty_addresses: set[str] = set()
         self._machine_dirty = False
 
@@ -303,6 +308,7 @@ class ProxyState:
         return rules if len(kept) == len(rules.frontends) else replace(rules, frontends=kept)
 
     def _without_lost_claims(self, key: ServiceKey) -> ServiceRules:
+        """Return the Service's rules without the frontends that another Service gets."""
         rules = self._computed.get(key, NO_RULES)
         kept = tuple(each for each in rules.frontends if self._owner(each.key) == key)
         if len(kept) == len(rules.frontends):
@@ -310,6 +316,7 @@ class ProxyState:
         return replace(rules, frontends=kept)
 
     def _owner(self, claim: FrontendKey) -> ServiceKey:
+        """Return the Service that gets an address and port."""
         if claim.address in self._reserved:
             return self._reserved[claim.address]
         claimants = self._claims[claim]

@@ -118,6 +118,8 @@ def _with_node(pod: core_pb2.Pod, node: core_pb2.Node) -> core_pb2.Pod:
 
 
 def _bind_claim(binding: ClaimBinding, node_name: str) -> Iterator[api_pb2.Operation]:
+    """Yield the operations for one claim: name the node on which its volume is to be provisioned, or else
+    check the claim and reserve the volume that was chosen for it, if any."""
     claim = binding.claim
     if binding.provision and claim.metadata.annotations.get(storage.SELECTED_NODE) != node_name:
         changed = copy.deepcopy(claim)

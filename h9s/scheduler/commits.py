@@ -47,6 +47,7 @@ def leave_pending(
     It fails if any of these pods has changed, so no victim goes for a pod that no longer needs the room. It
     also fails if one of the healthy pods that a victim's disruption budget needs has changed.
     """
+    # Without a nomination, the empty name clears the pod's nominated node.
     node, victims, staying = nomination or Nomination("")
     if not victims and (why.summary(), node) == (unscheduled_message(pod), pod.status.nominated_node_name):
         return ()

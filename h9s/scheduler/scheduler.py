@@ -63,6 +63,8 @@ class Scheduler:
                     self._wake()
                     await self._wakeup.wait()
         finally:
+            # The state counts bindings and preemptions before they are committed. Those under way are
+            # cancelled now.
             self._state.forget_all_assumed()
         raise AssertionError("scheduling does not end")
 
@@ -71,6 +73,7 @@ class Scheduler:
         self._wake()
 
     def _wake(self) -> None:
+        """Let `lead` start another round, if any pod waits for one."""
         if self._state.waiting_count:
             self._wakeup.set()
 

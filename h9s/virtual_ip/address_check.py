@@ -10,6 +10,7 @@ from h9s.errors import UsageError
 from h9s.network.links import Links
 from h9s.virtual_ip.arp import find_users
 
+#: The prefix length of a single address.
 _WHOLE_ADDRESS = 32
 
 

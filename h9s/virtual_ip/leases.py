@@ -45,6 +45,7 @@ class AddressLeases:
 
     def __init__(self, machine: str) -> None:
         self._machine = machine
+        #: The Leases of addresses and of machines, by name.
         self._records: dict[str, _Record] = {}
 
     # -- what the cluster says
@@ -79,6 +80,7 @@ class AddressLeases:
     def free_at(self, address: str) -> float:
         """Return the monotonic time from which this machine may take the address."""
         record = self._records.get(address_lease(address))
+        # Nobody has held the address, or this machine does: it is free at once.
         if record is None or record.holder == self._machine:
             return 0.0
         if not record.revision:
@@ -117,6 +119,8 @@ class AddressLeases:
         release those in `give_up`."""
         former = {self.former_holder(address) for address in take} - {""}
         own = self._write(self._own, self._machine, wall=wall)
+        # The leader may batch a plain renewal with those of other machines, but only if it is alone in its
+        # commit.
         own.renewal = not take and not give_up
         return [
             own,
@@ -158,6 +162,8 @@ class AddressLeases:
         return operations.check(coordination_pb2.Lease, name, NAMESPACE, mod_revision=revision)
 
     def _write(self, name: str, holder: str, *, wall: float) -> Operation:
+        """Return the operation that gives a Lease this holder, or "" for none. It fails if the Lease has
+        changed since it was last seen."""
         # With nanoseconds, each renewal changes the Lease: other machines have to notice it.
         renewed = Timestamp()
         renewed.FromNanoseconds(int(wall * 1e9))

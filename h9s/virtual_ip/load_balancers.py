@@ -134,6 +134,7 @@ class LoadBalancers:
         """Return the nodes that may hold the address of the Service."""
         nodes = possible_holders(self._nodes.items(), subnet, own_name=self._node_name)
         followed = self._slices.get(key_of(service))
+        # With the traffic policy Local, only nodes with a ready endpoint count, once the endpoints are known.
         if followed is None or not followed[0].has_synced:
             return nodes
         return nodes & nodes_with_endpoints(followed[0].items())

@@ -44,6 +44,7 @@ _RETRY_SECONDS = 1.0
 _REFUSED_SECONDS = 10.0
 #: When to look again whether an address is still in use by a machine outside the cluster.
 _IN_USE_SECONDS = 5.0
+#: How long the last commit may take when this process stops.
 _STOP_SECONDS = 1.0
 #: How often to look whether the interface is connected again.
 _LINK_SECONDS = 0.2
@@ -110,6 +111,7 @@ class VirtualAddresses:
         self._api_failures, self._api_was_slow = 0, False
         #: Why other servers would serve the control plane's address better, if they would, and since when.
         self._preference, self._preference_since = "", 0.0
+        #: Whether all addresses are left to others, because this machine is about to reboot.
         self._stands_aside = False
         #: Addresses that a machine outside the cluster uses, and when to look again.
         self._in_use: dict[str, float] = {}
@@ -239,6 +241,7 @@ class VirtualAddresses:
         free = {address for address, at in due.items() if at <= now} - self._leases.assigned()
         self._free_since = {address: self._free_since.get(address, now) for address in free}
         nodes_ahead = turns(
+            # The machine that has stopped renewing gets no turn, although its Node may still look ready.
             {address: candidates[address] - {self._leases.former_holder(address)} for address in free},
             self._leases.counts(),
             self._node_name,

@@ -102,6 +102,8 @@ def _bound(
         # A percentage is rounded up to whole pods.
         step = policy.value if policy.type == "Pods" else -(-before * policy.value // 100)
         bounds.append(before + sign * step)
+    # The policy Max, which is the default, takes the bound that allows the largest change, and Min the
+    # smallest.
     return (min if rules.select_policy == "Min" else max)(bounds, key=lambda bound: sign * bound)
 
 
@@ -122,5 +124,6 @@ def _policies(
 
 
 def _window(rules: autoscaling_pb2.HPAScalingRules, default: int) -> int:
+    """Return the stabilization window of the rules, in seconds."""
     given = rules.HasField("stabilization_window_seconds")
     return rules.stabilization_window_seconds if given else default

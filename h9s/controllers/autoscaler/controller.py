@@ -68,6 +68,8 @@ class AutoscalerController(Controller[Key]):
         return Decision(decision.operations, decision.event_notes, self._interval_seconds)
 
     async def _target(self, autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) -> Target | None:
+        """Return the object that the autoscaler scales, or None if a built-in one does not exist or its kind
+        cannot be scaled. For a custom kind, raises as `read_custom_target` does."""
         reference = autoscaler.spec.scale_target_ref
         custom = self._cluster.custom_kinds.by_name(reference.api_version.rpartition("/")[0], reference.kind)
         if custom is not None:

@@ -23,6 +23,7 @@ from h9s.errors import InvalidError
 from h9s.syntax import quantity
 
 _MAX_INT32 = 2**31 - 1
+# The types of an autoscaler's conditions.
 ABLE, ACTIVE, LIMITED = "AbleToScale", "ScalingActive", "ScalingLimited"
 
 
@@ -62,6 +63,7 @@ class _Round:
         self.history = observed.history
         self.now = Timestamp(seconds=int(observed.now))
         self.event_notes: list[EventNote] = []
+        #: The number of replicas to scale to; None leaves the target as it is.
         self.desired: int | None = None
 
     def work(self) -> None:
@@ -71,20 +73,21 @@ class _Round:
             reference = self.spec.scale_target_ref
             problem = self.observed.target_problem or f"{reference.kind} {reference.name} not found"
             message = f"the HPA controller was unable to get the target's current scale: {problem}"
-            self._set(ABLE, "False", "FailedGetScale", message)
+            self._set_condition(ABLE, "False", "FailedGetScale", message)
             fault = "" if self.observed.target_problem else Fault.NOT_FOUND
             self._note("Warning", "FailedGetScale", message, Details(fault))
             return
-        self._set(
+        self._set_condition(
             ABLE, "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale"
         )
         current, self.status.current_replicas = replicas_of(target)
         self.history = self.history.continued(self.observed.now, current)
         least = self.spec.min_replicas if self.spec.HasField("min_replicas") else 1
         most = self.spec.max_replicas
+        # As in Kubernetes, scaling the target to 0 turns the autoscaler off, unless its minimum is 0.
         if current == 0 and least:
             self.status.desired_replicas = 0
-            self._set(
+            self._set_condition(
                 ACTIVE,
                 "False",
                 "ScalingDisabled",
@@ -106,7 +109,7 @@ class _Round:
             changes.append(scale_to(target, self.desired, now=self.now.seconds))
             self.status.last_scale_time.CopyFrom(self.now)
             self.history = self.history.with_decision(self.observed.now, before=before, after=self.desired)
-            self._set(
+            self._set_condition(
                 ABLE,
                 "True",
                 "SucceededRescale",
@@ -122,51 +125,53 @@ class _Round:
     def _follow_metrics(self, current: int, least: int, most: int) -> int | None:
         """Return the number of replicas that the metrics recommend, within all limits; None if the metrics
         are unknown."""
-        called_for = self._called_for(current)
-        if called_for is None:
+        recommended_count = self._recommended_replicas(current)
+        if recommended_count is None:
             return None
-        called_for = max(least, min(most, called_for))
+        recommended_count = max(least, min(most, recommended_count))
         observed, rules = self.observed, self.spec.behavior
-        self.history = self.history.with_recommendation(observed.now, called_for)
+        self.history = self.history.with_recommendation(observed.now, recommended_count)
         stabilized = behavior.stabilized(rules, self.history, current=current, now=observed.now)
-        if stabilized != called_for:
-            is_higher = stabilized > called_for
+        if stabilized != recommended_count:
+            is_higher = stabilized > recommended_count
             reason = "ScaleDownStabilized" if is_higher else "ScaleUpStabilized"
             relation, extreme = ("higher", "highest") if is_higher else ("lower", "lowest")
             message = (
                 f"recent recommendations were {relation} than current one,"
                 f" applying the {extreme} recent recommendation"
             )
-            self._set(ABLE, "True", reason, message)
+            self._set_condition(ABLE, "True", reason, message)
         else:
-            self._set(ABLE, "True", "ReadyForNewScale", "recommended size matches current size")
+            self._set_condition(ABLE, "True", "ReadyForNewScale", "recommended size matches current size")
         allowed = behavior.limited(
             rules, self.history.changes, current=current, desired=stabilized, now=observed.now
         )
         allowed = max(least, min(most, allowed))
-        self._say_what_limits(stabilized, allowed, least, most)
+        self._set_limited_condition(stabilized, allowed, least, most)
         return allowed
 
-    def _say_what_limits(self, wanted: int, allowed: int, least: int, most: int) -> None:
+    def _set_limited_condition(self, wanted: int, allowed: int, least: int, most: int) -> None:
+        """Set the condition ScalingLimited. `wanted` is the number of replicas before the scaling policies,
+        and `allowed` the number after them."""
         if allowed != wanted:
             is_up = allowed < wanted
             direction = "increasing" if is_up else "decreasing"
             message = f"the desired replica count is {direction} faster than the maximum scale rate"
-            self._set(LIMITED, "True", "ScaleUpLimit" if is_up else "ScaleDownLimit", message)
+            self._set_condition(LIMITED, "True", "ScaleUpLimit" if is_up else "ScaleDownLimit", message)
         elif allowed == most:
-            self._set(
+            self._set_condition(
                 LIMITED, "True", "TooManyReplicas", "the desired replica count is limited by maxReplicas"
             )
         elif allowed == least:
-            self._set(
+            self._set_condition(
                 LIMITED, "True", "TooFewReplicas", "the desired replica count is limited by minReplicas"
             )
         else:
-            self._set(
+            self._set_condition(
                 LIMITED, "False", "DesiredWithinRange", "the desired count is within the acceptable range"
             )
 
-    def _called_for(self, current: int) -> int | None:
+    def _recommended_replicas(self, current: int) -> int | None:
         """Return the highest recommendation of all metrics. Return None if no metric is known, or if one is
         unknown and the others would remove replicas."""
         observed = self.observed
@@ -192,15 +197,15 @@ class _Round:
         highest = max((proposal.replicas for proposal in proposals), default=None)
         if highest is None or (failure and highest < current):
             message = failure.text if failure else "the HPA has no metrics"
-            self._set(ACTIVE, "False", "FailedGetResourceMetric", message)
+            self._set_condition(ACTIVE, "False", "FailedGetResourceMetric", message)
             self._note("Warning", "FailedGetResourceMetric", message, failure or NO_DETAILS)
             return None
-        self._set(
+        self._set_condition(
             ACTIVE, "True", "ValidMetricFound", "the HPA was able to successfully calculate a replica count"
         )
         return highest
 
-    def _set(self, kind: str, status: str, reason: str, message: str) -> None:
+    def _set_condition(self, kind: str, status: str, reason: str, message: str) -> None:
         condition = meta_pb2.Condition(type=kind, status=status, reason=reason, message=message)
         conditions.set_condition(self.status.conditions, condition, self.now)
 

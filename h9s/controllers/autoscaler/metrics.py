@@ -61,8 +61,11 @@ class Proposal:
 class _Groups:
     """Pods grouped by whether their usage is known. Amounts are in millicores or bytes."""
 
+    #: The usage of each measured pod, by uid.
     used: dict[str, int] = field(default_factory=dict)
+    #: The uids of pods that do not run yet, or whose CPU usage is still that of their start.
     unready: set[str] = field(default_factory=set)
+    #: The uids of running pods without a measurement.
     missing: set[str] = field(default_factory=set)
 
 
@@ -183,7 +186,7 @@ def _grouped(
         containers = [one for one in measured if source.container in ("", one.name)]
         if not containers:
             groups.missing.add(uid)
-        elif source.resource == "cpu" and not _is_believed(pod, containers, now):
+        elif source.resource == "cpu" and not _is_past_startup(pod, containers, now):
             groups.unready.add(uid)
         else:
             groups.used[uid] = sum(
@@ -192,7 +195,7 @@ def _grouped(
     return groups
 
 
-def _is_believed(pod: core_pb2.Pod, measured: Sequence[api_pb2.ContainerUsage], now: float) -> bool:
+def _is_past_startup(pod: core_pb2.Pod, measured: Sequence[api_pb2.ContainerUsage], now: float) -> bool:
     """Return whether the pod's CPU usage is that of normal work, not of its start."""
     ready = conditions.get(pod.status.conditions, "Ready")
     if ready is None or not pod.status.HasField("start_time"):

@@ -35,6 +35,7 @@ class DaemonSetController(WorkloadController):
         daemon_set = cluster.daemon_sets.get(*key)
         if daemon_set is None:
             return NOTHING_TO_DO
+        # Only the name is needed, which does not depend on the revision's number.
         next_name = new_revision(daemon_set, 0).metadata.name
         return decide(
             ObservedDaemonSet(
@@ -64,6 +65,7 @@ def _is_short(daemon_set: apps_pb2.DaemonSet) -> bool:
 
 
 def _same_for_pods(old: core_pb2.Node, new: core_pb2.Node) -> bool:
+    """Return whether nothing has changed that decides which DaemonSets run on the node."""
     return (
         old.metadata.uid == new.metadata.uid
         and old.metadata.labels == new.metadata.labels

@@ -96,6 +96,7 @@ def decide(observed: ObservedDaemonSet) -> Decision:
     daemon_set = observed.daemon_set
     if daemon_set.metadata.HasField("deletion_timestamp") or not observed.namespace_active:
         return NOTHING_TO_DO
+    # The cluster was restored from a backup, and the files that its pods use are not back yet.
     if backups.GATE in daemon_set.metadata.annotations:
         return wait_for_restore(daemon_set)
     selector = Selector.from_label_selector(daemon_set.spec.selector)
@@ -105,6 +106,7 @@ def decide(observed: ObservedDaemonSet) -> Decision:
     if claiming:
         return Decision((operations.unchanged(daemon_set), *claiming))
     history = history_of(daemon_set, observed.revisions)
+    # Another object has the name of the next revision.
     if history is None:
         return Decision((count_collision(daemon_set),))
     view = _view(observed, own.held, history)
@@ -150,10 +152,11 @@ def _commit(
     *,
     most: int = BATCH_SIZE,
 ) -> Decision:
-    """Return one commit with the changes and the new status.
+    """Return one commit with the changes and the new status. It creates at most `most` pods.
 
-    If the stored status is outdated and happens to equal the new one, the commit only corrects the status. If
-    the apiserver refuses new pods, half as many are tried.
+    A commit that creates pods must change the status (see the module's docstring). If the stored status is
+    outdated and happens to equal the new one, the commit only corrects the status. If the apiserver refuses
+    new pods, half as many are tried.
     """
     daemon_set = view.daemon_set
     creating = steps.create[:most]
@@ -188,6 +191,7 @@ def _commit(
 def _expired(
     history: History, view: DaemonSetState, held: Sequence[core_pb2.Pod]
 ) -> tuple[api_pb2.Operation, ...]:
+    """Return the deletions of the revisions beyond the history limit that no pod uses."""
     spec = view.daemon_set.spec
     hashes = {pod.metadata.labels.get(REVISION_LABEL) for pod in held}
     in_use = {

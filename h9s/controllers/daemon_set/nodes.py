@@ -13,12 +13,14 @@ from h9s.api.workloads.pod_templates import REVISION_LABEL
 from h9s.controllers.adoption import pod_for
 from h9s.placement import node_affinity, taints
 
+#: The key and effect of the taints that every pod of a DaemonSet tolerates.
 _TOLERATED = (
     (taints.NOT_READY, taints.NO_EXECUTE),
     (taints.UNREACHABLE, taints.NO_EXECUTE),
     *((taint.key, taint.effect) for taint in taints.PRESSURE_TAINTS.values()),
     (taints.UNSCHEDULABLE, taints.NO_SCHEDULE),
 )
+#: Only pods in the host's network tolerate this one.
 _NETWORK_UNAVAILABLE = (taints.NETWORK_UNAVAILABLE, taints.NO_SCHEDULE)
 
 

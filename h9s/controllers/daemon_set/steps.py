@@ -130,6 +130,7 @@ def _replace(view: DaemonSetState, wanted: Sequence[NodePods], steps: Steps, max
         elif budget > 0:
             steps.delete.append(pod)
             budget -= 1
+            # The budget holds only while the pods that it has counted stay available.
             steps.depends_on.extend(pod for other in serving for pod in other.active)
 
 

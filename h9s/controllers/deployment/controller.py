@@ -58,6 +58,7 @@ class DeploymentController(WorkloadController):
     def _awaited_until(self, deployment: apps_pb2.Deployment, pod: core_pb2.Pod) -> float:
         """Return until when the strategy Recreate waits for the pod, in seconds since 1970; infinity for as
         long as the pod exists."""
+        # This is the exception for a stack's only writer, which the class's docstring describes.
         if is_ending(pod) and is_kept_apart(pod, deployment.spec.template.metadata.labels):
             return awaited_until(self._cluster, pod)
         return math.inf
@@ -74,6 +75,8 @@ class DeploymentController(WorkloadController):
         return self._keys_of_pod(old)
 
     def _keys_of_lost_node(self, old: core_pb2.Node | None, new: core_pb2.Node | None) -> Iterable[Key]:
+        """Return the Deployments that may stop waiting for a pod, because its node's readiness has
+        changed."""
         return [key for pod in affected_pods(self._cluster, old, new) for key in self._keys_of_pod(pod)]
 
     def _keys_of_pod(self, pod: core_pb2.Pod) -> Iterable[Key]:

@@ -159,6 +159,7 @@ class DesiredReplicaSets:
 
 
 def _is_idle(replica_set: apps_pb2.ReplicaSet) -> bool:
+    """Return whether the ReplicaSet has no pods and wants none, according to a status that is up to date."""
     return (
         not rollout.pods_of(replica_set)
         and replica_set.status.observed_generation >= replica_set.metadata.generation
@@ -199,6 +200,7 @@ def decide(observed: ObservedDeployment) -> Decision:
         return desired.decision(now=observed.now)
     if desired.new is None:
         created = revisions.new_replica_set(deployment)
+        # Another ReplicaSet has the name. A higher collision count gives the next attempt another one.
         if any(rs.metadata.name == created.metadata.name for rs in observed.replica_sets):
             return Decision((count_collision(deployment),))
         desired.add(created)

@@ -50,6 +50,7 @@ def observed_status(
         _put(status, failure, moment)
     else:
         conditions.remove(status.conditions, FAILURE)
+    # This condition names the pods of a stack that have done their work and still count as replicas.
     ended = conditions.get(new.status.conditions, stack_labels.ENDED) if new is not None else None
     if ended is not None:
         _put(status, copy.deepcopy(ended), moment)
@@ -124,7 +125,10 @@ def _progressing(
     *,
     is_reused: bool,
 ) -> meta_pb2.Condition | None:
-    """Return the new condition Progressing; None if it does not change."""
+    """Return the new condition Progressing; None if it does not change.
+
+    `is_reused` says that `new` was created for an earlier rollout, as after a rollback.
+    """
     current = conditions.get(status.conditions, PROGRESSING)
     reason = current.reason if current is not None else ""
     if deployment.spec.paused:

@@ -131,8 +131,12 @@ def _commit(
     pod_of: Callable[[EndpointValue], core_pb2.Pod | None],
 ) -> Decision:
     """Return one commit with the first writes, as many as fit. Its changes enqueue the Service again, for the
-    rest."""
-    chosen = list(islice(_within_reach(pending), _SLICES_PER_COMMIT))
+    rest.
+
+    The commit checks `cause`, the Service or Endpoints that the slices are made from. `pod_of` returns the
+    pod to check for an endpoint that becomes ready, or None if there is none to check.
+    """
+    chosen = list(islice(_within_check_limit(pending), _SLICES_PER_COMMIT))
     if not chosen:
         return NOTHING_TO_DO
     newly_ready = {
@@ -145,7 +149,7 @@ def _commit(
     return Decision((*guards, *map(_operation, chosen)))
 
 
-def _within_reach(pending: Iterable[SliceWrite]) -> Iterator[SliceWrite]:
+def _within_check_limit(pending: Iterable[SliceWrite]) -> Iterator[SliceWrite]:
     """Yield the first writes, with at most `_READY_PER_COMMIT` pods to check."""
     ready = 0
     for write in pending:

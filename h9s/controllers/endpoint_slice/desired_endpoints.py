@@ -83,6 +83,7 @@ def _endpoint(
     service: services_pb2.Service, pod: core_pb2.Pod, addresses: tuple[str, ...], zones: Mapping[str, str]
 ) -> EndpointValue:
     metadata, node_name = pod.metadata, pod.spec.node_name
+    # A stack's pod may ask, by an annotation, to get traffic as soon as it runs.
     serving = pods.is_ready(pod) or pods.is_reached_unready(pod)
     terminating = metadata.HasField("deletion_timestamp")
     is_named = pod.spec.hostname and pod.spec.subdomain == service.metadata.name

@@ -48,6 +48,7 @@ def decide_endpoints(namespace: str, name: str, observed: ObservedEndpoints) -> 
     if service is None:
         if endpoints is None or endpoints.metadata.labels.get(MANAGED_BY) != CONTROLLER:
             return NOTHING_TO_DO
+        # The revision 0 means that the Service must still not exist.
         gone = operations.check(services_pb2.Service, name, namespace, mod_revision=0)
         return Decision((gone, operations.delete(endpoints)))
     is_deleted = any(_is_being_deleted(obj) for obj in (service, endpoints))

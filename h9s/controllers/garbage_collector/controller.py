@@ -54,6 +54,8 @@ class GarbageCollector(Controller[OwnerKey]):
         ]
 
     async def decide(self, key: OwnerKey) -> Decision:
+        # Without all objects of the kind, a missing owner proves nothing. Secrets become known when their
+        # informer has listed them.
         if not self._is_known(key.kind):
             return Decision(requeue_after=_SECRETS_SECONDS) if key.kind is _SECRET else NOTHING_TO_DO
         owner = self._find(key)
@@ -67,12 +69,14 @@ class GarbageCollector(Controller[OwnerKey]):
         observed = self._observe(key)
         decision = decide(observed)
         if owner is not None and owner.metadata.uid == key.uid and waits_for_dependents(owner):
+            # The owner's finalizer may go only when both sources have shown all its dependents.
             revision = int(owner.metadata.resource_version)
             if self._cluster.cache.revision < revision:
                 return Decision(requeue_after=_CACHE_SECONDS)
             is_last_step = all(each.metadata.uid in observed.waiting for each in observed.dependents)
             if is_last_step and self._secrets.revision < revision:
                 decision = await self._wait_for_secrets(owner, observed) or decision
+        # The next decision must not wait for a commit that the shared cache will never see.
         return replace(decision, is_in_cache=not all(map(_is_unseen_by_cache, decision.operations)))
 
     async def _wait_for_secrets(self, owner: ApiObject, observed: ObservedOwner) -> Decision | None:

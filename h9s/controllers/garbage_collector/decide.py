@@ -45,7 +45,7 @@ class ObservedOwner:
     owner: OwnerKey
     dependents: tuple[ApiObject, ...]
     found: Mapping[OwnerKey, ApiObject | None]
-    #: The uids that other objects refer to.
+    #: The uids of the dependents that have dependents themselves.
     have_dependents: frozenset[str] = frozenset()
     #: The result of `waiting_owners` for the owner.
     waiting: frozenset[str] = frozenset()
@@ -61,6 +61,7 @@ def owner_key(
     custom = custom_kinds.by_name(version.rpartition("/")[0], reference.kind)
     kinds = kinds_named(reference.kind) if custom is None else (custom,)
     for kind in kinds:
+        # `CONVERTED` lists the old API versions that stand for a current one.
         is_served = version == kind.api_version or (version, kind.kind, kind.api_version) in CONVERTED
         is_in_scope = namespace or not kind.namespaced
         if is_in_scope and (is_served or kind is custom):
@@ -107,6 +108,7 @@ def waiting_owners(
 def decide(observed: ObservedOwner) -> Decision:
     """Return one commit that changes at most `BATCH_SIZE` dependents. Its changes enqueue the owner again."""
     owner = observed.found.get(observed.owner)
+    # The owner's kind is not watched, so the owner counts as existing.
     if observed.owner not in observed.found:
         return NOTHING_TO_DO
     if owner is None or owner.metadata.uid != observed.owner.uid:
@@ -173,8 +175,12 @@ def _release_or_delete(
     dependent: ApiObject, leaving: list[OwnerKey], observed: ObservedOwner, policy: str = ""
 ) -> api_pb2.Operation | None:
     """Return the operation that removes the references to `leaving` if the dependent has other owners, or
-    else deletes it. Return None if it is already being deleted. The operation fails if the dependent has
-    changed."""
+    else deletes it. Return None if it would be deleted, but is being deleted already. The operation fails if
+    the dependent has changed.
+
+    `policy` is the propagation policy of the deletion, and is used only if the dependent has dependents
+    itself.
+    """
     if len(leaving) < len(dependent.metadata.owner_references):
         return operations.update_owners(without_owners(dependent, {key.uid for key in leaving}))
     if dependent.metadata.HasField("deletion_timestamp"):

@@ -32,6 +32,7 @@ class JobChanges:
         self.now = Timestamp(seconds=int(now))
         self._changes: list[api_pb2.Operation] = []
         self._event_notes: list[EventNote] = []
+        #: The uids of the pods that the commit counts in the status.
         self._counted: set[str] = set()
         self._deleted: list[core_pb2.Pod] = []
         #: The total size of the pods that the commit writes.
@@ -74,7 +75,7 @@ class JobChanges:
             # Fails if the pod has changed: it may just have succeeded.
             self._changes.append(operations.delete_unchanged(pod))
         self._event_notes += pod_notes(self.job, first, deleted=len(batch))
-        # A pod is deleted only after its tracking finalizer is removed.
+        # A deleted pod disappears only when its tracking finalizer is removed too.
         releases = [operations.update(without_tracking_finalizer(pod)) for pod in batch if is_tracked(pod)]
         self._changes += releases
         self._deleted += batch
@@ -147,6 +148,7 @@ class JobChanges:
         job_pods, status = self.job_pods, self.status
         status.active = len(active) + creating
         status.ready = sum(map(pods.is_ready, active))
+        # Of the pods that this commit deletes, only those with a node take time to stop.
         stopping = sum(bool(pod.spec.node_name) for pod in job_pods.active) - sum(
             bool(pod.spec.node_name) for pod in active
         )

@@ -40,6 +40,7 @@ class JobController(WorkloadController):
         namespace, _ = key
         job = cluster.jobs.get(*key)
         uid = job.metadata.uid if job is not None else ""
+        # These pods have the tracking finalizer, but their Job is gone, or another one has its name now.
         strays = [pod for pod in self._tracked.get(key) if _controller_uid(pod) != uid]
         if job is None or strays:
             return release_pods(strays)

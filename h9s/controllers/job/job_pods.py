@@ -219,4 +219,5 @@ def restarts(active: Sequence[core_pb2.Pod]) -> int:
 
 
 def _number(text: str | None) -> int:
+    """Return the count in an annotation, or 0 if it is missing, not a number or too long."""
     return int(text) if text and text.isdecimal() and len(text) < 10 else 0

@@ -141,6 +141,8 @@ def _create_indexes(changes: JobChanges, wanted: int, backoff_seconds: float, no
     new: list[core_pb2.Pod] = []
     wait: float | None = None
     for index in _open_indexes(job_pods):
+        # A new pod may take two places in the commit: its own, and that of the failed pod that is counted
+        # with it.
         if len(new) >= wanted or changes.capacity <= 2 * len(new):
             break
         failed_pod = job_pods.awaiting_replacement.get(index)
@@ -202,4 +204,5 @@ def _open_indexes(job_pods: JobPods) -> Iterable[int]:
 
 
 def _ended(job_pods: JobPods) -> Iterable[tuple[core_pb2.Pod, bool]]:
+    """Return the terminated pods, each with whether it has succeeded."""
     return ((pod, pod.status.phase == pods.SUCCEEDED) for pod in job_pods.held if pods.is_terminal(pod))

@@ -59,6 +59,7 @@ class RebalanceController(Controller[Key]):
             setting = Rebalancing.of(stored)
         except InvalidError as error:
             return Decision(event_notes=(EventNote(stored, "Warning", "InvalidSetting", error.message),))
+        # The time of each node's return. Infinity stands for a node that is not ready or is cordoned.
         returns = {
             max(_usable_since(node), self._uncordoned.get(node.metadata.name, 0))
             for node in cluster.nodes.items()
@@ -70,6 +71,7 @@ class RebalanceController(Controller[Key]):
         recorded_return, moves = _progress(stored, now)
         if latest_due_return > recorded_return:
             recorded_return, moves = latest_due_return, 0
+        # The last return needs no more moves.
         if moves is None:
             return Decision(requeue_after=until_next_return_is_due)
         if any(map(is_moving, cluster.pods.items())):
@@ -100,6 +102,7 @@ class RebalanceController(Controller[Key]):
             if not index % _SLICE:
                 await asyncio.sleep(0)
         for move in rebalancer.search():
+            # The search yields None now and then, so that other controllers can run.
             if move is not None:
                 return move
             await asyncio.sleep(0)
@@ -126,6 +129,8 @@ def _record(stored: config_pb2.ConfigMap, progress: str) -> api_pb2.Operation:
 
 
 def _usable_since(node: core_pb2.Node) -> float:
+    """Return since when the node is ready, in seconds since 1970, or infinity if it is not ready or is
+    cordoned."""
     return math.inf if node.spec.unschedulable else ready_since(node)
 
 

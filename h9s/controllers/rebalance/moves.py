@@ -52,6 +52,7 @@ def decide(observed: ObservedMove) -> Decision:
         # The old pod has ended early. Release its replacements, so that the ReplicaSet adopts them.
         freed = (without_owners(each, {pod.metadata.uid}) for each in observed.replacements)
         return Decision(tuple(map(operations.update, freed)))
+    # No move is requested any more, so replacements that are left are deleted.
     if not is_marked_to_move(pod):
         return Decision(tuple(map(operations.delete_unchanged, observed.replacements)))
     if workload is None:
@@ -101,6 +102,7 @@ def _trouble(pod: core_pb2.Pod) -> str:
 def _start(
     observed: ObservedMove, workload: apps_pb2.ReplicaSet | apps_pb2.ReplicationController
 ) -> Decision:
+    """Create the replacement, and note that in the old pod. A move gets only one replacement."""
     pod = observed.pod
     if MOVE_STARTED in pod.metadata.annotations:
         return _give_up(observed, "its replacement was deleted")
@@ -119,6 +121,7 @@ def _start(
 
 
 def _give_up(observed: ObservedMove, why: str) -> Decision:
+    """End the move: delete the replacement, and record the time and the reason in the old pod."""
     pod = copy.deepcopy(observed.pod)
     for name in (MOVE, MOVE_STARTED):
         pod.metadata.annotations.pop(name, "")

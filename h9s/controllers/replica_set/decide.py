@@ -137,7 +137,8 @@ def decide(observed: ObservedReplicaSet[R]) -> Decision:
             # Further whole batches follow without a new decision. They add at most half as many pods as
             # exist.
             further_batches = min(missing - most, len(held) // 2) // BATCH_SIZE if most > 1 else 0
-            return _followed(_create(observed, held, min(missing, most)), further_batches)
+            return _with_further_batches(_create(observed, held, min(missing, most)), further_batches)
+    # Completed pods that no longer count as replicas are deleted.
     surplus = first_batch([pod for pod in _completed(observed) if pod.metadata.name not in ended])
     return _commit(observed, held, held, tuple(map(operations.delete, surplus)))
 
@@ -176,7 +177,7 @@ def _create(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], count: in
     return replace(decision, if_refused=if_refused)
 
 
-def _followed(creation: Decision, batches: int) -> Decision:
+def _with_further_batches(creation: Decision, batches: int) -> Decision:
     """Return the decision `creation`, which creates one batch of pods, followed by `batches` more such
     commits. Each commit is based on the revision of the ReplicaSet that the previous one wrote."""
 
@@ -187,12 +188,17 @@ def _followed(creation: Decision, batches: int) -> Decision:
         replica_set.status.fully_labeled_replicas += BATCH_SIZE
         commit = (operations.update_status(replica_set), *creation.operations[1:])
         # The last batch has enqueued the ReplicaSet, and that decision deals with a refusal.
-        return _followed(Decision(commit, creation.event_notes, if_refused=lambda _: Decision()), batches - 1)
+        return _with_further_batches(
+            Decision(commit, creation.event_notes, if_refused=lambda _: Decision()), batches - 1
+        )
 
+    # Only a whole batch is repeated. Its commit has `BATCH_SIZE` creations after the status.
     return replace(creation, then=then) if batches > 0 and len(creation.operations) > BATCH_SIZE else creation
 
 
 def _give_up(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], error: H9sError) -> Decision:
+    """Return the decision after even one pod was refused: the status and an event say why, and the ReplicaSet
+    is retried with backoff."""
     message = stable_message(error)
     note = failed_create(observed.replica_set, error, message)
     decision = _commit(observed, held, held, (), event_notes=(note,), failing=message)

@@ -51,6 +51,7 @@ class ReplicatedVolumeController(Controller[str]):
             Watch(cluster.volumes, keys_of_old_and_new(_keys_of_volume)),
             Watch(cluster.claims, keys_of_old_and_new(self._keys_of_claim)),
             Watch(cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
+            # A quota keeps volumes from growing by themselves, so its deletion concerns all of them.
             Watch(cluster.resource_quotas, lambda _old, new: () if new else _names(self._records.items())),
             *(Watch(each, lambda _old, _new: _names(self._records.items())) for each in general),
         )
@@ -66,6 +67,7 @@ class ReplicatedVolumeController(Controller[str]):
         record = self._records.get("", key)
         earlier_absence = self._absent.pop(key, None)
         if record is None:
+            # Without a record, there are no copies for a deleted volume to wait for.
             volume = self._cluster.volumes.get("", key)
             if volume is None or not awaits_release(volume):
                 return NOTHING_TO_DO
@@ -79,6 +81,7 @@ class ReplicatedVolumeController(Controller[str]):
                 else (absent.id, now)
             )
             observed = replace(observed, absent_seconds=now - self._absent[key][1])
+        # The limits need a call to an apiserver, so they are read only if the volume would grow.
         if record.spec.auto_grow and next_size(observed).size_bytes > record.spec.size_bytes:
             limits = await self._limits(record.spec.claim_namespace)
             others = tuple(each for each in self._records.items() if each.metadata.name != key)
@@ -130,6 +133,7 @@ class ReplicatedVolumeController(Controller[str]):
                 yield volume.metadata.labels.get(storage.HOSTNAME_LABEL, "")
 
     def _claim_of(self, name: str) -> volumes_pb2.PersistentVolumeClaim | None:
+        """Return the claim that the volume of this name is bound to, if any."""
         volume = self._cluster.volumes.get("", name)
         if volume is None:
             return None
@@ -172,5 +176,6 @@ def _keys_of_volume(volume: volumes_pb2.PersistentVolume) -> list[str]:
 
 
 def _claims_in_use(pod: core_pb2.Pod) -> Iterable[Key]:
+    """Return the pod's claims, unless it has terminated or only waits for finalizers."""
     keys = [(pod.metadata.namespace, name) for name in storage.claim_names(pod)]
     return () if not keys or pods.is_terminal(pod) or pods.is_deleted_for_good(pod) else keys

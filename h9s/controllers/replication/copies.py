@@ -80,13 +80,15 @@ def _is_first_copy_lost(observed: ObservedVolume, primary: VolumeCopy) -> bool:
         return True
     if observed.record.status.successor:
         return False
+    # A copy gets its public key when its files exist.
     cannot_be_created = is_broken(primary) and not primary.public_key
     has_no_room = cannot_be_created and bool(placement.obstacle(observed, primary.node_name))
     return has_no_room or observed.is_silent(primary.node_name)
 
 
 def _is_in_proven_attachment(volume_copy: VolumeCopy) -> bool:
-    """Return whether the attachment that the copy's node reports is the one that the record names."""
+    """Return whether the copy is still in the attachment in which it was known to have every confirmed write.
+    An attachment ends when DRBD gives the copy's files back, or the machine reboots."""
     return volume_copy.attachment == volume_copy.report.attachment
 
 
@@ -155,6 +157,7 @@ def _with_copy(observed: ObservedVolume) -> ReplicatedVolume:
     record, name = observed.record, placement.best_node(observed)
     if not name:
         return record
+    # The suffix tells the two copies apart that one decision adds to a new volume.
     copy_id = f"{observed.new_id}{len(record.status.copies)}"
     return records.with_new_copy(record, name, copy_id, placement.address_of(observed, observed.nodes[name]))
 

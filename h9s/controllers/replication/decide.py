@@ -61,6 +61,7 @@ def decide(observed: ObservedVolume) -> Decision:
     waits = [copies.seconds_until_replacement(observed)]
     if record.status.phase == UNAVAILABLE:
         waits.append(seconds_until_advice(after))
+    # A wait of 0 is over, and this decision has taken it into account.
     requeue_after = min((wait for wait in waits if wait), default=None)
     return Decision((*own_changes, *changes), tuple(notes), requeue_after)
 
@@ -73,6 +74,7 @@ def _end(observed: ObservedVolume) -> tuple[api_pb2.Operation, ...] | None:
         if volume.spec.persistent_volume_reclaim_policy != "Delete":
             # Nodes remove only the copies that a record has retired, so these stay on their disks.
             return (*let_volume_go, *_forget(record))
+        # `released` says that the data is no longer wanted, so that the nodes remove the copies.
         released = copy.deepcopy(record)
         released.spec.released = True
         return (*let_volume_go, *operations_to(record, released))

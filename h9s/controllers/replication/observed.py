@@ -57,6 +57,7 @@ class ObservedVolume:
     limits: tuple[str, ...] = ()
     #: While it wants to grow by itself: the records of all other volumes.
     others: tuple[ReplicatedVolume, ...] = ()
+    #: Whether the cluster's transport is WireGuard, which decides the addresses of copies.
     is_wireguard: bool = False
     #: For how long this controller has seen its `absent_copy`.
     absent_seconds: float = 0.0
@@ -80,7 +81,8 @@ class ObservedVolume:
         return name in self.nodes and conditions.is_true(self.nodes[name].status.conditions, READY)
 
     def is_silent(self, name: str) -> bool:
-        """Return whether the node's howbelet is gone, as far as anybody knows."""
+        """Return whether the node's howbelet does not report: the node is missing, its readiness is unknown,
+        or its machine shuts down."""
         ready = conditions.get(self.nodes[name].status.conditions, READY) if name in self.nodes else None
         return ready is None or ready.status == "Unknown" or ready.reason == NODE_SHUTDOWN
 

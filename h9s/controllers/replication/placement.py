@@ -53,6 +53,7 @@ def wanted_nodes(observed: ObservedVolume) -> list[str]:
 
 def suits_pods(observed: ObservedVolume, name: str) -> bool:
     """Return whether the selectors, tolerations and local volumes of the volume's pods allow the node."""
+    # If the pods use local volumes too, all of these must be on this node.
     if name not in observed.nodes or not observed.local_nodes <= {name}:
         return False
     node = ObservedNode(name, observed.nodes[name].metadata.labels)
@@ -84,6 +85,7 @@ def best_node(observed: ObservedVolume) -> str:
     # pod uses them together.
     wanted = [observed.destination, *_nodes_of_group(observed), *observed.future_nodes]
     primary = observed.nodes.get(status.primary, core_pb2.Node())
+    # If no pod is known, an empty one stands for a pod without constraints or tolerations.
     pods = (
         [pod for member in observed.group for pod in member.pods] or observed.future_pods or [core_pb2.Pod()]
     )
@@ -121,6 +123,7 @@ def free_port(observed: ObservedVolume) -> int:
     may choose the same port at once, so a port is used only after a later decision has found it stored and
     unique."""
     offers = map(replication.offer_of, observed.nodes.values())
+    # The port 0 means that the record has none yet.
     taken = {0, *observed.taken_ports, *(port for offer in offers for port in offer.foreign_ports)}
     if observed.record.spec.port not in taken:
         return observed.record.spec.port

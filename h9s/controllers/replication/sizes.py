@@ -38,6 +38,7 @@ def next_size(observed: ObservedVolume) -> Size:
         return Size(size)
     wanted = replication.volume_bytes(requested_bytes(claim))
     is_full = _is_full(record)
+    # An annotation of the claim can ask for room in advance.
     needed = storage.needed_bytes(claim) if record.spec.auto_grow else 0
     if wanted <= size and needed <= size and not is_full:
         return Size(max(size, _first_size(observed)))
@@ -48,6 +49,7 @@ def next_size(observed: ObservedVolume) -> Size:
         for name in replication.current_nodes(record)
         if name in observed.nodes
     }
+    # The request is met already, so the volume wants to grow by itself.
     if wanted <= size:
         if observed.has_quota:
             why = "a quota counts only what its claim requests, so increase the request"
@@ -72,6 +74,8 @@ def _is_full(record: ReplicatedVolume) -> bool:
 
 
 def _may_expand(observed: ObservedVolume) -> bool:
+    """Return whether the volume's class allows growth. A class that no longer exists has no name here, and
+    does not forbid it."""
     return not observed.storage_class.metadata.name or observed.storage_class.allow_volume_expansion
 
 

@@ -26,6 +26,7 @@ from h9s.controllers.decision import Decision, EventNote, first_batch
 #: Namespace and name of a stack.
 StackKey: TypeAlias = tuple[str, str]
 
+#: The words for each condition of a dependency, in events.
 _WORDS = {
     stack_labels.STARTED: "has started",
     stack_labels.HEALTHY: "is healthy",
@@ -45,7 +46,7 @@ class ObservedStack:
 
 def decide(observed: ObservedStack) -> Decision:
     """Remove the gate of pods that need not wait; tell the others what they wait for, once."""
-    # The revisions of which a pod was let through already.
+    # The revisions of which a pod was let through already. A pod has dependencies only until then.
     started_revisions = {revision_of(pod) for pod in observed.pods if not stack_labels.dependencies(pod)}
     reasons: dict[tuple[str, str], str] = {}
     released, notes = [], []
@@ -85,6 +86,7 @@ def _unmet(observed: ObservedStack, service: str, condition: str) -> str:
         # Until the Deployment has a pod of its current template, its old pods may be about to go.
         if _is_of(deployment, service) and not (is_current and deployment.status.updated_replicas):
             return waiting
+        # A pod that has done its work and stays ended meets every condition.
         if _is_of(deployment, service) and stack_labels.ended_pods(deployment.status.conditions):
             return ""
     own = [pod for pod in observed.pods if _is_of(pod, service)]
@@ -94,6 +96,7 @@ def _unmet(observed: ObservedStack, service: str, condition: str) -> str:
 
 
 def _is_of(obj: ApiObject, service: str) -> bool:
+    """Return whether the object belongs to this service of the stack, and is not being deleted."""
     metadata = obj.metadata
     return metadata.labels.get(stack_labels.SERVICE_LABEL) == service and not metadata.HasField(
         "deletion_timestamp"
@@ -131,6 +134,7 @@ class DependsOnController(Controller[StackKey]):
         self._pods = Index(cluster.pods, _stack_of)
         self._deployments = Index(cluster.deployments, _stack_of)
         self._jobs = Index(cluster.jobs, _stack_of)
+        #: For each stack: what the last event of each waiting pod said, by the pod's uid.
         self._reported: dict[StackKey, dict[str, str]] = {}
 
     def watches(self) -> Sequence[Watch[StackKey]]:

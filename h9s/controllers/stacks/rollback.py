@@ -38,6 +38,7 @@ def decide(
     if conditions.details_of(progress).replica_set != new.metadata.name:
         # The condition is still about the rollout before.
         return NOTHING_TO_DO
+    # The update is complete.
     if progress.reason == status.NEW_REPLICA_SET_AVAILABLE:
         return NOTHING_TO_DO
     problems = (problem for pod in own if is_controlled_by(pod, new) for problem in _problems(pod))
@@ -68,6 +69,7 @@ def _problems(pod: core_pb2.Pod) -> Iterable[tuple[str, str]]:
 
 
 def _keys(deployment: apps_pb2.Deployment | None) -> Iterable[Key]:
+    """Return the Deployment's key if it asks for a rollback on failure, and otherwise nothing."""
     if (
         deployment is None
         or deployment.metadata.annotations.get(stack_labels.ROLLBACK) != stack_labels.ON_FAILURE

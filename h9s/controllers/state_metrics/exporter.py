@@ -92,4 +92,5 @@ class StateExporter:
                     except InvalidError as error:
                         name = f"{type(obj).__name__} {obj.metadata.namespace}/{obj.metadata.name}"
                         logger.warning("some metrics of %s are missing: %s", name, error.message)
+        # This process may have lost its lease during the scrape.
         return out.families() if self.is_active else []

@@ -85,6 +85,7 @@ def add_replicated_volume(out: Exposition, record: ReplicatedVolume) -> None:
     samples.add_choice(
         f"{prefix}_phase", "The phase of a replicated volume.", "phase", _RECORD_PHASES, status.phase
     )
+    # A record from a backup does not know which copies are up to date.
     current = 0 if status.restored else len(current_nodes(record))
     samples.add(
         f"{prefix}_current_copies",

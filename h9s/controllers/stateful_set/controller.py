@@ -41,6 +41,7 @@ class StatefulSetController(WorkloadController):
         stateful_set = cluster.stateful_sets.get(*key)
         if stateful_set is None:
             return NOTHING_TO_DO
+        # Only the name is needed, which does not depend on the revision's number.
         next_name = new_revision(stateful_set, 0).metadata.name
         return decide(
             ObservedStatefulSet(

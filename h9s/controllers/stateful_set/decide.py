@@ -98,6 +98,7 @@ def decide(observed: ObservedStatefulSet) -> Decision:
     if claiming:
         return Decision((operations.unchanged(stateful_set), *claiming))
     history = history_of(stateful_set, observed.revisions)
+    # Another object has the name of the next revision.
     if history is None:
         return Decision((count_collision(stateful_set),))
     return _step(observed, own.held, history)
@@ -111,6 +112,7 @@ def _step(observed: ObservedStatefulSet, held: Sequence[core_pb2.Pod], history: 
     view = StatefulSetState(
         stateful_set=stateful_set,
         pods=by_ordinal,
+        # If no pod can be made from the old revision, the new one takes its place.
         current=current if is_valid_label(current) and history.find(current) is not None else update,
         update=update,
         now=observed.now,
@@ -119,7 +121,7 @@ def _step(observed: ObservedStatefulSet, held: Sequence[core_pb2.Pod], history: 
     return _commit(observed, view, history, _bounded(next_steps(view)))
 
 
-def _with_less(
+def _after_refusal(
     observed: ObservedStatefulSet, view: StatefulSetState, history: History, steps: Steps, error: H9sError
 ) -> Decision:
     """Return the decision after the apiserver has refused new pods or claims: half as many pods. If it has
@@ -136,6 +138,7 @@ def _with_less(
 
 
 def _bounded(steps: Steps) -> Steps:
+    """Return the steps, cut to what one commit may write."""
     return Steps(steps.create[:BATCH_SIZE], first_batch(steps.delete), steps.depends_on_others)
 
 
@@ -175,7 +178,7 @@ def _commit(
         guarded(stateful_set, status, changes),
         _event_notes(stateful_set, created, steps.delete),
         requeue_after,
-        partial(_with_less, observed, view, history, steps) if claims_too else None,
+        partial(_after_refusal, observed, view, history, steps) if claims_too else None,
     )
 
 

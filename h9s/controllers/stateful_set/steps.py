@@ -94,6 +94,7 @@ def next_steps(view: StatefulSetState) -> Steps:
         if _shrink(view, extra, steps):
             _update(view, wanted, steps)
             return steps
+    # The order holds up the update. A broken pod that others wait for may still be replaced.
     if view.is_rolling and not steps.create and not steps.delete:
         _replace_broken(view, wanted, steps)
     return steps

@@ -12,6 +12,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes import storage
 from h9s.client import operations
 
+# The phases of claims, and then the further phases of volumes.
 PENDING, BOUND, LOST = "Pending", "Bound", "Lost"
 AVAILABLE, RELEASED, FAILED = "Available", "Released", "Failed"
 
@@ -47,7 +48,7 @@ def bound_volume(
 def with_claim_phase(
     claim: volumes_pb2.PersistentVolumeClaim, phase: str
 ) -> volumes_pb2.PersistentVolumeClaim:
-    """Return the claim in this phase, without a volume."""
+    """Return a copy of the claim in this phase."""
     changed = copy.deepcopy(claim)
     changed.status.phase = phase
     return changed

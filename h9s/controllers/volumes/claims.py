@@ -99,11 +99,14 @@ def _find(observed: ClaimState) -> Decision:
     choices = volume_matching.volumes_for_claim(observed.volumes.values(), claim)
     if choices and volume_matching.is_reserved_for(choices[0], claim):
         return _bind(observed, choices[0])
+    # The claim stands for a host folder. `HostFolderController` creates its volume.
     if folder := host_folders.folder_of(claim):
         message = f"waiting for a pod that mounts {folder}"
         return _unbound(claim, PENDING, "Normal", "WaitForFirstConsumer", message)
     name = storage.class_of(claim)
     if storage_class is not None and storage.waits_for_first_consumer(storage_class):
+        # A claim that can never get a replicated volume does not wait for a pod: `_provision` reports why at
+        # once.
         is_refused = storage_class.provisioner == replication.PROVISIONER and replication.refusal(claim)
         if is_refused or storage.SELECTED_NODE in claim.metadata.annotations:
             return _provision(observed, storage_class)
@@ -125,6 +128,7 @@ def _bind(observed: ClaimState, volume: volumes_pb2.PersistentVolume) -> Decisio
     claim = observed.claim
     wanted = with_finalizer(bound_claim(claim, volume), storage.CLAIM_PROTECTION)
     changes = operations_to(volume, bound_volume(volume, claim, observed.now))
+    # The volume needs no write, but the binding must still fail if it has changed.
     if not changes and claim.status.phase != BOUND:
         changes = (operations.unchanged(volume),)
     return Decision((*changes, *operations_to(claim, wanted)))
@@ -182,6 +186,8 @@ def _unbound(
     message: str,
     details: Details = NO_DETAILS,
 ) -> Decision:
+    """Return the decision that leaves the claim without a usable volume, in this phase, with an event that
+    says why."""
     wanted = with_finalizer(with_claim_phase(claim, phase), storage.CLAIM_PROTECTION)
     return Decision(
         operations_to(claim, wanted), (EventNote(claim, severity, reason, message, details=details),)
@@ -243,6 +249,8 @@ class ClaimController(Controller[Key]):
     def _unreported(
         self, key: Key, claim: volumes_pb2.PersistentVolumeClaim, event_notes: tuple[EventNote, ...]
     ) -> tuple[EventNote, ...]:
+        """Return the notes that differ from the claim's last event, and remember the last of them in
+        `_reported`."""
         fresh = []
         for note in event_notes:
             report = (claim.metadata.uid, note.message)
@@ -252,6 +260,7 @@ class ClaimController(Controller[Key]):
         return tuple(fresh)
 
     def _waiting(self) -> Iterable[Key]:
+        """Return the claims that name no volume yet."""
         return [key_of(claim) for claim in self._by_volume.get("")]
 
     def _keys_of_volume(
@@ -295,4 +304,6 @@ def _claims_of_placed(pod: core_pb2.Pod) -> Iterable[Key]:
 
 
 def _keys_of_deleted_user(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[Key]:
+    """Return the claims of a pod that has stopped using them, so that deleted ones can lose their
+    finalizer."""
     return () if old is None or (new is not None and _claims_of_placed(new)) else _claims_of_placed(old)

@@ -80,7 +80,9 @@ def pods_on_folder(claim: PersistentVolumeClaim, namespace_pods: Iterable[Pod]) 
 
 
 def _is_astray(pod: Pod, claim: PersistentVolumeClaim, movable: Container[str]) -> bool:
-    """Return whether the tie has gone to another node since the pod was made."""
+    """Return whether the pod is for another node than its claim says now, and its replacement would go to the
+    right one."""
+    # The claim may name another node for this service. An empty name lets the service run anywhere.
     wanted = host_folders.services_apart(claim).get(
         pod.metadata.labels[SERVICE_LABEL], host_folders.node_of(claim)
     )
@@ -137,6 +139,7 @@ class HostFolderController(Controller[Key]):
             return NOTHING_TO_DO
         volume = cluster.volumes.get("", claim.spec.volume_name or host_folders.volume_name(claim))
         node = cluster.nodes.get("", host_folders.node_of(claim))
+        # A ReplicaSet whose template chooses nodes itself would put a replacement in the wrong place again.
         movable = {
             each.metadata.uid
             for each in cluster.replica_sets.items()

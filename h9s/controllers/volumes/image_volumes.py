@@ -52,6 +52,7 @@ def _wanted(pod: core_pb2.Pod) -> list[str]:
         stack_volumes.folder_in_claim(status.name, path)
         for status in pods.container_statuses(pod.status)
         if status.state.waiting.reason == stack_volumes.NEEDS_CLAIM
+        # A howbelet of the previous release does not set `volume_paths`.
         for path in status.state.waiting.volume_paths or previous_release.volume_paths(status.state.waiting)
     ]
 

@@ -29,6 +29,7 @@ def decide(
     """Return one commit that deletes the pods which a claim has left behind. `volume` is its new volume, and
     `candidates` are the pods of its namespace."""
     latest = volume.metadata.creation_timestamp.seconds + _LATEST_SECONDS
+    # A local volume names its node in a label, and a replicated one the nodes of its copies in its affinity.
     terms = volume.spec.node_affinity.required.node_selector_terms
     fields = [field for term in terms for field in term.match_fields]
     copies = [name for field in fields for name in field.values]
@@ -92,5 +93,6 @@ class MovedClaimController(Controller[Key]):
         return self._moved((new.metadata.namespace, name) for name in storage.claim_names(new))
 
     def _moved(self, keys: Iterable[Key]) -> list[Key]:
+        """Return those of the claims that a restore has given a new volume."""
         claims = filter(None, (self._cluster.claims.get(*key) for key in keys))
         return [key_of(claim) for claim in claims if storage.RESTORED_VOLUME in claim.metadata.annotations]

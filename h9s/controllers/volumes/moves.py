@@ -52,11 +52,13 @@ def start(state: RestoreState) -> Decision:
     _require_pods_can_follow(state, status.node_name)
     status.volume_name = snapshots.new_volume_name(started)
     status.replicated_bytes = new_volumes.size_for(state, 0)
+    # A size of 0 means that the new volume is a local one.
     if not status.replicated_bytes:
         labels = around.nodes[status.node_name].metadata.labels
         if not volume_matching.allows_node(new_volumes.new_class(state), status.node_name, labels):
             raise RefusedError(f"the class's allowedTopologies exclude node {status.node_name!r}")
     elif around.record is None:
+        # The new volume is replicated and the old one is not, so its size has to be found from the files.
         return advance(started, snapshots.MEASURING)
     return advance(started)
 
@@ -80,6 +82,7 @@ def bind(state: RestoreState, node: str) -> Decision:
 
 
 def _require_built_in(state: RestoreState, name: str) -> None:
+    """Raise RefusedError unless the class exists, and provisions local or replicated volumes."""
     found = state.classes.get(name)
     if found is None:
         raise RefusedError(f"there is no storage class {name!r}")
@@ -116,6 +119,7 @@ def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claim
 
 
 def _start_switch(state: RestoreState, record: ReplicatedVolume) -> Decision:
+    """Ask the controller of replicated volumes to move the volume's primary, and with it its whole group."""
     restore, group = state.restore, _group_of(state, record)
     for each in group:
         if each.spec.node_name:
@@ -154,5 +158,6 @@ def _require_switchable(state: RestoreState, group: list[ReplicatedVolume]) -> N
 
 
 def _group_of(state: RestoreState, record: ReplicatedVolume) -> list[ReplicatedVolume]:
+    """Return the records of the volumes that pods use together with this one, including itself."""
     name = record.spec.group
     return [each for each in state.records.values() if each.spec.group == name] if name else [record]

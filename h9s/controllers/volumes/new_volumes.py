@@ -30,8 +30,11 @@ class RestoreState:
     """A restore and all that it depends on, at one revision of the store."""
 
     restore: ClaimRestore
+    #: The snapshot that the restore reads, if it exists.
     snapshot: ClaimSnapshot | None
+    #: The claim, its present volume with its record, and all nodes.
     around: Surroundings
+    #: All storage classes, by name.
     classes: Mapping[str, volumes_pb2.StorageClass]
     #: The records of all replicated volumes, by name.
     records: Mapping[str, ReplicatedVolume] = field(default_factory=dict)
@@ -47,7 +50,7 @@ class RestoreState:
 
     @property
     def mode(self) -> str:
-        """The restore's mode."""
+        """What the restore does: it restores from a snapshot, a claim or a backup, or it moves a volume."""
         return snapshots.mode_of(self.restore)
 
     @property
@@ -164,6 +167,7 @@ def create_record(state: RestoreState) -> Decision:
     name = snapshots.new_volume_name(state.restore)
     record = new_replicated_volumes.new_record(name, claim_to_bind(state), new_class(state), status.node_name)
     record.spec.size_bytes = status.replicated_bytes
+    # By this mark, `restore_leftovers` releases the copies if the restore never binds them.
     record.metadata.annotations[snapshots.UNBOUND_SINCE] = str(state.around.revision)
     if state.restore.spec.node_name:
         require_room(state, record, status.node_name)
@@ -177,6 +181,7 @@ def prepared_node(state: RestoreState) -> str:
         return restore.status.node_name
     if record is None or record.spec.released or record.metadata.HasField("deletion_timestamp"):
         raise RefusedError("the new volume was deleted in the meantime")
+    # This restore has all its data and goes on even if a node is lost, so the checks below do not apply.
     if snapshots.outlasts_nodes(restore):
         primary = record.status.primary
         return primary if primary in state.around.nodes else restore.status.node_name

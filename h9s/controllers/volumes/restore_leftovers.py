@@ -24,6 +24,7 @@ def settled_volume(volume: PersistentVolume, restores: Sequence[ClaimRestore]) -
     """Return a volume that its claim still has, without what ended restores have left on it. `restores` are
     those that are under way, and concern it."""
     changed = copy.deepcopy(volume)
+    # The restore that has closed the volume for pods is no longer under way.
     if volume.metadata.annotations.get(CLOSED_BY) not in (None, *(each.metadata.uid for each in restores)):
         del changed.metadata.annotations[CLOSED_BY]
     return changed
@@ -36,6 +37,7 @@ def settled_record(
     those that are under way, and `revision` is the cluster's."""
     changed = copy.deepcopy(record)
     annotations = changed.metadata.annotations
+    # The restore that has asked for another primary is no longer under way, so its request is withdrawn.
     if annotations.get(SWITCHED_BY) not in (None, *(each.metadata.uid for each in restores)):
         del annotations[SWITCHED_BY]
         changed.spec.node_name = ""
@@ -44,6 +46,7 @@ def settled_record(
         if has_volume or record.status.restored or may_be_restored(earlier=int(since), now=revision):
             del annotations[UNBOUND_SINCE]
         elif not restores:
+            # The restore has ended without binding the volume, so nobody needs its copies.
             changed.spec.released = True
     return changed
 
@@ -84,10 +87,12 @@ class RestoreLeftoverController(Controller[str]):
 
 
 def _volumes_of(restore: ClaimRestore) -> Iterable[str]:
+    """Return the names of the new and the old volume of a restore that is under way."""
     names = {snapshots.new_volume_name(restore), restore.status.old_volume_name} - {""}
     return sorted(names) if snapshots.is_under_way(restore) else ()
 
 
 def _marked(obj: PersistentVolume | ReplicatedVolume) -> Iterable[str]:
+    """Return the object's name if it has an annotation that a restore sets."""
     is_marked = any(key in obj.metadata.annotations for key in (CLOSED_BY, SWITCHED_BY, UNBOUND_SINCE))
     return [obj.metadata.name] if is_marked else ()

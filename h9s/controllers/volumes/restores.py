@@ -131,6 +131,9 @@ def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bo
     """Record the node and the volume of the restore, and enter its first phase.
 
     A replicated volume is always a new one, because the old one may have no room for both contents.
+
+    `may_replace` says that the claim's volume is on `node`, so that the content of a local one can be
+    replaced in place.
     """
     restore = state.restore
     claim = state.around.claim or volumes_pb2.PersistentVolumeClaim()
@@ -206,6 +209,8 @@ def _require_still_possible(state: RestoreState) -> None:
 
 
 def _require_same_claim(restore: ClaimRestore, claim: volumes_pb2.PersistentVolumeClaim | None) -> None:
+    """Raise RefusedError if the claim was created, deleted or given another volume since the restore
+    began."""
     status = restore.status
     if claim is not None and not status.claim_uid:
         raise RefusedError(f"claim {restore.spec.claim_name!r} was created in the meantime")
@@ -222,6 +227,9 @@ def _require_same_claim(restore: ClaimRestore, claim: volumes_pb2.PersistentVolu
 
 
 def _require_old_volume_untouched(state: RestoreState) -> None:
+    """Raise RefusedError if the old volume's node is lost or has changed, or if the volume is open for pods
+    in a phase in which it must be closed. A restore that `outlasts_nodes` is not failed because of the
+    node."""
     restore, around = state.restore, state.around
     node = around.volume_node(restore.spec.claim_name)
     if not snapshots.outlasts_nodes(restore):
@@ -274,6 +282,7 @@ def _bind_together(state: RestoreState) -> Decision:
         return new_volumes.bind(state, node)
     if backup.stopped:
         return NOTHING_TO_DO
+    # Tell the coordinator that this claim has no more pods to stop.
     stopped = copy.deepcopy(restore)
     stopped.status.backup.stopped = True
     return Decision((operations.update_status(stopped),))

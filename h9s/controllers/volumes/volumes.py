@@ -86,6 +86,7 @@ def _ends_with_claim(volume: volumes_pb2.PersistentVolume) -> bool:
 
 
 def _is_bound(observed: VolumeState) -> bool:
+    """Return whether the claim that the volume refers to exists, and is bound to it or about to be."""
     volume, claim = observed.volume, observed.claim
     return (
         claim is not None
@@ -124,6 +125,7 @@ def _unbind(observed: VolumeState) -> Decision:
         return Decision((*guard, operations.delete_unchanged(volume)))
     if observed.claim is not None and storage.RESTORED_VOLUME in observed.claim.metadata.annotations:
         return _phase(observed, RELEASED)
+    # A user has reserved the volume for that claim, so the reference stays.
     if storage.BOUND_BY_CONTROLLER not in volume.metadata.annotations:
         return _phase(observed, AVAILABLE)
     changed = copy.deepcopy(volume)

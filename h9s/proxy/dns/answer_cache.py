@@ -37,6 +37,7 @@ class Answer(NamedTuple):
     rcode: Rcode
     answer: tuple[dns.rrset.RRset, ...] = ()
     authority: tuple[dns.rrset.RRset, ...] = ()
+    #: Whether the server says that it has verified the answer with DNSSEC.
     authentic: bool = False
 
 

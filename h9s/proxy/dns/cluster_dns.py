@@ -71,6 +71,7 @@ class ClusterDns:
 
         `add_address` gives the machine an address that it lacks.
         """
+        #: False after `bypass_cluster_ips`.
         self._forwards_all_ports = True
         self._clock = clock
         self._port = port
@@ -78,11 +79,14 @@ class ClusterDns:
         self._add_address = add_address
         self._services: dict[_Service, services_pb2.Service] = {}
         self._slices: defaultdict[_Service, dict[str, services_pb2.EndpointSlice]] = defaultdict(dict)
+        #: The parts whose records have to be computed again, as an ordered set.
         self._dirty: dict[_Part, None] = {}
         self._has_work = asyncio.Event()
+        #: Whether `mark_ready` was called.
         self._is_complete = False
         self._network = network_pb2.ClusterNetworkSpec()
         self._network_changed = asyncio.Event()
+        #: Returns the upstream servers. It is replaced when the ClusterNetwork changes.
         self._servers: Callable[[], Sequence[Server]] = lambda: ()
         self._systemd_servers = ResolvConfServers(_SYSTEMD_RESOLV_CONF)
         self._upstream = Upstream(
@@ -117,7 +121,7 @@ class ClusterDns:
             self._services.pop(key, None)
         else:
             return
-        self._mark(*key)
+        self._mark_dirty(*key)
 
     def slice_changed(
         self, old: services_pb2.EndpointSlice | None, new: services_pb2.EndpointSlice | None
@@ -127,10 +131,10 @@ class ClusterDns:
             self._slices[service].pop(old.metadata.name, None)
             if not self._slices[service]:
                 del self._slices[service]
-            self._mark(*service, old.metadata.name)
+            self._mark_dirty(*service, old.metadata.name)
         if new is not None and (service := service_of(new)) is not None:
             self._slices[service][new.metadata.name] = new
-            self._mark(*service, new.metadata.name)
+            self._mark_dirty(*service, new.metadata.name)
 
     def network_changed(
         self, old: network_pb2.ClusterNetwork | None, new: network_pb2.ClusterNetwork | None
@@ -191,8 +195,8 @@ class ClusterDns:
                 await upstream.close()
         raise AssertionError("these tasks do not end")
 
-    def _mark(self, namespace: str, name: str, slice_name: str = "") -> None:
-        """Recompute a slice's records or, without a slice, all records of the Service."""
+    def _mark_dirty(self, namespace: str, name: str, slice_name: str = "") -> None:
+        """Have a slice's records computed again or, without a slice, all records of the Service."""
         changed = [slice_name] if slice_name else ["", *self._slices.get((namespace, name), ())]
         self._dirty |= dict.fromkeys((namespace, name, each) for each in changed)
         self._has_work.set()
@@ -225,7 +229,7 @@ class ClusterDns:
             ranges=(network.pod_cidr, network.service_cidr),
         )
         for service in self._services:
-            self._mark(*service)
+            self._mark_dirty(*service)
 
     def _own_upstream(self, client: str) -> Upstream | None:
         """Return the upstream for the pod with this address if it has its own name servers, and otherwise
@@ -242,9 +246,12 @@ class ClusterDns:
         return known[hosts]
 
     def _behind_systemd(self) -> list[Server]:
+        """Return the servers that systemd-resolved forwards to, without this server itself."""
         return [server for server in self._systemd_servers() if server.host != self._network.dns_address]
 
     def _configured(self, network: network_pb2.ClusterNetworkSpec) -> Callable[[], Sequence[Server]]:
+        """Return a function that gives the upstream servers: those of the ClusterNetwork, or else the
+        machine's."""
         if not network.upstream_dns:
             return ResolvConfServers(self._resolv_conf, exclude=[network.dns_address])
         servers = []
@@ -275,7 +282,7 @@ class ClusterDns:
                 await self._serve(host)
 
     async def _serve(self, host: str) -> None:
-        """Listen at the address until the network changes."""
+        """Listen at the address until the cluster's DNS address changes."""
         server: DnsServer | None = None
         logged = ""
         try:

@@ -62,6 +62,7 @@ def read_query(wire: bytes) -> Message:
         raise _refused(query, wire, dns.rcode.NOTIMP)
     if len(query.question) != 1:
         raise _refused(query, wire, dns.rcode.FORMERR)
+    # Only version 0 of EDNS is supported. A query without EDNS has -1 here.
     if query.edns > 0:
         raise _refused(query, wire, dns.rcode.BADVERS)
     question = query.question[0]
@@ -122,6 +123,7 @@ def to_wire(reply: Message, *, limit: int) -> bytes:
 
 def udp_limit(query: Message) -> int:
     """Return the maximum size of a UDP response to this query."""
+    # The query has no EDNS, and so names no size.
     if query.edns < 0:
         return _MIN_PAYLOAD
     return min(max(query.payload, _MIN_PAYLOAD), UDP_PAYLOAD)

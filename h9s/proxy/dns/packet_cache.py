@@ -28,6 +28,7 @@ class _Responses(NamedTuple):
     """The responses to one query without the id, which is their first two bytes."""
 
     variants: list[bytes]
+    #: How many variants are collected before they are used.
     orders: int
     rcode: str
 
@@ -37,8 +38,10 @@ class PacketCache:
 
     def __init__(self, resolver: Resolver) -> None:
         self._resolver = resolver
+        #: The versions of the records that the stored responses were made from.
         self._state: object = None
         self._responses: dict[bytes, _Responses] = {}
+        #: Counts the hits, and so selects the next variant.
         self._turn = 0
 
     def get(self, wire: bytes) -> bytes | None:

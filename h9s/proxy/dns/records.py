@@ -154,6 +154,7 @@ def _aliases(service: services_pb2.Service, name: Name) -> list[Name]:
 
 
 def _add_srv(found: _Collector, name: Name, port_name: str, protocol: str, number: int, target: Name) -> None:
+    # A port without a number gets no SRV record.
     if not number:
         return
     record = dns.rdtypes.IN.SRV.SRV(IN, SRV, 0, _WEIGHT, number, target)
@@ -165,6 +166,7 @@ def _add_srv(found: _Collector, name: Name, port_name: str, protocol: str, numbe
 def _published(
     service: services_pb2.Service, endpoint_slice: services_pb2.EndpointSlice
 ) -> Iterator[services_pb2.Endpoint]:
+    """Yield the endpoints that get records: the ready ones, or all if the Service asks for that."""
     for endpoint in endpoint_slice.endpoints:
         conditions = endpoint.conditions
         # An endpoint without this condition counts as ready.

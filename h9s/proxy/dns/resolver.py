@@ -109,9 +109,12 @@ class Resolver:
             return reply_to(query, dns.rcode.SERVFAIL)
         if targets := self.shared.find(bare, client, namespace):
             return self._for_one_client(query, self._lookup_all(targets, question.rdtype))
+        # Another pod may get another answer for this name, so the zone's answer must not be cached either.
         return self._for_one_client(query, found) if namespace else None
 
     def _after_upstream(self, query: Message, client: str, answer: Answer) -> Message:
+        """Return the response for an upstream answer. If that is an error, the name may still be that of a
+        stack's service."""
         question = query.question[0]
         if answer.rcode != dns.rcode.NOERROR and not answer.answer and self.is_ready and self.shared.is_ready:
             # An alias with a dot can be any name of the internet. So it counts only if an upstream server
@@ -122,6 +125,7 @@ class Resolver:
         return _forwarded(query, answer)
 
     def _lookup_all(self, targets: list[str], kind: RdataType) -> LookupResult:
+        """Return the records of all these Services together. Their names are such as `web.shop`."""
         origin = services_domain(self.zone.domain)
         found = [self.zone.lookup(dns.name.from_text(each, origin), kind) for each in targets]
         records = tuple(record for each in found for record in each.records)

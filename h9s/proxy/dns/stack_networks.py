@@ -55,15 +55,19 @@ class SharedNames:
         self.version = 0
         #: False while pods, namespaces and policies are still being read.
         self.is_ready = True
+        #: The address range of the cluster's pods; "" until it is known.
         self.pod_range = ""
         self._nodes = frozenset(nodes)
+        #: All Services, under each of their names and aliases.
         self._by_name: dict[str, dict[Key, Service]] = {}
+        #: The Services that select the pods of each member.
         self._services: dict[_Member, dict[Key, Service]] = {}
         self._pods: dict[_Member, dict[Key, Pod]] = {}
         #: The networks that the latest pods of each service were on.
         self._latest: dict[_Member, set[_Network]] = {}
         #: The pods on this machine, which are the possible askers.
         self._local: dict[Key, PodInfo] = {}
+        #: Whether each namespace is confined.
         self._confined: dict[str, bool] = {}
         #: The shared networks that a namespace may join; None if it may join all.
         self._allowed_networks: dict[str, frozenset[str] | None] = {}
@@ -116,7 +120,8 @@ class SharedNames:
     def find(self, name: str, client: str, namespace: str = "", *, dotted_aliases: bool = False) -> list[str]:
         """Return what NAME, `tasks.NAME` or NAME.NETWORK means for the pod with the address `client`.
 
-        The results are names such as `web.shop`. `namespace` is the one that the pod must be in.
+        The results are names such as `web.shop`. `namespace` is the one that the pod must be in, or "" for
+        any. A NAME that has a dot itself counts only with `dotted_aliases`.
         """
         for prefix, plain, network in _readings(name):
             if self.knows(plain) and (dotted_aliases or "." not in plain):
@@ -161,6 +166,7 @@ class SharedNames:
         return frozenset(map(key_of, others)) if len(stacks) == 1 else frozenset()
 
     def _is_on(self, service: Service, networks: list[_Network]) -> bool:
+        """Return whether the Service is on one of these networks."""
         member = _selected(service)
         found = self._latest.get(member, set()).union(
             *(_networks(member.namespace, each.metadata.labels) for each in self._services[member].values())
@@ -180,6 +186,7 @@ class SharedNames:
         either.
         """
         is_original = member.stack == asker.stack and self._is_copy(asker)
+        # A namespace that is not known counts as confined.
         return not (self._confined.get(member.namespace, True) or self._is_copy(member) or is_original)
 
     def _is_copy(self, member: _Member) -> bool:
@@ -194,6 +201,8 @@ class SharedNames:
         )
 
     def _note_networks(self, member: _Member) -> None:
+        """Update the member's entry in `_latest`. It outlasts the pods for as long as the member has a
+        Service."""
         if pods := self._pods.get(member):
             labels = (pod.metadata.labels for pod in pods.values())
             self._latest[member] = {

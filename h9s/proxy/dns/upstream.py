@@ -149,7 +149,9 @@ class Upstream:
         self._exchange = exchange or ask
         self._timeout = timeout
         self._cache = AnswerCache(clock)
+        #: For each server that has failed: until when the others are asked before it.
         self._avoided_until: dict[Server, float] = {}
+        #: The questions that are being asked. A task returns its error, and each caller of `ask` raises it.
         self._pending: dict[Question, asyncio.Task[Answer | UpstreamError]] = {}
 
     def known(self, question: Question) -> Answer | None:
@@ -194,6 +196,7 @@ class Upstream:
 
     async def _ask_each(self, question: Question, servers: Sequence[Server]) -> Answer | UpstreamError:
         now = self._clock.monotonic()
+        # Servers that have failed lately go last. The others keep their order.
         servers = sorted(servers, key=lambda one: self._avoided_until.get(one, 0.0) > now)
         for server in servers:
             if server in self._avoided_until:

@@ -34,6 +34,7 @@ Owner: TypeAlias = tuple[str, ...]
 _Key: TypeAlias = tuple[bytes, ...]
 _Kinds: TypeAlias = dict[RdataType, tuple[Rdata, ...]]
 
+#: The owner of the zone's own records, such as that of its name server.
 _APEX: Owner = ()
 
 
@@ -68,7 +69,9 @@ class Zone:
         #: Increases with every change.
         self.version = 0
         self._domain_key = _key(self.domain)
+        #: The reverse domains of the cluster's address ranges.
         self._reverse = frozenset(key for text in ranges for key in _reverse_domains(text))
+        #: The records of each owner, by name.
         self._owned: dict[Owner, dict[_Key, _Kinds]] = {}
         #: The records at each name, by their owners.
         self._at: defaultdict[_Key, dict[Owner, _Kinds]] = defaultdict(dict)
@@ -230,6 +233,7 @@ def _of_kind(owned: Iterable[_Kinds], kind: RdataType) -> LookupResult:
 
 
 def _undashed(label: str) -> Rdata | None:
+    """Return the address record for a label such as `10-244-1-7`, or None if it is no address."""
     if label.count("-") == 3 and (record := address_record(label.replace("-", "."))) is not None:
         return record
     return address_record(label.replace("-", ":"))

@@ -42,6 +42,7 @@ _TABLE_PREFIX = "h9s-services-"
 #: An endpoint on a working machine answers a new connection within this time.
 _HANDSHAKE_SECONDS = 0.5
 _RETRY_SECONDS = 10.0
+#: The setting that lets the kernel route packets with loopback addresses.
 _ROUTE_LOOPBACK = Path("/proc/sys/net/ipv4/conf/all/route_localnet")
 
 
@@ -120,6 +121,7 @@ class NftablesBackend:
         self._desired = DesiredTable(table)
         self._warn = warn
         self._applying = asyncio.Lock()
+        #: The routes and devices whose changes wake `_keep_route`.
         self._watched = WatchFilter(PROTOCOL)
         self._routes_changed = asyncio.Event()
         #: The machine for which the client tunnel was last made; None at first, and after a failure.
@@ -165,12 +167,13 @@ class NftablesBackend:
         if self._tunnel_for != self._desired.machine:
             await self._update_tunnel(self._desired.machine)
         if self._tunnel_for is None:
+            # The tunnel's update has failed, and `_keep_route` retries it.
             self._routes_changed.set()
         for service, rules in changes.services.items():
             if rules.client_warning:
                 self._warn(service, rules.client_warning)
         stale, self._stale = self._stale, []
-        await self._clean_up(stale, old_affinities, existing)
+        await self._forget_removed_endpoints(stale, old_affinities, existing)
         if stale:
             self._opening.put_nowait(stale)
 
@@ -250,6 +253,7 @@ class NftablesBackend:
         if found := await self._managed_table.ask(
             lambda _: unanswered_connections(conntrack, stale, machine)
         ):
+            # An endpoint that still works gets time to answer, and then keeps its connection.
             await asyncio.sleep(_HANDSHAKE_SECONDS)
             await self._managed_table.ask(lambda _: delete_unanswered(conntrack, found))
 
@@ -275,7 +279,7 @@ class NftablesBackend:
             for key, endpoint in elements
         }
 
-    async def _clean_up(
+    async def _forget_removed_endpoints(
         self, stale: list[StaleFlows], old_affinities: dict[str, set[str]], services: set[tuple[str, str]]
     ) -> None:
         """Delete UDP flows and session affinity to removed endpoints.

@@ -65,6 +65,7 @@ def client_chains(table: str, paths: ClientPaths, pod_range: str) -> str:
     device = device_name(table)
     ends = {end for _, end in paths.peers}
     marks = (f"{hardware_address(end)} : {mark_of(end, pod_range)}" for end in ends)
+    # `@th,96,24` is the VXLAN id: the 24 bits that begin 96 bits after the start of the UDP header.
     is_tunnel = f"udp dport {PORT} @th,96,24 {tunnel_number(pod_range)}"
     is_kept = f"ct mark & {MARK_MASK} == {ENTERED_HERE}"
     return f"""

@@ -89,12 +89,15 @@ def delete_unanswered(conntrack: Conntrack, connections: Iterable[Flow]) -> None
 def _stale(
     conntrack: Conntrack, changed: Sequence[StaleFlows], machine: Machine, protocol: int
 ) -> list[Flow]:
+    """Return the flows of this protocol that lead to an endpoint which `changed` no longer allows. For TCP,
+    these are only the unanswered ones."""
     allowed = {(each.address, each.port): each.allowed for each in changed if each.protocol == protocol}
     listed = partial(conntrack.flows, protocol, only_unanswered=protocol == TCP)
     is_few = len(allowed) < _MANY
     flows = [flow for address, port in allowed for flow in listed(port, address)] if is_few else listed()
     found = []
     for flow in flows:
+        # Look for the exact address and port, then for a node port, then for all ports of the address.
         endpoints = allowed.get((flow.destination, flow.destination_port))
         if endpoints is None and flow.destination in machine.node_addresses:
             endpoints = allowed.get(("", flow.destination_port))

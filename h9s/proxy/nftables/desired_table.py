@@ -22,7 +22,7 @@ class DesiredTable:
         self.machine = Machine()
         self.rules: dict[ServiceKey, ServiceRules] = {}
         self._chains: dict[ServiceKey, ServiceChains] = {}
-        #: The number of Services that have an address among their endpoints on this machine.
+        #: For each address of an endpoint on this machine: how many Services have it.
         self._local_addresses: Counter[str] = Counter()
         #: Addresses that the last changes removed from there. A connection that was sent to one just before
         #: still needs the masquerading rule, so the set `hairpin` keeps these addresses until the next

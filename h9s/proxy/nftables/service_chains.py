@@ -189,6 +189,8 @@ class _ChainBuilder:
         return f"goto {name}"
 
     def _element(self, name: str, verdict: str) -> None:
+        """Add the frontend to the map `services` or `refused`, or for a node port to that map's
+        counterpart."""
         address, _, port = self._frontend.key
         if address:
             self._result.elements[name, f"{address} . {self._protocol} . {port}"] = verdict
@@ -197,6 +199,7 @@ class _ChainBuilder:
             self._result.elements[ports, f"{self._protocol} . {port}"] = verdict
 
     def _after_element(self, verdict: str) -> None:
+        """Add the frontend to the map that is consulted when a connection has its endpoint."""
         address, _, port = self._frontend.key
         if address:
             self._result.elements[f"after-{self._protocol}", f"{address} . {port}"] = verdict
@@ -211,5 +214,6 @@ class _ChainBuilder:
 
 
 def hairpin(addresses: Iterable[str]) -> set[str]:
-    """Return the elements of the set `hairpin` for these addresses."""
+    """Return the elements of the set `hairpin` for these addresses. Each matches a pod's connection that a
+    Service has sent back to that pod, which must be masqueraded."""
     return {f"{address} . {address}" for address in addresses}

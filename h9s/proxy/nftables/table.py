@@ -160,16 +160,19 @@ class Transaction:
 
     def __init__(self, table: str) -> None:
         self._table = table
+        #: The name and the timeout of each new session affinity map.
         self._new_maps: list[tuple[str, int]] = []
         self._new_chains: list[str] = []
         self._changed_chains: list[str] = []
         self._rules: list[tuple[str, tuple[Rule, ...]]] = []
+        #: The keys to delete, by the name of their set or map.
         self._removed: defaultdict[str, list[str]] = defaultdict(list)
         #: Keys and verdicts; a verdict is "" in sets.
         self._added: defaultdict[str, list[tuple[str, str]]] = defaultdict(list)
         self._affinities: list[str] = []
         self._old_chains: list[str] = []
         self._old_maps: list[str] = []
+        #: Whether a set of address ranges changes, which a netlink batch cannot express.
         self._has_ranges = False
 
     def service(self, old: ServiceChains, new: ServiceChains) -> None:

@@ -130,6 +130,7 @@ class PolicyEnforcement:
             return
         known = self.informers.of(core_pb2.Node)
         own = [node for name in self._nodes if (node := known.get("", name)) is not None]
+        # Only the pod ranges of this machine are needed, which do not depend on the ClusterNetwork.
         machine = machine_of(self._nodes, own, network_pb2.ClusterNetworkSpec())
         self._state.ranges_changed(machine.own_pod_ranges)
         self._changed()
@@ -208,4 +209,5 @@ class PolicyEnforcement:
 
 
 def _reduce(obj: ApiObject) -> ApiObject:
+    """Return what the informers keep of an object: of a pod, only the fields that policies need."""
     return reduce_pod(obj) if isinstance(obj, core_pb2.Pod) else obj

@@ -119,6 +119,7 @@ def compile_policy(policy: networking_pb2.NetworkPolicy) -> Policy | None:
     pods = _selector(spec.pod_selector)
     if pods is None:
         return None
+    # Without `policyTypes`, Kubernetes' default applies.
     types = set(spec.policy_types) or ({"Ingress", "Egress"} if spec.egress else {"Ingress"})
     ingress = [(getattr(rule, "from"), rule.ports) for rule in spec.ingress]
     egress = [(rule.to, rule.ports) for rule in spec.egress]
@@ -155,7 +156,10 @@ def _rule_list(
 def _peers(
     side: str, namespace: str, peers: Iterable[networking_pb2.NetworkPolicyPeer], sets: set[NamedSet]
 ) -> list[str]:
-    """Return expressions for the peers, of which one must match. An empty one always matches."""
+    """Return expressions for the peers, of which one must match. An empty one always matches.
+
+    The sets that the expressions refer to are added to `sets`.
+    """
     peers = list(peers)
     if not peers:
         return [""]
@@ -198,6 +202,7 @@ def _without(network: ipaddress.IPv4Network, hole: ipaddress.IPv4Network) -> lis
 
 
 def _parse(text: str) -> list[ipaddress.IPv4Network]:
+    """Return a list with the IPv4 network, which is empty if the text is none."""
     try:
         return [ipaddress.IPv4Network(text, strict=False)]
     except ValueError:
@@ -205,7 +210,10 @@ def _parse(text: str) -> list[ipaddress.IPv4Network]:
 
 
 def _ports(ports: Iterable[networking_pb2.NetworkPolicyPort], sets: set[NamedSet]) -> list[str]:
-    """Return expressions for the ports, of which one must match. An empty one always matches."""
+    """Return expressions for the ports, of which one must match. An empty one always matches.
+
+    The sets that the expressions refer to are added to `sets`.
+    """
     ranges: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
     matches: list[str] = []
     ports = list(ports)
@@ -232,6 +240,7 @@ def _ports(ports: Iterable[networking_pb2.NetworkPolicyPort], sets: set[NamedSet
 
 
 def _selector(selector: meta_pb2.LabelSelector) -> Selector | None:
+    """Return the selector, or None if it is invalid."""
     try:
         return Selector.from_label_selector(selector)
     except InvalidError:

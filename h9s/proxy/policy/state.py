@@ -49,12 +49,17 @@ class PolicyState:
         self.table = PolicyTable()
         self._nodes = frozenset(nodes)
         self._pods: dict[Key, PodInfo] = {}
+        #: The pods on this machine.
         self._local: dict[Key, PodInfo] = {}
+        #: The pods of all machines by address. A new pod may have the address of one that is still listed.
         self._by_address: defaultdict[str, set[Key]] = defaultdict(set)
+        #: The labels of each namespace.
         self._namespaces: dict[str, dict[str, str]] = {}
         #: The shared networks that a namespace may join; None, or no entry, if it may join all.
         self._allowed_networks: dict[str, frozenset[str] | None] = {}
+        #: The compiled policies, by namespace and key.
         self._policies: dict[str, dict[Key, Policy]] = {}
+        #: The address ranges of this machine's pods.
         self._ranges: frozenset[str] = frozenset()
         #: The addresses from which howbelets test the pod network. No pod gets them, and they are never
         #: blocked.
@@ -66,6 +71,7 @@ class PolicyState:
         self._policy_uses: Counter[tuple[Direction, Key]] = Counter()
         self._policy_chains: dict[tuple[Direction, Key], tuple[str, RuleList]] = {}
         self._set_uses: Counter[NamedSet] = Counter()
+        #: The elements of each named set, by the address of their pod.
         self._members: dict[NamedSet, dict[str, frozenset[str]]] = {}
         # Changes since the table was last updated.
         self._dirty_addresses: set[str] = set()
@@ -187,6 +193,7 @@ class PolicyState:
         return any(self._policies[key[0]][key].protects_machine for key in self._selecting("egress", pods))
 
     def _selecting(self, direction: Direction, pods: Iterable[PodInfo]) -> PolicySet:
+        """Return the policies that select any of these pods in this direction."""
         found = {
             policy.key
             for pod in pods
@@ -282,6 +289,8 @@ class PolicyState:
         return replace(pod, labels=dict(effective_labels(pod.labels, allowed)))
 
     def _block_unknown_addresses(self) -> None:
+        """Block the unknown addresses of this machine's pod ranges while a policy selects a pod without an
+        address."""
         waiting = [pod for pod in self._local.values() if not pod.address]
         for direction in DIRECTIONS:
             must_block = bool(self._selecting(direction, waiting))

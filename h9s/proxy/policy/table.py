@@ -95,7 +95,7 @@ class PolicyTable:
         _set_or_delete(self.chains, name, rules)
 
     def named_set(self, name: str, kind: str | None) -> None:
-        """Create an empty set; None deletes it."""
+        """Create an empty set whose elements have the nftables type `kind`. None deletes the set."""
         self._old_sets.setdefault(name, self.sets.get(name))
         _set_or_delete(self.sets, name, kind)
         for key in [*self.elements.pop(name, ())]:

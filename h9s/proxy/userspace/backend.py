@@ -50,6 +50,7 @@ class UserspaceBackend:
         self._rules: dict[ServiceKey, ServiceRules] = {}
         #: The Services that claim each address and port: a node port may collide with an external address.
         self._claims: dict[FrontendKey, dict[ServiceKey, Frontend]] = {}
+        #: The addresses and ports that each Service claims.
         self._of_service: dict[ServiceKey, set[FrontendKey]] = {}
         #: The frontend that has won each address and port.
         self._wanted: dict[FrontendKey, Frontend] = {}
@@ -108,6 +109,7 @@ class UserspaceBackend:
         wanted = {
             key: frontend
             for frontend in rules.frontends
+            # Without a listener, the kernel refuses the clients of a frontend that has no endpoints.
             if frontend.internal.endpoints or frontend.external.endpoints
             for key in self._keys(frontend)
         }
@@ -139,6 +141,8 @@ class UserspaceBackend:
             listener.endpoints_changed()
 
     def _keys(self, frontend: Frontend) -> list[FrontendKey]:
+        """Return the addresses and ports at which this process listens for a frontend. SCTP is not
+        forwarded."""
         if frontend.key.protocol == "SCTP":
             return []
         if frontend.kind is AddressKind.NODE_PORT:

@@ -79,6 +79,7 @@ class _Side(asyncio.Protocol):
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
         self.other: _Side | None = None
+        #: Whether this side's peer has closed its direction, and sends no more.
         self.has_ended = False
         #: Data from before there was another side: a paused transport may still deliver some.
         self._early: list[bytes] = []
