@@ -20,5 +20,6 @@ def __getattr__(name: str) -> str:
         found = version("h9s")
     except PackageNotFoundError:  # run from a source tree that was not installed
         found = "0+unknown"
+    # Python calls `__getattr__` only for missing names, so the lookup happens once.
     globals()[name] = found
     return found

@@ -45,6 +45,7 @@ class ClientConfig:
     namespace: str = "default"
     #: Places to work in, by their names, for howbectl. Other clients take the file's own cluster.
     contexts: Mapping[str, Context] = field(default_factory=dict)
+    #: The name of the one of `contexts` that is in use, or "" if none is.
     current_context: str = ""
     #: The file that it comes from, if it does.
     path: Path | None = field(default=None, compare=False)

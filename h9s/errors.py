@@ -54,6 +54,7 @@ FieldFault = FieldError
 class H9sError(Exception):
     """The base of all errors that a user or another process gets to see."""
 
+    #: The name under which the error is sent to another process, which finds the class in `BY_REASON`.
     reason: ClassVar[str] = "Internal"
     grpc_code: ClassVar[str] = "INTERNAL"
     exit_code: ClassVar[int] = 1
@@ -214,14 +215,14 @@ class UnavailableError(H9sError):
 
 
 class TimeoutExpiredError(H9sError):
-    """The caller's deadline passed. The fate of a write is open."""
+    """The caller's deadline has passed. A write may or may not have been done."""
 
     reason = "Timeout"
     grpc_code = "DEADLINE_EXCEEDED"
 
 
 class CompactedError(H9sError):
-    """The revision asked for is below the floor of the history: list again."""
+    """The revision asked for is older than the history that the cluster keeps: list again."""
 
     reason = "Compacted"
     grpc_code = "OUT_OF_RANGE"

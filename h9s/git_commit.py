@@ -43,6 +43,7 @@ def commit_of(package: Path) -> GitCommit:
     except (OSError, subprocess.SubprocessError):
         # h9s works without git.
         return GitCommit()
+    # The output begins with header lines, which start with "#". One line for each changed file follows.
     first, *others = status.stdout.decode(errors="replace").splitlines()
     commit = first.removeprefix("# branch.oid ")
     is_clean = all(line.startswith("#") for line in others)

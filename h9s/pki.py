@@ -125,6 +125,7 @@ class Identity:
     uid: str = ""
     #: Only for ROLE_USER, once an apiserver has authenticated it.
     groups: tuple[str, ...] = ()
+    #: Kubernetes' `extra` attributes of a user, as pairs of a key and its values.
     extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
     #: The REST request for which a gateway calls.
     request: RequestInfo | None = field(default=None, compare=False, repr=False)
@@ -149,7 +150,8 @@ class Identity:
 
     @property
     def is_machine_controller(self) -> bool:
-        """Whether this is the identity of a server, which has an administrator's role."""
+        """Whether this is a server's machine controller or its backups component. Both have an
+        administrator's role, and a name that ends in `.machine-controller`."""
         return self.role == ROLE_ADMIN and self.name.endswith(".machine-controller")
 
     @classmethod
@@ -354,6 +356,7 @@ def renew_csr(
             "this certificate was approved for a limited time: make a new CertificateSigningRequest"
         )
     extensions = certificate.extensions
+    # Only a user's certificate has a uid.
     if identity.uid:
         validity = certificate.not_valid_after_utc - certificate.not_valid_before_utc
         days = (validity.total_seconds() - BACKDATE_SECONDS) / DAY_SECONDS
@@ -432,6 +435,7 @@ def require_user_key(request: x509.CertificateSigningRequest) -> _PublicKey:
 
 
 def _require_own_key(request: x509.CertificateSigningRequest) -> _PublicKey:
+    """Return the request's key if it is ECDSA P-256, the type that h9s generates. Raises InvalidError."""
     public_key = request.public_key()
     if not isinstance(public_key, ec.EllipticCurvePublicKey) or public_key.curve.name != "secp256r1":
         raise InvalidError("the certificate signing request's key is not ECDSA P-256")

@@ -6,6 +6,6 @@ METRICS_NAME = "h9s-metrics"
 
 
 def apiserver_name(generation: int) -> str:
-    """Return the name by which daemons know the apiservers of their generation
-    (`api.backups.generations`)."""
+    """Return the name by which daemons know the apiservers of their generation. The generation is 0 for a
+    cluster that was never restored, and rises with each restore (`api.backups.generations`)."""
     return f"{APISERVER_NAME}-{generation}" if generation else APISERVER_NAME

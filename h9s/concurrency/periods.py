@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import math
 
-#: A timer may fire this much too early. The beat that it was set for then counts as past.
+#: A timer may fire this much too early. The multiple of the period that it was set for then counts as past.
 _EARLY_SECONDS = 0.005
 
 

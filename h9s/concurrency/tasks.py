@@ -1,4 +1,4 @@
-"""Tasks and futures whose waiter has left."""
+"""Handles tasks and futures whose caller is cancelled, or no longer wants their result."""
 
 from __future__ import annotations
 

@@ -37,6 +37,7 @@ class StateSnapshotSummary(NamedTuple):
 
     header: backup_pb2.BackupHeader
     objects: int
+    #: How many request ids are remembered in it, with which the cluster recognizes retries.
     requests: int
     size_bytes: int
     #: The hash of all records but the last.

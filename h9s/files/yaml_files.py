@@ -56,6 +56,7 @@ def write_yaml(document: Any, file: TextIO) -> None:
 
 def _read_simple(content: bytes) -> dict[str, Any] | None:
     """Return what PyYAML would make of a simple file, or None if it takes PyYAML to tell."""
+    # Latin-1 decodes any bytes. The patterns match only ASCII, so everything else is left to PyYAML.
     text = content.decode("latin-1")
     document: dict[str, Any] = {}
     end = 0

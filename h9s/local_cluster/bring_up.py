@@ -67,6 +67,7 @@ class Running:
     cluster: LocalCluster
     choice: RuntimeChoice
     leader_id: str
+    #: The responses of the example's pods. There are none if the example does not exist.
     answers: tuple[PodAnswer, ...]
     #: The link that signs the administrator in to the web page.
     sign_in_link: str
@@ -190,6 +191,7 @@ def _start(cluster: LocalCluster, progress: Progress) -> None:
 
 
 async def _await_cluster(cluster: LocalCluster, client: Client, progress: Progress) -> str:
+    """Wait until each part of the cluster works, and return the id of the leader."""
     layout, names = cluster.layout, cluster.node_names
     wait = partial(wait_until, timeout=_TIMEOUT, watch=cluster.check_alive)
     leader_id = await await_replicas(client, layout.api_addresses, progress, wait)

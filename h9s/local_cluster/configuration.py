@@ -101,7 +101,9 @@ def _document(machine: MachineSpec) -> dict[str, Any]:
 
 
 def _as_written(state_dir: Path, before: Settings, index: int, existing: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the file as it was before users' edits. The state directory may have been moved since."""
+    """Return the configuration of replica number `index` as the last start wrote it, before users' edits. The
+    state directory may have been moved since. The paths in `existing` then still lead to its old place, and
+    must not count as edits."""
     here, elsewhere = (
         _document(machines(Layout(folder, before.base_port), before)[index])
         for folder in (state_dir, Path(str(existing.get("dataDir"))).parent.parent)

@@ -47,6 +47,7 @@ _LOCAL_SERVICES = IPv4Address("127.128.0.0")
 def machines(layout: Layout, settings: Settings) -> list[MachineSpec]:
     """Return the machines: those with an apiserver first."""
     first, *workers = node_names(settings.workers)
+    # Each machine is described by the names of its components, by kind.
     names = [
         {APISERVER: replica, **({GATEWAY: gateway} if settings.gateways else {})}
         for replica, gateway in zip(REPLICA_IDS, GATEWAYS, strict=True)

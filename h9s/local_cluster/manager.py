@@ -80,8 +80,8 @@ class LocalCluster:
                 initialize(folder, cluster_id=self.settings.cluster_id, replica_id=replica_id)
 
     def start(self, name: str) -> bool:
-        """Start a component; return whether it was stopped. Raises ProcessError, and UsageError if a port
-        is taken."""
+        """Start a component and return True, or return False if it is already running. Raises ProcessError,
+        and UsageError if a port is taken."""
         if self.record(name) is not None:
             return False
         command = self.command(name)
@@ -299,6 +299,7 @@ def wipe(layout: Layout) -> str:
     except UsageError as error:
         problem = error.message
     ours = [layout.pki_dir, layout.run_dir, layout.log_dir, layout.clients_dir]
+    # The folders of the replicas (r1, ...) and of the nodes (n1, ...).
     ours += [path for path in layout.state_dir.glob("[rn][0-9]*") if path.is_dir()]
     ours += [layout.data_dir(PROXY), layout.data_dir(INGRESS)]
     left = []

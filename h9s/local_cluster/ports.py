@@ -21,6 +21,7 @@ def find_base_port(*, workers: int, rng: random.Random) -> int:
     """Return a base port above which all ports that a cluster takes are free. Raises UsageError if there is
     none."""
     first, last = own_ports()
+    # The first howbelet's port is 60 above the base port, and each worker takes ten more.
     count = 60 + 10 * workers
     for _ in range(200):
         base = rng.randrange(first, last - count, 10)

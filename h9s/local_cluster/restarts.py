@@ -50,6 +50,7 @@ def start_after_a_while(layout: Layout, replica_id: str, *, seconds: float = DOW
     time.sleep(seconds)
     record_file = layout.record_file(_restarter(replica_id))
     with exclusive(layout, timeout=_LOCK_SECONDS):
+        # `h9s down` removes this process's record, and the replica must then stay stopped.
         if load_record(record_file) is not None:
             record_file.unlink()
             cluster.start(replica_id)

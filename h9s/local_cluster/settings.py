@@ -141,6 +141,7 @@ def _with_workers_and_ports(before: Settings, requested: RequestedSettings, *, r
     base_port = before.base_port if requested.base_port is None else requested.base_port
     if not 1 <= workers <= MAX_WORKERS:
         raise UsageError(f"--workers: {workers} is not between 1 and {MAX_WORKERS}")
+    # The first howbelet's port is 60 above the base port, and each worker takes ten more.
     highest = base_port + 60 + 10 * workers
     if base_port < 1024 or highest > 65535:
         raise UsageError(f"--base-port: {base_port} is not between 1024 and {65535 - 60 - 10 * workers}")

@@ -67,6 +67,7 @@ def claim_name(
     # A replica that was taken over may be listed under another address than its machine's, and pass for its
     # own clone.
     if not layout.takeover_record.exists() or load_settings(layout.configuration).worker:
+        # All clients of this process read `OWN`, and forked processes inherit it.
         OWN.claimant, OWN.on_refusal = Claimant(name, address, f"{system_random().getrandbits(64):x}"), note
 
 
@@ -85,6 +86,7 @@ async def is_clone(identity: MachineIdentity, layout: Layout, *, clock: Clock) -
     except UsageError as error:
         logger.warning("cannot ask whether this machine is a clone: %s", error.message)
     if is_refused := layout.name_refusal.exists():
+        # Stop claiming the name, or the servers would refuse every further call.
         # The caller still has to read what the cluster knows of its copies.
         OWN.claimant = None
     return is_refused

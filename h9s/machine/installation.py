@@ -60,7 +60,9 @@ class Wheel:
     version: str
     digest: str
     programs: Mapping[str, str]
+    #: The versions of libraries that h9s asks for, as a constraints file for pip. It may be empty.
     constraints: bytes
+    #: Whether this version has `h9s.machine.repair`, which its launchers need.
     can_repair: bool
 
     @classmethod
@@ -173,6 +175,7 @@ class Installation:
                     print(f"warning: {package}, which you had added, is missing: {error}", file=sys.stderr)
                     with (folder / MISSING_FILE).open("a") as file:
                         print(package, file=file)
+            # This file comes last, because it marks the version as completely installed.
             (folder / DIGEST_FILE).write_text(wheel.digest)
         return folder.name
 
@@ -348,7 +351,8 @@ def _packages(folder: Path) -> dict[str, Distribution]:
 
 
 def _added_packages(folder: Path) -> set[str]:
-    """Return the packages that somebody has asked pip for, by name or as an extra of Lexicon."""
+    """Return the packages that somebody has asked pip for: by name, or as an extra of Lexicon, the library
+    for DNS providers. Those that this version failed to get count too."""
     packages = _packages(folder)
     added = {name for name, each in packages.items() if each.read_text("REQUESTED") is not None}
     # pip does not record which extras it was asked for.
@@ -371,7 +375,7 @@ def _environment() -> dict[str, str]:
 
 
 def _url(source: str) -> str:
-    """Return the URL of a git repository, or of a wheel, as pip wants it."""
+    """Return a version, or the URL of a git repository or a wheel, as pip wants it. Raises UsageError."""
     if source.startswith("git+") or re.match(r"https?://.*\.whl$", source):
         return source
     if re.fullmatch(r"\d[\w.+!-]*", source):

@@ -37,6 +37,7 @@ def introduction(
     if identity.role == WORKER:
         return what
     web_page = "`howbectl web` prints a link that signs you in to the web page"
+    # The user has chosen no transport, so say why the cluster got WireGuard.
     if not settings.network.transport and _first_transport(layout) == WIREGUARD:
         what = f"{_ENCRYPTED}\n{what}"
     if not shows_tokens:

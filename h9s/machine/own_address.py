@@ -75,6 +75,7 @@ def settle_address(settings: MachineSettings, layout: Layout, *, clock: Clock, k
     """
     file = address_file(layout)
     stored = file.load()
+    # If the remembered address differs from a server's configuration, the configuration counts.
     own = stored if stored is not None and known in ("", stored.ip) else OwnAddress(known)
     if settings.address:
         ip = settings.address
@@ -102,6 +103,9 @@ def settle_address(settings: MachineSettings, layout: Layout, *, clock: Clock, k
 
 
 def _await_address(last: OwnAddress, settings: MachineSettings, clock: Clock) -> str:
+    """Wait for the last address or its successor, and return it. If its device is gone, choose an address as
+    a new machine does. Raises UsageError."""
+
     def present() -> str:
         return last.ip if is_local(last.ip) else last.find_successor(vip=settings.vip)
 

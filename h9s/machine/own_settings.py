@@ -26,6 +26,7 @@ def shared_settings(settings: MachineSettings) -> MachineDefaults:
         vip=settings.vip,
         ingress=True,
         **asdict(settings.requests),
+        # A value that is the default is left unset.
         access_log=None if settings.access_log else False,
         acme_email=settings.acme.email,
         acme_server=settings.acme.server,

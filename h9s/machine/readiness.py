@@ -50,7 +50,9 @@ async def await_ready(
     has_node = settings.worker or not is_server
     async with open_client(config, clock=SystemClock(), name="h9s") as client:
         if is_server:
-            await await_on_this_machine(partial(_missing_verdict, client, layout), what=f"{name} to be ready")
+            await await_on_this_machine(
+                partial(_missing_restore_check, client, layout), what=f"{name} to be ready"
+            )
         await await_on_this_machine(
             partial(_missing, client, name, layout, has_node=has_node and awaits_node),
             what=f"{name} to be ready",
@@ -71,7 +73,7 @@ async def await_gateway(settings: MachineSettings, layout: Layout) -> None:
     await await_on_this_machine(check, what="the gateway")
 
 
-async def _missing_verdict(client: Client, layout: Layout) -> str:
+async def _missing_restore_check(client: Client, layout: Layout) -> str:
     """Return "" once this machine's apiserver knows that no restored cluster has replaced its own, and until
     then what it waits for. Raises RefusedError if the cluster was replaced."""
     clones.require_own_name(layout)
@@ -83,6 +85,7 @@ async def _missing_verdict(client: Client, layout: Layout) -> str:
         if error.fault == Fault.SERVER_REPLACED:
             raise RefusedError(error.message) from error
         return error.message
+    # While this is set, the apiserver still asks other machines whether its cluster was restored elsewhere.
     return "a leader" if status.looks_for_successor else ""
 
 

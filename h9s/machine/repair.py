@@ -79,6 +79,7 @@ def repair(folder: Path, *, find_links: Sequence[str] = (), add: Sequence[str] =
                 check = [f"{after}/bin/h9s", "check-files", "--feature-level=0"]
                 run_to_end(check, what="h9s was not restarted")
                 print("h9s is restarting; pods keep running", flush=True)
+                # SIGHUP makes the supervisor start the installed version.
                 os.kill(state.pid, signal.SIGHUP)
                 restarted = state
         # Try the missing packages again, unless a new installation has just done that.

@@ -113,6 +113,7 @@ async def find_leader(client: Client, servers: Collection[str]) -> cluster_pb2.C
     """Return the status of the leader among these servers, even if it or this machine is slow."""
     if leader := await leader_of(client, servers):
         return leader
+    # No leader has answered quickly. Ask again, with more time on a slow machine or for a slow server.
     timeout = ANSWER_SECONDS * slowness()
     return cluster_view(await asyncio.gather(*(_ask(client, server, timeout) for server in servers))).leader
 

@@ -110,6 +110,7 @@ class StartRequest:
             is_moved |= settings.join != before.join
         if options.join and self.role == WORKER and layout.client_config(HOWBELET).exists():
             is_moved |= point_at_servers(layout, settings, before=before)
+        # Replacing a virtual address needs a restart too, but setting the first one is an ordinary change.
         return is_moved or before.vip not in ("", settings.vip)
 
     def add_context(self, *, is_new: bool) -> str:
@@ -167,6 +168,8 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
     settings, layout = request.settings, request.layout
     configure_logging("h9s", level=settings.log_level)
     os.environ["H9S_LOG_LEVEL"] = settings.log_level
+    # The components start other programs while gRPC's threads run, where gRPC's own fork handling cannot
+    # work.
     os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
     watchdog = take_watchdog(os.environ, pid=os.getpid()) if systemd.is_installed() else None
     end_orphans(layout.supervisor_state)
@@ -188,6 +191,7 @@ def run(request: StartRequest, *, on_set_up: Callable[[MachineIdentity], None]) 
         supervisor = _new_supervisor(settings, layout, identity, watchdog)
         if note := request.add_context(is_new=is_new):
             logger.info("%s", note)
+        # After `--adopt`, the processes that were started by hand have run until now.
         stop_old_processes(layout)
         try:
             systemd.update()
@@ -228,6 +232,7 @@ def _new_supervisor(
         logger.error("%s", refused)
         if runs_pods:
             clones.remove_pods(identity.node_name, layout)
+        # A clone's supervisor runs no components, and only waits for a signal.
         return supervise(())
     own = settle_address(settings, layout, clock=clock, known=configured_address(layout) if is_server else "")
     if is_server:
@@ -236,10 +241,14 @@ def _new_supervisor(
         MachineSpec.alone(settings, layout, own.ip, is_server=is_server)
     ).components.values()
     preload(wanted)
+    # If the cluster refuses this machine's name, the supervisor restarts, and then takes the branch for
+    # clones above.
     reload = partial(os.kill, os.getpid(), signal.SIGHUP)
     clones.claim_name(identity.node_name, own.ip, layout, on_refusal=reload)
 
     def notice_move() -> bool:
+        """Return whether the machine's address has changed. If so, and if it runs pods, also start a process
+        that keeps its node Ready during the restart."""
         has_moved = not settings.address and bool(own.find_successor(vip=settings.vip))
         if has_moved and runs_pods:
             start_interim_heartbeats(identity.node_name, own.ip, layout)

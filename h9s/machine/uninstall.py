@@ -88,6 +88,8 @@ class Uninstallation:
         """
         if not allow_last_copy and not keep_copies:
             found = asyncio.run(self._needed_copies(identity.node_name if identity is not None else ""))
+            # An obstacle that `passes` goes away once the pods have ended, so `_leave_volumes` checks those
+            # later.
             _refuse_last([each for each in found if not each.passes], "nothing was removed")
         self._leave_cluster(identity, force=force, allow_last_copy=allow_last_copy, keep_copies=keep_copies)
         self._clean_machine(identity)
@@ -186,6 +188,7 @@ class Uninstallation:
         switchovers."""
         notes = volume_copies.read_notes(self._layout)
         if not notes or (config := load_client_config(client_configs(self._layout))) is None:
+            # Without a cluster to ask, every copy counts as needed.
             return list(volume_copies.obstacles(notes, (), node, ()))
         found: list[volume_copies.Obstacle] = []
 

@@ -24,8 +24,8 @@ Notes: TypeAlias = Mapping[Path, CopyNote | None]
 
 
 class Obstacle(NamedTuple):
-    """A reason why a copy is needed. If it `passes`, the copy is needed only until its volume has switched
-    over."""
+    """A reason why a copy is needed. `passes` says that the reason is temporary: the copy is needed only
+    until its volume has switched over."""
 
     text: str
     passes: bool = False
@@ -44,7 +44,8 @@ def name_of(folder: Path, note: CopyNote | None) -> str:
 def obstacles(
     notes: Notes, records: Iterable[ReplicatedVolume], node: str, ready: Collection[str]
 ) -> Iterator[Obstacle]:
-    """Yield an obstacle for each copy that is not known to be dispensable."""
+    """Yield an obstacle for each copy that is not known to be dispensable. `node` is this machine's name, and
+    `ready` has the names of the nodes that are ready."""
     known = {
         each.id: record
         for record in records
@@ -80,6 +81,7 @@ def require_unmounted(layout: Layout) -> None:
     copy. Raises OSError."""
     for mount_point in mounts_below(layout.data(HOWBELET)):
         device = mount_point.stat().st_dev
+        # The minor number of a replicated volume's device is the same as its port.
         if os.major(device) == drbd.MAJOR and os.minor(device) in replication.PORTS:
             raise RefusedError(
                 f"no file was removed: a replicated volume is still mounted at {mount_point}. Stop whatever "

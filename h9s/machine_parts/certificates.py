@@ -27,6 +27,8 @@ from h9s.syntax.addresses import is_ip
 
 def issue_replica(machine: MachineSpec, ca: pki.Credential, *, clock: Clock) -> pki.Credential:
     """Return a new certificate and key for the machine's apiserver."""
+    # The generation tells a restored cluster from the ones before it, which have the same CA. It is in the
+    # certificates of all machines, as DNS names.
     names = (
         pki.APISERVER_NAME,
         apiserver_name(generations.of_cluster(machine.cluster_id)),
@@ -73,6 +75,7 @@ def write_missing_clients(server: MachineSpec, components: Iterable[str], *, clo
     replicas = [
         apiserver_pb2.ReplicaConfiguration(api_address=each.api_address) for each in apiserver.replicas
     ]
+    # The caller's description may lack the cluster's id and replicas, which the new files need.
     server = replace(server, cluster_id=apiserver.cluster_id, replicas=replicas)
     paths = {server.layout.client_config(component) for component in components}
     for file in inventory_of(server).clients:

@@ -49,6 +49,7 @@ def preload(components: Iterable[Component]) -> None:
         importlib.import_module(module)
     # OpenSSL builds its tables when it is first used. Python and cryptography each have their own.
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    # This certificate is created and checked only to make cryptography build them.
     sample = pki.create_ca("sample")
     problem_of(sample, sample.certificate, now=0.0)
     # A garbage collection writes to every object that it sees, and would end the sharing of its memory.
@@ -104,6 +105,7 @@ def _run(name: str, components: Sequence[Component], prepare: Callable[[], None]
     prepare()
     configure_logging(name)
     if len(components) > 1:
+        # `run_together` never returns, so the lines below are for a single component.
         run_together([_with_own_metrics(each) for each in components], name=name)
     (component,) = components
     SCOPE.set(Scope(hidden=_metrics_of_others(component)))
@@ -124,6 +126,7 @@ def _parse(module: str, arguments: tuple[str, ...]) -> Callable[[], Any]:
 
 
 def _with_own_metrics(component: Component) -> Daemon:
+    """Return the daemon of a component that shares its process. It counts and serves only its own metrics."""
     daemon: Daemon = _parse(component.module, component.arguments)()
 
     async def main() -> None:

@@ -122,6 +122,7 @@ class MachineSpec:
     @property
     def host_name(self) -> str:
         """The name of its host, for certificates."""
+        # Only the machines of a local cluster have `names`.
         return "localhost" if self.names else self.settings.node_name
 
     @property
@@ -207,6 +208,7 @@ def inventory_of(machine: MachineSpec) -> MachineInventory:
 def passed_on_metrics(machine: MachineSpec) -> list[str]:
     """Return the options with which a howbelet passes on the metrics of this machine's other components."""
     settings = machine.settings
+    # A component that listens on all addresses is reached over the loopback.
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(settings.metrics_host, settings.metrics_host)
     options = []
     for kind in machine.kinds:
@@ -248,6 +250,7 @@ def _component(kind: str, machine: MachineSpec) -> Component:
         arguments = [*(_rejoin(machine) or client), *on_node, *_howbelet_options(machine)]
         listens = {ports.howbelet: "logs and exec"}
     else:
+        # The only kind that is left is the ingress.
         arguments = [*client, *on_node, *settings.requests.arguments(), *settings.acme.arguments()]
         if not settings.access_log:
             arguments.append("--no-access-log")
@@ -258,7 +261,8 @@ def _component(kind: str, machine: MachineSpec) -> Component:
 
 
 def _rejoin(machine: MachineSpec) -> list[str]:
-    """Return the options with which a worker joins again if it was off until its certificate expired."""
+    """Return the options with which a worker joins again if it was off until its certificate expired. There
+    are none on a server, or without a join address and a token file that can be read again."""
     settings = machine.settings
     if machine.is_server or not settings.join or settings.token_file in ("", "-"):
         return []

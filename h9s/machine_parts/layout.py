@@ -125,7 +125,8 @@ class Layout:
 
     @property
     def notify_copy(self) -> Path:
-        """A copy of the setting of `howbectl notify --save`. It may be missing."""
+        """The notifier's copy of the setting of `howbectl notify --save`, for use while the cluster is
+        unreachable. It may be missing."""
         return self.server / "notify"
 
     @property

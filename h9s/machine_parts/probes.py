@@ -76,6 +76,7 @@ async def missing_from_control_plane(client: Client, servers: Collection[str]) -
     if silent:
         return f"an answer from {', '.join(silent)}"
     leaders = {(status.leader_id, status.term) for status in statuses.values()}
+    # If the one leader id is empty, all replicas agree that there is no leader.
     if len(leaders) != 1 or not next(iter(leaders))[0]:
         return "a leader that all replicas agree on"
     return ""
@@ -126,6 +127,7 @@ async def missing_proxy(metrics_port: int) -> str:
     except (OSError, TimeoutError, ValueError):
         return "the proxy to respond"
     found = re.search(r"^h9s_proxy_applied_revision (\S+)$", metrics, re.MULTILINE)
+    # A revision of 0 means that nothing was applied yet.
     return "" if found and float(found[1]) else "the proxy to apply the services"
 
 

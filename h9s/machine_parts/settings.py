@@ -79,12 +79,15 @@ class MachineSettings:
     pod_network: str = "cluster"
     ingress: bool = False
     access_log: bool = True
+    #: Which requests the ingress serves, and how: its classes, trusted proxies and the limit for headers.
     requests: IngressSettings = field(default_factory=IngressSettings)
     acme: AcmeSettings = field(default_factory=AcmeSettings)
     manage_firewall: bool = True
     #: If it is empty, the cluster's default storage class stays as it is.
     default_storage: str = ""
+    #: The servers' virtual IP address, or "" for none.
     vip: str = ""
+    #: The network interface for virtual addresses. If it is empty, that of `address` is used.
     interface: str = ""
     ports: Ports = field(default_factory=Ports)
     metrics_host: str = "127.0.0.1"
@@ -94,6 +97,7 @@ class MachineSettings:
     network: network_pb2.ClusterNetworkSpec = field(default_factory=network_pb2.ClusterNetworkSpec)
     state_snapshots: StateSnapshotSettings = StateSnapshotSettings()
     log_level: str = "info"
+    #: Whether a new machine inherits the cluster's defaults (`h9s.machine.joining.defaults`).
     cluster_defaults: bool = True
     #: The fields of machine.proto that the file or an option sets. No default of the cluster replaces them.
     given: frozenset[str] = field(default=frozenset(), compare=False)
@@ -202,6 +206,7 @@ def _image_gc(message: machine_pb2.MachineConfiguration) -> dict[str, int | str]
     They are checked last, because one threshold may be in the file, and the other among the options.
     """
     given = {each.name: value for each, value in message.ListFields() if each.name in IMAGE_GC_FIELDS}
+    # The policy is built only to check the values.
     image_settings.image_gc_policy(
         high=given.get("image_gc_high_threshold", image_settings.DEFAULT_HIGH_PERCENT),
         low=given.get("image_gc_low_threshold", image_settings.DEFAULT_LOW_PERCENT),
@@ -214,6 +219,7 @@ def _image_gc(message: machine_pb2.MachineConfiguration) -> dict[str, int | str]
 def _eviction(message: machine_pb2.MachineConfiguration) -> dict[str, str]:
     """Return the given settings for the eviction of pods. Raises UsageError."""
     given = {each.name: value for each, value in message.ListFields() if each.name in EVICTION_FIELDS}
+    # The policy is built only to check the values.
     eviction_policy(**given)
     return given
 

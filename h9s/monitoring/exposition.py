@@ -20,6 +20,7 @@ class Exposition:
         `at` is the time stamp of all samples in seconds since 1970, or None for no stamp.
         """
         self._end = "\n" if at is None else f" {int(at * 1000)}\n"
+        #: The text of each metric so far, by its name. All `Samples` of this answer append to it.
         self._families: dict[str, bytearray] = {}
 
     def of(self, **labels: str) -> Samples:

@@ -185,6 +185,7 @@ def _application(loop: asyncio.AbstractEventLoop, checks: dict[str, Check], more
         metrics = _with_more(metrics, loop, more)
     alive = {"event-loop": checks["event-loop"]}
     by_path = {"/livez": alive, "/readyz": checks, "/healthz": checks}
+    # Requests run in other threads, which need the caller's `SCOPE` to serve its metrics.
     context = copy_context()
 
     def application(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
@@ -234,6 +235,7 @@ def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Ws
 
     def application(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         query = parse_qs(environ.get("QUERY_STRING", ""))
+        # `name[]` selects metrics by name, which only the plain application can do.
         if environ["REQUEST_METHOD"] != "GET" or "name[]" in query or query.get("states") == ["false"]:
             return plain(environ, start_response)
         with_own = query.get("states") != ["only"]

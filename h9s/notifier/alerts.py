@@ -20,7 +20,8 @@ _SHORT_WAIT = 30.0
 
 @dataclass(frozen=True)
 class Observation:
-    """One look at the cluster. `kinds` are the kinds of subjects that could be looked at."""
+    """What the cluster showed at one time. `existing` has all subjects that were seen, with or without a
+    problem. `kinds` are the kinds of subjects that could be read."""
 
     problems: Mapping[Subject, Verdict]
     existing: Set[Subject]

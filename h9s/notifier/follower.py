@@ -35,6 +35,7 @@ class Follower:
         """Run until cancelled. Failures are logged and retried."""
         saved = self._copy.load()
         changed = asyncio.Event()
+        # Begin with the copy, until the cluster answers.
         self._secrets.restore([saved] if saved else [])
         self._secrets.add_handler(lambda old, new: changed.set() if old != new else None)
         async with asyncio.TaskGroup() as group:
@@ -91,6 +92,7 @@ class Follower:
         )
         async with asyncio.TaskGroup() as group:
             group.create_task(notifier.run(), name=NOTIFIER)
+            # This Lease tells the other servers' notifiers which version of the rules this one has.
             group.create_task(
                 IdentityLease(self._client, NOTIFIER, self._machine, rules=str(RULES)).run(),
                 name="identity-lease",

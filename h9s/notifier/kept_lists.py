@@ -36,8 +36,10 @@ class KeptLists:
         try:
             page = await self._client.history.revisions_page(request)
         except (CompactedError, FutureRevisionError, HistoryNotHeldError):
+            # The history cannot tell what has changed since then, so everything is read again.
             self._lists, self._revision = {}, 0
             return {}
+        # Drop the lists if something has changed, or if the answer is older than the lists.
         if page.revisions or page.more or page.revision < self._revision:
             self._lists = {}
         # Changes of Leases were not asked for, so their lists are never kept.

@@ -58,7 +58,8 @@ class Notifier:
         on_server: bool = False,
     ) -> None:
         """Prepare the loop. `state` has the name and the namespace of the ConfigMap with the reported
-        subjects. `send` raises DeliveryError."""
+        subjects. `after` is how many seconds a workload may be unwell before it is reported. `send` raises
+        DeliveryError. `on_server` is set for a server's own notifier, and not for `howbectl notify`."""
         self._client = client
         self._empty_state = state
         self._cluster = Subject(CLUSTER, "", cluster)

@@ -101,6 +101,8 @@ class Observer:
             return {}
 
     async def _read_certificates(self, now: float) -> Certificates | None:
+        """Return the cluster's certificates, or None if they cannot be read. The last answer is reused for
+        `_CERTIFICATES_SECONDS`, unless a certificate is about to expire."""
         client, known = self._client, self._certificates
         if known is None or known.ending(now) or client.clock.monotonic() >= self._certificates_due:
             self._certificates = await read_certificates(client, client.servers, timeout=_REPLICA_SECONDS)
@@ -155,7 +157,8 @@ async def _waiting_volumes(nodes: list[Node], reader: Reader, now: float) -> dic
 
 def _backup_problems(target: BackupTarget, now: float) -> dict[Subject, Verdict]:
     """Return the problems of a backup target. The subjects are called TARGET/TOPIC, so that one problem of a
-    target does not hide the next."""
+    target does not hide the next. The topics "complete" and "proven" mean that a backup or a trial restore is
+    already overdue, so they are reported without a further wait."""
     return {
         subject_of(target)._replace(name=f"{target.metadata.name}/{topic}"): warning(
             f"{ages(target, now)}; {cause}", BACK_UP

@@ -1,1 +1,1 @@
-"""The frames of h9s' programs: daemons and command lines. Also runs other programs."""
+"""The code that all daemons and command lines of h9s share, and ways to run other programs."""

@@ -109,7 +109,7 @@ def configure_logging(name: str, *, level: str = "") -> None:
 
 
 def freeze_startup_objects() -> None:
-    """Take what exists now out of the garbage collector's sight, and let it look less often.
+    """Exempt all objects that exist now from garbage collection, and make collections rarer.
 
     Call it once the process has loaded its modules and state: a full collection then costs what
     was made since, not all that there is.
@@ -135,6 +135,7 @@ def run_together(daemons: Sequence[Daemon], *, name: str) -> NoReturn:
                 _writer.set(daemon.name)
                 group.create_task(daemon.main(), name=daemon.name)
 
+    # The daemons share one thread, which gets the highest priority that any of them asks for.
     renice(min(daemon.nice for daemon in daemons))
     run_daemon(main, name=name)
 
@@ -244,8 +245,8 @@ async def _supervise(main: Callable[[], Coroutine[Any, Any, None]], name: str) -
 def _is_ours(error: BaseException) -> bool:
     """Return whether h9s's code was running when the error was raised.
 
-    A library's loose end (a destructor, a poller's spurious wake-up) is logged and must not take a replica
-    down.
+    An error that comes only from a library, such as one in a destructor, is just logged. It must not end a
+    replica.
     """
     frames = traceback.walk_tb(error.__traceback__)
     return any(str(frame.f_globals.get("__name__", "")).startswith("h9s.") for frame, _ in frames)

@@ -34,8 +34,8 @@ def run_forked(work: Callable[[], R], *, seconds: float, memory_bytes: int, resu
     What else it changes in memory is lost, and it must use neither gRPC nor other threads. This thread waits.
 
     Raises WorkerLimitError after `seconds` of processor time, if it needs about `memory_bytes` more than this
-    process has, or if its result is larger than `result_bytes`. Raises OverloadedError if it hardly gets on,
-    and InternalError for a bug.
+    process has, or if its result is larger than `result_bytes`. Raises OverloadedError if it has not finished
+    after `_PATIENCE` times `seconds` of real time, and InternalError for a bug.
     """
     reading, writing = os.pipe()
     with open(reading, "rb") as answers:
@@ -53,6 +53,7 @@ def run_forked(work: Callable[[], R], *, seconds: float, memory_bytes: int, resu
             raise
         finally:
             code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    # The child's timers end it with SIGPROF for processor time, and with SIGALRM for real time.
     if code == -signal.SIGPROF:
         raise WorkerLimitError(f"stopped: it needs more than {seconds:g} s of CPU time")
     if code == _OUT_OF_MEMORY:

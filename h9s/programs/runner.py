@@ -72,6 +72,7 @@ async def run_program(
             start_new_session=True,
         )
         streams: Future[tuple[bytes, bytes]] = Future()
+        # A running future cannot be cancelled, so the thread can still set its result after a timeout.
         streams.set_running_or_notify_cancel()
         threading.Thread(target=lambda: streams.set_result(process.communicate(data)), daemon=True).start()
         try:

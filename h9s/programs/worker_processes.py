@@ -66,6 +66,7 @@ class WorkerProcesses:
         #: The idle processes, with the timers that end them. The last one is used first, because its caches
         #: are the warmest.
         self._idle: dict[_Process, asyncio.TimerHandle] = {}
+        #: The exit statuses of killed processes that have not ended yet. `close` waits for them.
         self._endings: set[asyncio.Future[int]] = set()
         self._closed = False
 
@@ -210,6 +211,7 @@ class _Turns:
                 del self._waiting[queue]
 
     def _may_run(self, queue: str) -> bool:
+        """Return whether a job of this queue may start. A slow queue must leave one process to the others."""
         if queue in self._running:
             return False
         return queue not in self._slow or len(self._running & self._slow) < max(1, self._processes - 1)
@@ -240,6 +242,7 @@ class _Process:
 
     @property
     def used(self) -> bool:
+        """Whether the child has been given a job."""
         return self._streams is not None
 
     def alive(self) -> bool:

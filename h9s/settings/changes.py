@@ -137,6 +137,7 @@ class Changes:
         self.groups.append(new)
         for field in changed:
             was, now = (_brief(shown(field, each[field])) for each in (before, new))
+            # Two different values can look the same: credentials are hidden, and long values are cut.
             self.lines.append(f"{path}.{field.name}: " + ("replaced" if was == now else f"{was} -> {now}"))
 
     def _warn_of_deleted_lines(self, given: dict[str, Any]) -> None:
@@ -187,6 +188,7 @@ def _first_missing(given: Any, path: tuple[str, ...]) -> str:
 
 def _new_value(field: Field, given: dict[str, Any], before: Group) -> Any:
     """Return the value that the document asks for. Raises InvalidError."""
+    # `kept` is what a mapping of options starts from. It is `old`, unless the credentials must be dropped.
     old = kept = before[field]
     written = _value(given, field.name) if field.name in given else shown(field, old)
     # A stored credential must never go to a new address, or whoever edits the address could obtain it.
@@ -201,6 +203,7 @@ def _new_value(field: Field, given: dict[str, Any], before: Group) -> Any:
     elif field.type is MAPPING:
         value = _merged_options(_mapping(written), dict(kept))
     elif type(written) is type(shown(field, old)) and written == shown(field, old):
+        # The document has the value as it was printed, which for a credential is `HIDDEN`.
         value = old
     else:
         value = _parsed(field, given)

@@ -27,6 +27,7 @@ _DEFAULT_MARKS = {
 def places_to_read(group: type[Group]) -> list[Place]:
     """Return the places of all objects that `read` needs."""
     if group.place.layout == "acme label":
+        # Without the label, whether ACME is allowed depends on this Lease (`acme.is_allowed`).
         return [group.place, Place("acme label", Lease, acme.ORDER_LEASE, acme.NAMESPACE)]
     return [] if group.place.layout == "files" else [group.place]
 
@@ -103,7 +104,8 @@ def write(values: Group, changed: Sequence[Field], objects: list[Any], name: str
     elif isinstance(values, table.AcmeDns):
         _write_dns(values, stored)
     else:
-        # Never store what the daemons would refuse to read.
+        # The layout is "entries". Reading the values back raises InvalidError for what the daemons would
+        # refuse to read.
         values.from_data(values.data())
         stored.data.clear()
         stored.MergeFrom(values.as_object())
@@ -161,6 +163,7 @@ def _is_marked(one: Any) -> bool:
 
 
 def _set_default_class(place: Place, classes: list[Any], name: str) -> None:
+    # The built-in PriorityClasses for the system cannot be chosen.
     names = sorted({each.metadata.name for each in classes} - priorities.SYSTEM_CLASSES.keys())
     if name and name not in names:
         choice = f", or choose one of {', '.join(names)}" if names else ""

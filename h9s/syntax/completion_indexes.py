@@ -66,6 +66,7 @@ class Indexes:
         return Indexes(tuple(found))
 
     def __sub__(self, other: Indexes) -> Indexes:
+        # The difference is the intersection with all that `other` lacks, up to this set's highest index.
         limit = self.ranges[-1][1] + 1 if self.ranges else 0
         return self & Indexes(tuple(other.gaps(limit)))
 

@@ -79,6 +79,7 @@ def search_domain_problem(text: str) -> str:
     That is the root, or a subdomain whose parts may have underscores, such as `_tcp.my_site.example.`.
     """
     name = text.removesuffix(".")
+    # Rewrite the allowed underscores, so that the pattern for subdomains can check the rest.
     plain = ".".join(part.removeprefix("_") for part in name.split(".")).replace("_", "-")
     if not name or (len(name) <= MAX_SUBDOMAIN and _DNS_SUBDOMAIN.fullmatch(plain)):
         return ""

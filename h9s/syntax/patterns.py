@@ -1,4 +1,4 @@
-"""A part for regular expressions that read long texts."""
+"""Builds repeats that never backtrack, for regular expressions that read long texts."""
 
 
 def possessive(pattern: str, *, least: int = 0) -> str:

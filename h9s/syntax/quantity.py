@@ -65,10 +65,11 @@ def parse_resource_list(quantities: Mapping[str, str]) -> ResourceList:
 
 @lru_cache(maxsize=4096)
 def canonical(text: str) -> str:
-    """Return the one way to write this value in this format: whole, with the largest suffix that keeps it so
-    (`0.5` is `500m`, `1024Mi` is `1Gi`, `1000k` is `1M`); finer than a billionth is rounded up.
+    """Return the canonical form: a whole number with the largest possible suffix of the same sort, binary or
+    decimal. `0.5` is `500m`, `1024Mi` is `1Gi`, and `1000k` is `1M`. Values are rounded up to billionths.
     Raises InvalidError."""
     value, form = _parse(text)
+    # As in Kubernetes, a binary suffix is kept only for whole numbers from 1024 on.
     if form is _Format.BINARY and (abs(value) < 1024 or value.denominator != 1):
         form = _Format.DECIMAL
     if form is _Format.BINARY:

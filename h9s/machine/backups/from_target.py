@@ -77,6 +77,7 @@ class TargetBackup:
         initial_state = without_machines(
             state, backup, url=self.url, keys=self.keys, nodes=nodes, now=clock.wall(), rng=rng
         )
+        # The cluster keeps its keys, but gets a new id, so that replicas of the old cluster cannot take part.
         cluster = Cluster(
             id=restored_id(
                 new_cluster_id(rng), former_id=state.summary.header.cluster_id, now_ms=wall_ms(clock)

@@ -80,6 +80,7 @@ def write_restored_server(
         new.metadata.name, new.metadata.uid, new.metadata.generation = NAME, new_uid(rng), 1
         new.metadata.creation_timestamp.seconds = int(clock.wall())
     new.spec.machine_defaults.CopyFrom(_new_defaults(defaults, taken, settings))
+    # Mark the field as present even if it is empty, because joining machines wait until it is.
     new.spec.machine_defaults.SetInParent()
     # A state snapshot is restored with its Nodes. A backup is restored without them, so they count as lost.
     lost = [] if _all(Node, state) else nodes
@@ -103,6 +104,7 @@ def write_restored_server(
 
 
 def _all(cls: type[M], state: StateSnapshot) -> list[M]:
+    """Return all objects of a kind in the state."""
     stored = KeyspaceView(state.groups, revision=state.revision).scan(kind_of(cls).key_prefix)
     return [cast("M", cls.FromString(each.value)) for each in stored]
 
@@ -130,6 +132,7 @@ def _leased_addresses(saved: StateSnapshot) -> dict[str, bool]:
 def _older_defaults(saved: StateSnapshot, settings: MachineSettings) -> MachineDefaults:
     """Return what the Leases and Nodes in a backup without defaults tell about its servers."""
     leased = _leased_addresses(saved)
+    # A virtual address that belongs to no Service is that of the servers.
     unpooled = sorted(leased.keys() - _balancer_addresses(saved).keys())
     addresses = [each for each in unpooled if leased[each]]
     if len(addresses) > 1:
@@ -163,6 +166,8 @@ def _new_defaults(old: MachineDefaults, taken: MachineDefaults, settings: Machin
     own.MergeFrom(taken)
     if not settings.cluster_defaults:
         return own
+    # Start from the old defaults, and replace those that this server was given. Without an ingress, its
+    # options for the ingress do not count.
     names = settings.given if own.ingress else settings.given & {"ingress"}
     return replaced(old, own, {"vip", *names, *(ACME_FIELDS if "acme_email" in names else ())})
 

@@ -50,6 +50,7 @@ def _set_aside(files: MachineFiles) -> Iterator[Verdict]:
 def _shared_address(files: MachineFiles, clock: Clock) -> Iterator[Verdict]:
     own = files.address
     device_types = {each.parent.name: each.read_text("ascii").strip() for each in _DEVICES.glob("*/type")}
+    # The search uses ARP, which exists only for IPv4 on Ethernet.
     if own is None or ":" in own.ip or device_types.get(own.device) != _ETHERNET:
         return
     # Linux answers ARP requests for all of its addresses on each device, so ignore this machine's own

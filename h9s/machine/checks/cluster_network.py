@@ -43,7 +43,7 @@ def wireguard_findings(transport: str, settings: MachineSettings, *, is_worker: 
 
 
 def stranded_nodes(nodes: Iterable[core_pb2.Node], transport: str) -> Iterator[Verdict]:
-    """Warn of nodes that joined although they cannot use the transport."""
+    """Warn of nodes that are in the cluster, but cannot use its transport for pod traffic."""
     for reason in hindrances(nodes, transport):
         remedy = (
             f"until then, its pods may not reach the others over {transport}: cordon it with `howbectl "
@@ -56,7 +56,8 @@ def ignored_settings(
     wanted: network_pb2.ClusterNetworkSpec, found: network_pb2.ClusterNetworkSpec, *, is_warning: bool = True
 ) -> Iterator[Verdict]:
     """Yield the network settings of this machine (`wanted`) that differ from the cluster's (`found`). They
-    have no effect, because they apply only when a cluster is founded."""
+    have no effect, because they apply only when a cluster is founded. Without `is_warning`, the findings are
+    faults."""
     remedy = f"this setting applies only to a new cluster: leave it out, or change the cluster with {_EDIT}"
     transport = found.transport or DIRECT
     if wanted.transport not in ("", transport):

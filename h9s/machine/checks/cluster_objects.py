@@ -31,6 +31,8 @@ async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: boo
     """Return the checks of the cluster's objects. A worker's credentials do not show the whole cluster, so it
     checks only volumes. Raises H9sError."""
     reader = Reader(client)
+    # The rule lists the objects to judge, in all namespaces (""). `surveyed` gives those that `howbectl why`
+    # judges when it gets no arguments.
     rule = surveyed if is_server else partial(listed_objects, kinds=["PersistentVolumeClaim"])
     by_check: defaultdict[str, list[Verdict]] = defaultdict(list)
     for subject, verdict in await reader.unwell_of(await reader.ask(rule, "")):
@@ -43,6 +45,7 @@ async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: boo
     checks = [Check("volumes", "no volume depends on a single node", tuple(by_check["volumes"]))]
     if is_server:
         checks.append(await reader.ask(_backups, by_check["backups"]))
+        # `left_out` names the kinds that could not be listed.
         if left_out := reader.left_out(""):
             by_check["cluster"].append(warning(left_out, "run `howbectl why` as an administrator"))
         summary = "no other object is unhealthy" if any(by_check.values()) else "all objects are healthy"
@@ -52,6 +55,7 @@ async def object_checks(client: Client, nodes: Sequence[Node], *, is_server: boo
 
 
 def _last_maintenance(action: str, snapshot: Snapshot) -> Check | None:
+    """Return the check that shows the latest reboot or drill, or None if there was none."""
     if (last := maintenance.latest(snapshot.find(Maintenance), action)) is None:
         return None
     verdict = of_maintenance(last, snapshot)

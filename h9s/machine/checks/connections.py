@@ -91,6 +91,7 @@ async def tls_error(host: str, port: int, *, authorities: bytes, timeout: float)
 def port_findings(answer: PortAnswer) -> Iterator[Verdict]:
     """Judge a port of a machine whose API answers."""
     where = f"{answer.protocol} port {answer.port} of {answer.host}, for {answer.purpose}"
+    # An open UDP port is silent too, so only a refusal tells anything.
     if answer.protocol == "UDP" and answer.result != REFUSED:
         return
     if answer.result == SILENT:

@@ -46,6 +46,7 @@ def server_findings(
     verdicts = of_servers(answers, is_connected=lambda address: address in connected)
     for subject, verdict in verdicts.items():
         if verdict.is_unwell:
+            # `elsewhere` makes every verdict a warning. A problem of the servers keeps its own level.
             found = elsewhere(subject, verdict)._replace(level=verdict.level)
             if subject.name == failed_here:
                 found = found._replace(next_step="that is this machine: see the check `processes` above")

@@ -55,6 +55,7 @@ def difference_findings(reports: Sequence[MachineReport], defaults: MachineDefau
 
 
 def _address_findings(address: str, servers: Sequence[MachineReport]) -> Iterator[Verdict]:
+    """Yield the harmful differences between the servers that can hold this virtual address."""
     holders = [each for each in servers if each.shared.vip == address]
     if len(holders) == 1 and len(servers) > 1:
         others = [each for each in servers if each not in holders]
@@ -64,6 +65,7 @@ def _address_findings(address: str, servers: Sequence[MachineReport]) -> Iterato
             f"give it to {_names(others)} too: {_CHANGE.format(f'--vip {address}')}",
         )
     serving = [each for each in holders if _serves(each)]
+    # This warns if the address can also move to a server that serves no Ingresses.
     if serving and (verdict := of_virtual_address(address, holders)):
         yield verdict
     differs = partial(_differs, machines=serving, harm=f"Ingresses behave differently when {address} moves")

@@ -54,11 +54,12 @@ def measure_disk(folder: Path, *, clock: Clock) -> DiskFacts:
 
 
 def file_system_of(folder: Path, *, mounts: Path = Path("/proc/self/mountinfo")) -> str:
-    """Return the type of the file system that has the folder, such as ext4."""
+    """Return the type of the file system that has the folder, such as ext4, or "" if it is not found."""
     device = os.stat(folder).st_dev
     wanted = f"{os.major(device)}:{os.minor(device)}"
     for line in mounts.read_text(encoding="utf-8").splitlines():
         fields = line.split(" ")
+        # The third field is the device, and the type follows the field "-". See proc_pid_mountinfo(5).
         if fields[2] == wanted:
             return fields[fields.index("-") + 1]
     return ""

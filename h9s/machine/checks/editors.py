@@ -87,6 +87,7 @@ def editor_findings(access: Access, nodes: Sequence[core_pb2.Node]) -> Iterator[
     """Yield a warning for each set of subjects that get to the nodes in the same way, and for each subject
     that can act as any user."""
     grants = _grants(access)
+    # `where` is "" for a grant in all namespaces. Administrators may do everything there.
     admins = {
         who for (who, where), each in grants.items() if not where and each.allows(Attributes(ANY, ANY, ANY))
     }
@@ -121,6 +122,7 @@ def _direct_ways(
     for (who, where), granted in grants.items():
         if who in admins or not _allows_any(granted, _RUNNING):
             continue
+        # A grant applies in its own namespace, if that exists, or in all of them.
         namespaces = levels.keys() & {where} if where else levels.keys()
         for name in namespaces:
             relabels = (Attributes(verb, "", "namespaces", name=name) for verb in ("update", "patch"))
@@ -130,6 +132,8 @@ def _direct_ways(
                 (_OLD_PODS, name in unsafe),
                 (_PROCESSES, has_processes),
             )
+            # A subject may have two grants for a namespace: a local one, and one for all namespaces. The
+            # first way that is found stays.
             ways[who, name] = ways.get((who, name)) or next((way for way, holds in possible if holds), None)
     return ways
 
@@ -184,6 +188,7 @@ def _home(who: str) -> str:
 
 
 def _findings(ways: Mapping[tuple[str, str], _Way | None]) -> Iterator[Verdict]:
+    """Yield one warning for all subjects that have the same way in the same namespaces."""
     places = defaultdict[tuple[str, _Way], list[str]](list)
     for (who, name), way in sorted(ways.items(), key=lambda item: item[0]):
         if way is not None:

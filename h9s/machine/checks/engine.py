@@ -52,6 +52,7 @@ class EngineFacts:
     version: str = ""
     live_restore: bool = True
     is_in_swarm: bool = False
+    #: Whether the kernel can limit the memory of containers.
     memory_limit: bool = True
     cgroup_driver: str = ""
     cgroup_version: str = ""

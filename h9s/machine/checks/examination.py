@@ -69,6 +69,7 @@ from h9s.machine_parts.probes import missing_gateway
 from h9s.network.local_address import is_local
 from h9s.programs.hangs.records import HangRecords
 
+#: The prefix of the names of the VXLAN devices that carry pod traffic between machines.
 _OVERLAY_PREFIX = "h9v-"
 
 
@@ -234,6 +235,7 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
     running = files.supervisor.version if files.supervisor is not None else ""
     versions = control_plane.version_findings(installed=__version__, running=running, answers=answers)
     servers = tuple(_server_findings(files, reached))
+    # After a restore, the servers refuse the machines of the old cluster. Addresses are not the cause then.
     is_replaced = bool(replacement(answers))
     if (
         files.address
@@ -347,6 +349,7 @@ async def _gateways(files: MachineFiles, reached: Reached, timeout: float) -> li
 
 
 def _is_down_here(files: MachineFiles, reached: Reached) -> bool:
+    """Return whether this machine's apiserver hangs, or has no process."""
     return reached.hangs_here or not files.runs_apiserver
 
 
@@ -363,6 +366,7 @@ def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]
 
 
 async def _reach(files: MachineFiles, config: ClientConfig, clock: Clock, timeout: float) -> Reached:
+    """Ask all servers for their status, and try their ports to find out why some do not answer."""
     own = files.apiserver.api_address if files.apiserver is not None else ""
     # At the virtual address, only the API answers.
     other_hosts = sorted({_host(address) for address in config.servers} - {_host(own), files.settings.vip})
@@ -400,6 +404,7 @@ async def _tls_error(api: PortAnswer, config: ClientConfig, timeout: float) -> s
 async def _try_ports(files: MachineFiles, hosts: Iterable[str]) -> list[PortAnswer]:
     """Connect to the ports of other servers that this machine needs."""
     ports = files.settings.ports
+    # Each entry has a port, its purpose, and whether a program has to listen there.
     wanted = [(ports.join, "joining machines", True), (ports.gateway, "kubectl", True)]
     if files.is_server:
         wanted.append((ports.peer, "other servers", True))
@@ -410,6 +415,7 @@ async def _try_ports(files: MachineFiles, hosts: Iterable[str]) -> list[PortAnsw
         for host in hosts
         for port, purpose, is_required in wanted
     ]
+    # The VXLAN port matters only if this machine has such a device.
     if any(name.startswith(_OVERLAY_PREFIX) for _, name in socket.if_nameindex()):
         tries += [asyncio.to_thread(try_overlay, host) for host in hosts]
     return await asyncio.gather(*tries)

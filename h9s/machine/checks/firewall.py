@@ -16,7 +16,7 @@ _RULES_SHOWN = 3
 
 
 async def examine_firewalls(files: MachineFiles) -> list[Check]:
-    """Return a check for each firewall that is on."""
+    """Return a check for each firewall that is on. A machine that belongs to no cluster gets none."""
     if files.identity is None or files.client is None:
         return []
     checks = []

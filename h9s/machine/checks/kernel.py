@@ -22,6 +22,7 @@ from h9s.proxy.nftables.table import base
 #: The first Linux with pidfd_open(2), with which howbelets wait for processes.
 _MINIMUM_VERSION = (5, 3)
 _CLONE_NEWNET = 0x40000000
+#: The names and addresses of what is created in the temporary namespace.
 _TABLE, _BRIDGE, _OVERLAY = "h9s-check", "h9s-check", "h9v-check"
 _ADDRESS = IPv4Address("192.0.2.1")
 _HARDWARE_ADDRESSES = ("02:00:00:00:00:01", "02:00:00:00:00:02")

@@ -32,6 +32,7 @@ class MachineFiles:
     apiserver: Settings | None = None
     client: ClientConfig | None = None
     errors: tuple[str, ...] = ()
+    #: The address with which h9s was last started here.
     address: OwnAddress | None = None
 
     @property

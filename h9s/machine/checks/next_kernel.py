@@ -28,6 +28,7 @@ def next_release(root: Path = Path("/")) -> str:
     installed = [found[1] for found in map(_IMAGE.fullmatch, names) if found]
     for choice in _choices_of_grub(root):
         if named := [release for release in installed if release in choice]:
+            # One release's name may be a part of another's, so the longest match is the right one.
             return max(named, key=len)
     running = flavour(platform.release())
     return max(installed, key=lambda release: (flavour(release) == running, _numbers(release)), default="")

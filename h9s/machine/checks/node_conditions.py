@@ -45,5 +45,6 @@ def missing_from_node(node: core_pb2.Node, *, has_ingress: bool, awaits_proxies:
     proxies = [SERVICE_PROXY_READY, *([INGRESS_CONTROLLER_READY] if has_ingress else [])]
     expected = [READY, *(proxies if awaits_proxies else [])]
     absent: list[str] = [kind for kind in expected if not conditions.is_true(node.status.conditions, kind)]
+    # A condition that is still being probed may turn out bad, so it is waited for too.
     absent += [one.type for one in node.status.conditions if one.reason == _PROBING]
     return f"its node to report {', '.join(absent)}" if absent else ""

@@ -57,13 +57,16 @@ def runs_supervisor(*, proc: Path = Path("/proc")) -> bool:
 
 
 def is_of_ingress(pid: int, layout: Layout, *, proc: Path = Path("/proc")) -> bool:
-    """Return whether the process is this machine's howbe-ingress, or an HAProxy with its configuration."""
+    """Return whether the process may be this machine's howbe-ingress or its HAProxy. That is any process of
+    the supervisor, and any that has the ingress' data directory in its command line."""
     arguments = dict(_command_lines(proc)).get(pid, [])
     is_supervised = bool(arguments) and arguments[0] == TITLE
     return is_supervised or any(str(layout.data(INGRESS)) in word for word in arguments)
 
 
 def _is_supervisor(arguments: Sequence[str]) -> bool:
+    """Return whether the command line is that of `h9s server` or `h9s agent`. An interpreter may come
+    first."""
     words = [Path(word).name for word in arguments[:3]]
     return any(pair in _SUPERVISORS for pair in pairwise(words))
 

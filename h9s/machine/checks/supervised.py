@@ -77,6 +77,8 @@ def supervised_findings(
                 f"{one.name} keeps crashing: {one.restarts} restarts, last exit code {one.last_exit}",
                 f"fix the problem shown in its log{':' + lines if lines else ', in the output of h9s'}",
             )
+    # Some components begin in one shared process. If they have different process ids now, the supervisor has
+    # split that process after a failure.
     shared = {name: program.process for name, program in PROGRAMS.items() if program.process}
     for process in dict.fromkeys(shared.values()):
         ended = [one for one in state.components if one.restarts and shared.get(one.name) == process]

@@ -52,6 +52,8 @@ def _uses_replication(snapshot: Snapshot) -> bool:
 
 
 def _offers(nodes: Sequence[Node], *, is_used: bool) -> Iterator[Verdict]:
+    """Yield the problems that nodes report with replicated volumes. Unless the cluster uses such volumes
+    (`is_used`), only copies that belong to no volume count."""
     for node in nodes:
         name, offer = node.metadata.name, replication.offer_of(node)
         if offer.problem and is_used:

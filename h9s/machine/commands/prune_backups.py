@@ -60,6 +60,7 @@ def command(
 
     contents = asyncio.run(prune.read_contents(repository))
     cutoff = SystemClock().wall() - keep_within
+    # With --backup, exactly the named backups are removed. Otherwise the keep options decide.
     doomed = list({prune.named(contents, name) for name in names}) or prune.expired(contents, spec, cutoff)
     rows = [("ACTION", "NAME", "MADE (UTC)", "CLUSTER")]
     for each in contents.listed:

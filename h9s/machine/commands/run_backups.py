@@ -34,5 +34,7 @@ def command(state_dir: Path) -> None:
     first = machines(cluster.layout, cluster.settings)[0]
     # If an earlier version started the cluster, the coordinator has no client configuration yet.
     write_missing_clients(first, [BACKUPS], clock=SystemClock())
+    # These options override the earlier ones, so that this coordinator shares neither its identity nor a
+    # metrics port with that of `h9s up`.
     own = (f"--identity={socket.gethostname()}-{os.getpid()}", "--metrics-address=")
     main([*cluster.components[BACKUPS].arguments, *own])

@@ -120,6 +120,7 @@ def _backup_of(restore: str | None, options: dict[str, Any]) -> Path | TargetBac
     keys = read_files(options)
     name = options.pop("backup")
     nodes = options.pop("wait_for_nodes")
+    # A file is a state snapshot. A folder or a URL is a backup target.
     if restore is None or (os.path.exists(restore) and not os.path.isdir(restore)):
         if keys or name or nodes:
             raise click.UsageError(
@@ -132,6 +133,7 @@ def _backup_of(restore: str | None, options: dict[str, Any]) -> Path | TargetBac
         raise click.UsageError(f"--restore: {restore!r} does not exist")
     if problem := url_problem(restore):
         raise click.UsageError(f"the URL of --restore {problem}")
+    # Reading a target takes restic.
     require_program()
     ask_for_missing(restore, keys, is_new=False)
     return TargetBackup(restore, keys, name or "", nodes)

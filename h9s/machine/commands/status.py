@@ -58,6 +58,7 @@ from h9s.programs.processes import running_process
 
 #: How long listing the cluster's objects may take on a machine of normal speed, in seconds.
 _TIMEOUT = 10.0
+#: The phases of pods that have not ended.
 _LIVE_PHASES = ("Pending", "Running", "Unknown", "")
 
 
@@ -116,6 +117,7 @@ def _machine(layout: Layout, *, clock: Clock, proc: Path) -> Iterator[Part]:
     problems = []
     if supervisor is not None:
         hangs = HangRecords(layout.hangs).current(clock.wall())
+        # HUNG means that the process was already restarted, so it is no problem now.
         problems += [str(hang) for hang in hangs if hang.trouble is not Trouble.HUNG]
     if supervisor is None and runs_supervisor(proc=proc):
         problems.append("h9s is starting: try again in a few seconds")

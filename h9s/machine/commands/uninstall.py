@@ -46,6 +46,7 @@ def command(yes: bool, force: bool, allow_last_copy: bool, keep_copies: bool) ->
         click.confirm(f"Remove h9s, and all pods, {volumes} and state snapshots on this machine?", abort=True)
     environment.load(layout.environment)
     installation = Installation()
+    # Read all that the final messages need now, because the uninstallation removes those files.
     kept = taken_over_paths(layout)
     is_clone = identity is not None and asyncio.run(clones.is_clone(identity, layout, clock=SystemClock()))
     if is_clone:

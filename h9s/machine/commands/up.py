@@ -109,6 +109,7 @@ def _add_context(layout: Layout, is_wanted: bool | None) -> bool:
                     admin, layout.local_api_address, name=context_name(layout.state_dir)
                 )
             is_added = True
+            # Earlier starts may have added the context to other files too.
             context.refresh(admin, layout.local_api_address)
     except UsageError as error:
         click.echo(f"warning: a kubeconfig was not changed: {error.message}", err=True)

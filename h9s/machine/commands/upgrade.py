@@ -80,8 +80,8 @@ def command(source: str | None, back: bool, everywhere: bool, find_links: tuple[
 
 
 async def _warn_of_risks(upgrade: MachineUpgrade, *, everywhere: bool) -> bool:
-    """Warn of what would stop without a machine, and return whether there is anything. If the cluster gives
-    no plan, the upgrade goes ahead, because it may be what repairs the cluster."""
+    """Warn of what would suffer if a machine did not come back, and return whether that includes an outage.
+    If the cluster gives no plan, the upgrade goes ahead, because it may be what repairs the cluster."""
     try:
         async with upgrade.client() as client:
             plan = await client.plan(

@@ -103,6 +103,7 @@ async def _serve(
         group.create_task(CertificateRenewal(path, client).run(), name="certificate")
         recorder = EventRecorder(client, MACHINE_CONTROLLER, host=identity.node_name)
         group.create_task(recorder.run(), name="events")
+        # The supervisor sets `SUPERVISION` in the processes that it forks. In any other process it is None.
         supervision = SUPERVISION.get()
         if supervision is not None:
             watching = watch_supervisor(supervision, WATCHDOG.get(), pid=os.getppid(), clock=clock)
@@ -172,6 +173,8 @@ async def _serve(
             )
             group.create_task(snapshots.run(), name="state snapshots")
             group.create_task(apply_once(client, settings.default_storage, layout), name="default-storage")
+            # Nodes order certificates only if the cluster allows it. A server with --acme-email turns that
+            # on, unless an administrator has decided.
             if settings.acme.email:
                 group.create_task(allow_acme(client), name="acme")
 

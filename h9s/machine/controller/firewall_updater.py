@@ -56,8 +56,11 @@ class FirewallUpdater:
         self._layout = layout
         self._machine = machine
         self._installed = installed
+        #: The firewalls by name. The objects are kept, because `Firewalld` remembers which process it has
+        #: found.
         self._firewalls: dict[str, Firewall] = {}
         self._compared: dict[str, _Comparison] = {}
+        #: The last problem of each firewall, so that it is logged only once.
         self._problems: dict[str, str] = {}
 
     async def run(self) -> NoReturn:
@@ -73,6 +76,7 @@ class FirewallUpdater:
             await asyncio.sleep(_OFF_SECONDS)
 
     async def _follow(self) -> None:
+        """Watch the cluster and keep the rules current, until all firewalls are off."""
         watch = ClusterWatch(self._client, node_name=self._machine().node_name, own_server=self._own_server)
         async with asyncio.TaskGroup() as group:
             watching = group.create_task(watch.run())

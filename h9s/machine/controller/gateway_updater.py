@@ -30,6 +30,7 @@ class GatewayUpdater:
         #: What the files were last made from.
         self._admin: ClientConfig | None = None
         self._network: network_pb2.ClusterNetwork | None = None
+        #: The problems of the last update, so that they are logged only once.
         self._findings: list[str] = []
 
     async def run(self) -> NoReturn:

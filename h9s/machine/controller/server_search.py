@@ -63,6 +63,8 @@ class ServerSearch:
         await asyncio.gather(*(self._visit(server, here, seen) for server in new))
 
     async def _visit(self, server: str, here: ClusterStatusResponse, seen: set[str]) -> None:
+        """Exchange addresses with one server, and then visit the servers that it knows. `here` is this
+        server's status, and `seen` has the API addresses that this search has tried."""
         try:
             there = await self._client.cluster_status(server, timeout=_ANSWER_SECONDS)
             if there.cluster_id != here.cluster_id or there.replica_id == here.replica_id:
@@ -91,5 +93,7 @@ def _peer_address(replica: Replica) -> str:
 
 
 def _api_address(replica: Replica) -> str:
+    """Return the replica's API address. If it has announced a new peer address, the host of that one is
+    used."""
     host, _, port = replica.api_address.rpartition(":")
     return f"{replica.announced_address.rpartition(':')[0] or host}:{port}"

@@ -77,10 +77,13 @@ async def store_report(admin: Client, report: MachineReport) -> bool:
         return False
     voters = {each.id for each in cluster.replicas if each.voter}
     wanted = with_report(stored, report, members=members, voters=voters)
+    # After a restore, `former_nodes` keeps the labels of lost nodes. An entry is dropped once its node exists
+    # again.
     for former in stored.status.former_nodes:
         node, _ = await admin.look_up(Node, former.name)
         if node is not None:
             wanted.status.former_nodes.remove(former)
+    # Without a uid, the object does not exist yet.
     if not stored.metadata.uid:
         stored = await admin.create(wanted)
     elif wanted.spec != stored.spec:
@@ -92,6 +95,8 @@ async def store_report(admin: Client, report: MachineReport) -> bool:
 
 
 async def _annotate_node(client: Client, name: str, shared: MachineDefaults) -> bool:
+    """Store a worker's report on its Node. A worker without the ingress has no report. Always returns True,
+    which tells `_repeat` that it is stored."""
     node = await client.get(Node, name)
     wanted = json.dumps(json_mapping.write(shared)) if shared.ingress else ""
     if node.metadata.annotations.pop(REPORT_ANNOTATION, "") != wanted:

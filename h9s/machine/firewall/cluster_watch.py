@@ -32,7 +32,9 @@ class ClusterWatch:
         self._services = Informer(client, services_pb2.Service)
         self._pods = Informer(client, core_pb2.Pod, field_selector=f"spec.nodeName={node_name}")
         self._informers: list[Informer[Any]] = [self._networks, self._nodes, self._services, self._pods]
+        #: The hosts of the other servers, as the cluster has stored them.
         self._servers: list[str] = []
+        #: The new hosts that other servers have announced to this machine's apiserver.
         self._announced: list[str] = []
         self._knows_servers = asyncio.Event()
 
@@ -44,6 +46,7 @@ class ClusterWatch:
             nodes=self._nodes.items(),
             servers=[*self._servers, *self._announced],
             pods=self._pods.items(),
+            # A Service without such a port has 0 there.
             health_check_ports={each.spec.health_check_node_port for each in self._services.items()} - {0},
             is_complete=self._knows_servers.is_set() and all(each.has_synced for each in self._informers),
         )

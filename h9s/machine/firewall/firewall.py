@@ -28,7 +28,8 @@ class FirewallError(H9sError):
 @dataclass(frozen=True)
 class Difference:
     """The difference between a firewall and the needs, as rules in the firewall's own words. `overruled` are
-    the administrator's rules that forbid exactly what is needed."""
+    the administrator's rules that forbid exactly what is needed. `surplus` are rules of h9s that are no
+    longer needed."""
 
     missing: tuple[str, ...] = ()
     surplus: tuple[str, ...] = ()

@@ -82,6 +82,8 @@ def settings_in(listing: str) -> dict[str, list[str]]:
     by_name: dict[str, list[str]] = {}
     settings: list[str] = []
     key = ""
+    # A line that is not indented begins a zone or a policy. Its "key: values" lines are indented with spaces.
+    # A line that begins with a tab is one more value of the last key.
     for line in filter(str.strip, listing.splitlines()):
         if not line[0].isspace():
             settings = by_name.setdefault(line.split()[0], [])
@@ -134,6 +136,7 @@ def _rule_changes(listing: str, needs: Needs) -> Iterator[tuple[str, list[str], 
     for policy, wanted in rules_for(needs).items():
         settings = (each.partition("=") for each in policies.get(policy, ()))
         missing, surplus = _changes(wanted, [value for key, _, value in settings if key == "rich-rule"])
+        # While the needs are incomplete, a rule that looks surplus may be needed.
         yield policy, missing, surplus if needs.is_complete else []
 
 
@@ -223,6 +226,8 @@ class Firewalld:
         return done + await self._set_rules(_PERMANENT, saved, needs)
 
     async def _name_devices(self, saved_zones: str, needs: Needs) -> list[str]:
+        """Add the pods' devices to the default zone, in the saved and in the running configuration, unless a
+        zone has them. Return what was done."""
         done = []
         for command, zones in ((_PERMANENT, saved_zones), (_RUNTIME, "")):
             if devices := await self._unnamed_devices(command, needs, zones):

@@ -66,7 +66,8 @@ class Opening:
 @dataclass(frozen=True)
 class Needs:
     """All that a firewall has to let through. `forwarded` is the range from and to which packets are
-    forwarded, or empty. `members` are the addresses of all machines and pods."""
+    forwarded, or empty. `members` are the addresses of the other machines, and the ranges of pods. Unless
+    `is_complete` is set, more may be needed, so no rule may be removed."""
 
     openings: tuple[Opening, ...] = ()
     forwarded: str = ""
@@ -140,6 +141,7 @@ def needs_of(machine: Machine, facts: ClusterFacts) -> Needs:
     pods = tuple(filter(None, (network.pod_cidr if network is not None else "", machine.engine_range)))
     # What a pod sends to another machine's address has the address of its own machine.
     senders = _Senders(nodes, servers, pods, members=(*_sorted({*nodes, *servers}), *pods))
+    # Drop the openings without ports or without senders. Sources of None mean anyone, so those stay.
     openings = tuple(each for each in _openings(machine, facts, senders) if each.ports and each.sources != ())
     forwarded = network.pod_cidr if network is not None and machine.connects_pods else ""
     return Needs(openings, forwarded, facts.is_complete, senders.members)
@@ -201,6 +203,7 @@ def _volume_peers(machine: Machine, facts: ClusterFacts, addresses: tuple[str, .
     """Return the addresses from which other copies of volumes connect: the nodes' `addresses`, and through
     WireGuard their pods' gateways. There are none if this machine keeps no copies."""
     others = {node.metadata.name: node for node in facts.nodes}
+    # `pop` also takes this machine's own node out of `others`.
     if replication.offer_of(others.pop(machine.node_name, core_pb2.Node())).problem:
         return ()
     if facts.network is None or facts.network.transport != cluster_network.WIREGUARD:
@@ -237,6 +240,8 @@ def _sorted(texts: Iterable[str]) -> tuple[str, ...]:
 
 
 def _ports_on_the_host(pods: Iterable[core_pb2.Pod], protocol: str, *, all_pods: bool) -> tuple[int, ...]:
+    """Return the ports that running pods in the host's network declare. With `all_pods`, every pod counts as
+    one of those."""
     ports: set[int] = set()
     for pod in pods:
         if is_terminal(pod) or not (all_pods or pod.spec.host_network):

@@ -46,6 +46,8 @@ def difference(added: str, needs: Needs) -> Difference:
     wanted = dict.fromkeys(rules_for(needs))
     present, surplus, overruled = set(), [], []
     for match in filter(None, map(_ADDED.fullmatch, added.splitlines())):
+        # Write every rule as if it allowed its packets, so that it equals the wanted rule for the same
+        # packets.
         rule = f"{match['route'] or ''}allow {match['packets']}"
         present.add(rule)
         if match["action"] in ("deny", "reject") and rule in wanted:

@@ -92,6 +92,8 @@ def build(names: Sequence[str], *, base: str) -> int:
 
 
 def _write(archive: IO[bytes], base: str) -> None:
+    """Write the archive with h9s and its packages. For SCRATCH, it also has this machine's Python and system
+    files."""
     with tarfile.open(fileobj=archive, mode="w", dereference=True) as opened:
         root = ImageRoot(opened)
         add_packages(root, interpreter=add_system(root) if base == SCRATCH else _INTERPRETER)

@@ -82,6 +82,7 @@ def installed_packages() -> Iterator[Distribution]:
             # Skip a requirement that is not installed. It applies only to other Pythons or other systems.
             continue
         yield package
+        # Requirements with "extra ==" are optional, and are left out.
         waiting += [_name(needed) for needed in package.requires or () if "extra ==" not in needed]
 
 

@@ -24,6 +24,7 @@ class HostAddress:
     device: str
     is_default: bool = False
     is_bridge: bool = False
+    #: False for a /32 address, such as that of a LoadBalancer Service.
     has_subnet: bool = True
 
 
@@ -95,6 +96,7 @@ def host_addresses() -> list[HostAddress]:
 
 def joined_apis(settings: MachineSettings) -> list[str]:
     """Return the API addresses of the servers that `--join` names."""
+    # `--join` has the servers' join ports. The API port is a fixed distance below that on every machine.
     distance = settings.ports.join - settings.ports.api
     parts = (server.rpartition(":") for server in settings.join)
     return [f"{host}:{int(port) - distance}" for host, _, port in parts]

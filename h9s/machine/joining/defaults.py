@@ -53,10 +53,13 @@ def wanted_defaults(defaults: MachineDefaults, settings: MachineSettings, role: 
     if role == SERVER:
         runs_ingress = settings.worker and (defaults.ingress if "ingress" in names else settings.ingress)
     else:
+        # Only servers inherit these two.
         names -= {"vip", "ingress"}
     if not runs_ingress:
+        # All other defaults are about the ingress.
         names &= {"vip"}
     if settings.acme.ca_file or settings.acme.server not in ("", defaults.acme_server):
+        # This machine has its own CA file, or uses another ACME server than the cluster's.
         names -= {"acme_ca"}
     return only(defaults, names)
 

@@ -56,6 +56,7 @@ def decide(*, is_first: bool, answers: Collection[Answer], seconds: float) -> De
     if Answer.CLUSTER in answers or not is_first:
         return Decision.JOIN
     longest = _SILENT_SECONDS if Answer.SILENT in answers else _REFUSED_SECONDS
+    # Without answers, the list has no other server, so there is nobody to wait for.
     return Decision.ASK_AGAIN if answers and seconds < longest else Decision.FOUND
 
 
@@ -67,6 +68,7 @@ async def other_servers(settings: MachineSettings) -> tuple[str, ...]:
 
 async def founds_cluster(settings: MachineSettings, others: Sequence[str], *, clock: Clock) -> bool:
     """Return whether this server founds the cluster instead of joining one of the others."""
+    # This server's own address is not in its list.
     if len(others) == len(settings.join):
         return False
     started = clock.monotonic()

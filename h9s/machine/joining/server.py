@@ -87,6 +87,8 @@ async def found(
 
 
 def _with_transport(settings: MachineSettings, address: str) -> MachineSettings:
+    """Return the settings with the new cluster's transport. Raises RefusedError if this machine cannot use
+    it."""
     transport = first_transport(settings, address)
     findings = list(wireguard_findings(transport, settings, is_worker=settings.worker))
     if not settings.network.transport:
@@ -118,6 +120,7 @@ async def join_as_server(
     require_token(token)
     check_clock = partial(refuse_wrong_clock, role="server")
     client = JoinClient(settings.join, clock=clock, rng=rng, retry=UNLIMITED, check_clock=check_clock)
+    # Get the cluster's CA, and use the token to verify it.
     pinned = await client.pin_ca(token, role=SERVER)
     join = partial(client.join_server, pinned, name=settings.node_name)
     answer = await retry_on(AlreadyExistsError, join, clock=clock, seconds=NAME_IS_FREE_SECONDS)
@@ -131,6 +134,7 @@ async def join_as_server(
             ignored = ignored_settings(settings.network, network, is_warning=False)
             unusable = wireguard_findings(network.transport, settings, is_worker=settings.worker)
             refuse([*ignored, *unusable], role="server")
+        # A stack's own proxy may already use the ports that the Ingress needs.
         rivals = await proxy_findings(admin, layout)
         if settings.ingress and settings.worker:
             refuse(rivals, role="server")
@@ -139,6 +143,7 @@ async def join_as_server(
             await _add_replica(admin, own)
     if defaults is not None:
         await asyncio.to_thread(take_defaults, defaults, settings, layout, role="server", rivals=rivals)
+    # The incarnation tells this replica's data from any that an earlier replica of this name had.
     files.write(incarnation=new_incarnation(rng))
     logger.info("joined cluster %s", cluster.id)
     return save_identity(layout)
@@ -160,6 +165,8 @@ def _cluster(answer: cluster_pb2.JoinServerResponse) -> Cluster:
 
 
 def _administrator(cluster: Cluster, name: str, *, clock: Clock, rng: random.Random) -> Client:
+    """Return a client with a short-lived administrator's certificate, which this server issues itself with
+    the CA's key."""
     credential = pki.issue(cluster.ca, common_name=name, organization=pki.ROLE_ADMIN, days=1, clock=clock)
     config = ClientConfig(
         servers=tuple(replica.api_address for replica in cluster.replicas),

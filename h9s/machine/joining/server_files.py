@@ -78,8 +78,8 @@ class ServerFiles:
         )
 
     def write(self, *, incarnation: int = 0, state: StateSnapshot | None = None) -> None:
-        """Write all files. `incarnation` is passed to `data_dir.initialize`, and `state` is what a restored
-        cluster begins with. Raises UsageError if there are files already."""
+        """Write all files. `incarnation` is 0 for a founder, and a new number for a replica that joins.
+        `state` is what a restored cluster begins with. Raises UsageError if there are files already."""
         layout = self.machine.layout
         if layout.server.exists() and any(layout.server.iterdir()):
             raise UsageError(f"{layout.server} already contains files: `h9s uninstall` removes them")

@@ -55,6 +55,7 @@ def update_server(settings: MachineSettings, layout: Layout, address: str, *, cl
             config = stored = ClientConfig.load(path)
             if has_moved:
                 config = replace(config, servers=tuple(with_host([*config.servers], before, address)))
+                # Beside its configuration, a client keeps a list of the apiservers that it has learned of.
                 store_members(config, with_host([*load_members(stored)], before, address))
             if CertificateInfo.of(config.certificate).not_after < clock.wall():
                 logger.warning("the certificate in %s has expired: it gets a new one", path)

@@ -46,6 +46,7 @@ async def join_as_worker(
     joined = await retry_on(AlreadyExistsError, join, clock=clock, seconds=NAME_IS_FREE_SECONDS)
     async with Client(joined.config, clock=clock, rng=rng, retry=UNLIMITED, name="join") as node:
         await require_supported_server(node)
+        # The cluster's transport is read only if this machine could not use WireGuard.
         if findings := list(wireguard_findings(WIREGUARD, settings, is_worker=True)):
             network = await read_network(node)
             if network is not None and network.transport == WIREGUARD:
@@ -71,6 +72,8 @@ def point_at_servers(layout: Layout, settings: MachineSettings, *, before: Machi
         return False
     kept = [server for server in stored.servers if server not in (*new, *joined_apis(before))]
     config = replace(stored, servers=(*new, *kept))
+    # The list of learned apiservers is valid only for the servers that the configuration names, so store it
+    # again for the new ones.
     store_members(config, [*dict.fromkeys((*new, *(load_members(stored) or stored.servers)))])
     with usage_error_from_os(f"cannot write {path}"):
         config.save(path)

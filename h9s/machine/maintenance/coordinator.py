@@ -52,6 +52,7 @@ class Coordinator:
         self._client, self._requests, self._api_server = client, requests, api_server
         self._settings = Informer(client, ClusterSettings)
         self._changed = asyncio.Event()
+        #: Whether `_tidy` has run since a Maintenance was last active.
         self._is_tidy = False
         requests.add_handler(lambda _old, _new: self._changed.set())
         self._settings.add_handler(lambda _old, _new: self._changed.set())
@@ -91,6 +92,8 @@ class Coordinator:
         return None
 
     async def _advance(self, request: Maintenance, leader: ClusterStatusResponse) -> None:
+        """Take one decision about a Maintenance, and carry it out. `leader` is the status of this machine's
+        apiserver."""
         client, name = self._client, request.metadata.name
         lock = await MaintenanceLock.read(client)
         # In a thread, since the Leases of virtual addresses share this event loop.
@@ -111,6 +114,8 @@ class Coordinator:
                 logger.warning("%s cannot go on: %s", name, refusal)
 
     async def _with_plan(self, request: Maintenance, observed: Observed) -> Observed:
+        """Add the plan for the absence of the next machine. If the cluster refuses to make one, add that as
+        the obstacle."""
         machine = request.status.remaining[0]
         try:
             plan = await plan_absence(self._client, request.spec, machine, observed.nodes.get(machine))
@@ -162,6 +167,7 @@ class Coordinator:
         if (request := due_reboot(settings, now=now)) is None:
             return
         # Skip a window that opened before the cluster was restored, since it may have had its reboots.
+        # The generation is the time of the restore in milliseconds, or 0 if there was none.
         restored_at = generations.of_cluster((await self._client.cluster_status()).cluster_id) / 1000
         if due_reboot(settings, now=now, after=restored_at) is not None:
             used = copy.deepcopy(settings)

@@ -20,7 +20,7 @@ def removal(family: str) -> str:
 def isolation(seconds: int, *, inside: Collection[str], ssh_ports: Collection[int]) -> str:
     """Return the rules that drop IPv4 and IPv6 on all interfaces except those `inside` the machine.
 
-    SSH stays open, and so does what it needs to keep its address: DHCP and IPv6's neighbour discovery.
+    SSH stays open, and so do DHCP and IPv6's neighbour discovery, so that the machine keeps its address.
     """
     local = ", ".join(f'"{name}"' for name in sorted(inside))
     ssh = ", ".join(map(str, sorted(ssh_ports)))

@@ -79,6 +79,8 @@ def is_restored(maintenance: Maintenance, cluster_id: str) -> bool:
     """Return whether the Maintenance has come out of a backup or a state snapshot."""
     if maintenance.status.cluster_id:
         return maintenance.status.cluster_id != cluster_id
+    # It was never accepted, so it names no cluster. The generation is the time of the last restore in
+    # milliseconds.
     return maintenance.metadata.creation_timestamp.ToMilliseconds() < generations.of_cluster(cluster_id)
 
 
@@ -239,6 +241,7 @@ class _Decider:
             words.RECOVERING: self._recover,
             words.REPORTING: self._report,
         }
+        # A new Maintenance has no step yet.
         work = steps.get(self._status.step, self._accept)
         work()
 
@@ -430,6 +433,7 @@ class _Decider:
         """Wait until the machine says that it is back, and then uncordon it."""
         answer = self._status.answers[self._machine]
         if answer.returned:
+            # Together with `returned`, a refusal says what went wrong while the machine was away.
             self._status.failure = answer.refusal
             self._decision.writes.extend(uncordons(self._observed.nodes.values()))
             self._enter(words.RECOVERING)

@@ -60,7 +60,9 @@ class Measurement:
         self._client, self._request, self._send = client, request, send
         self._machine = request.spec.machines[0]
         self._watched: dict[Subject, Watched] = {}
+        #: What the statuses said at the last reading.
         self._presences: dict[Subject, Presence] = {}
+        #: On the monotonic clock. Both are infinite until the machine announces its cut.
         self._cut_begins = self._cut_ends = math.inf
         #: Whether the cluster ever saw the machine's node as not ready.
         self._was_missed = False
@@ -90,6 +92,7 @@ class Measurement:
             while True:
                 await asyncio.sleep(max(_SAMPLE_SECONDS, len(self._watched) / _SAMPLES_A_SECOND))
                 now = self._client.clock.monotonic()
+                # Sampling starts one second before the cut.
                 is_due = now >= self._cut_begins - 1
                 due = self._watched if is_due else {}
                 for subject, watched in due.items():
@@ -111,6 +114,7 @@ class Measurement:
         while True:
             reader = Reader(self._client, run=asyncio.to_thread)
             try:
+                # An object that has disappeared counts as not serving.
                 gone = dict.fromkeys(self._presences, Presence(False, False))
                 self._presences = gone | await reader.ask(presences, self._machine)
                 nodes = await reader.ask(lambda cls, snapshot: snapshot.find(cls), Node)

@@ -90,6 +90,7 @@ def _missing_machines_and_copies(
         if missing_replica(leader, replica.id):
             yield Subject(SERVER, "", replica.id), "it lags behind" if replica.connected else "it is away"
     for node in snapshot.find(Node):
+        # Only the machine itself knows whether it should run the ingress, and says so in its answer.
         answer = request.status.answers.get(node.metadata.name)
         has_ingress = answer is not None and answer.ingress
         if why := missing_from_node(node, has_ingress=has_ingress, awaits_proxies=has_ingress):

@@ -85,6 +85,7 @@ class Participant:
             is_stored = await self._send(request, answer)
             if is_stored and is_disruptive and not answer.refusal:
                 await self._act(request)
+        # This machine has agreed earlier. Report a failure, or its return once the cut or the reboot is over.
         elif is_disruptive and not given.returned and not given.refusal:
             if failure := self._failures.get(request.metadata.uid):
                 await self._send(request, failure)
@@ -97,6 +98,7 @@ class Participant:
     async def _first_answer(self, request: Maintenance) -> MachineAnswer | None:
         """Return the answer to a step, or None if there is none to give now."""
         status = request.status
+        # A Maintenance from a backup must not reboot anything. The coordinator cancels it.
         if is_restored(request, (await self._client.cluster_status()).cluster_id):
             return None
         if abs(self._client.clock.wall() - status.since.seconds) > words.ANSWER_SECONDS:
@@ -105,6 +107,7 @@ class Participant:
             )
         elif status.step not in (words.PROBING, words.REPORTING):
             try:
+                # A machine that is not in `remaining` is the observer of a drill, and undergoes no action.
                 answer = await self._system.examine(
                     request.spec.action if self._machine in status.remaining else ""
                 )
@@ -129,6 +132,7 @@ class Participant:
                 return False
             if self._machine not in asked_machines(current):
                 return False
+            # Only a first answer names its step. A later one just adds the return or a failure.
             if answer.step and (current.spec.cancelled or answer_of(current, self._machine) is not None):
                 return False
             current.status.answers[self._machine].MergeFrom(answer)

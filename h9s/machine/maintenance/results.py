@@ -76,7 +76,8 @@ class Sample(NamedTuple):
 
 @dataclass
 class Watched:
-    """An object during a drill. One without a probe is judged by its `Presence`, if it has one."""
+    """An object during a drill. One without a probe is judged by its `Presence`, if it has one. `planned` is
+    its predicted fate, and `method` tells the user how it is measured."""
 
     planned: str
     method: str = "status"
@@ -148,6 +149,7 @@ def to_watch(drill: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
             )
 
     def add(obj: Service | Ingress, behind: Iterable[Subject], probe: Probe | None) -> None:
+        # A workload that only lacks some pods still serves.
         fates = (watched[each].planned.replace(DEGRADED, STAYS) for each in behind if each in watched)
         planned = predicted.get(str(subject_of(obj))) or min(fates, key=FATES.index, default=STAYS)
         method = "status" if subject_of(obj) in watched else str(probe or "it has no address with a TCP port")
@@ -174,6 +176,8 @@ def to_watch(drill: Maintenance, snapshot: Snapshot) -> dict[Subject, Watched]:
 
 
 def _service_probe(service: Service, virtual: Mapping[str, str]) -> Probe | None:
+    """Return a probe of the Service's first TCP port, or None if it has no such port or no cluster IP.
+    `virtual` has the virtual addresses that machines hold."""
     placeholder = stack_labels.PLACEHOLDER_PORT if stack_labels.has_all_ports(service) else None
     ports = (each for each in service.spec.ports if (each.name, each.port) != placeholder)
     port = next((each.port for each in ports if each.protocol == "TCP"), 0)
@@ -209,6 +213,7 @@ def result_of(subject: Subject, watched: Watched, *, cut_ends: float) -> DrillRe
     failed = [each for each in samples if not each.serves]
     away = sum(each.seconds for each in failed)
     result.away_milliseconds = round(1000 * away)
+    # `away` adds up the failed samples. This is the whole span from the first failure to the last.
     result.disturbed_milliseconds = (
         round(1000 * (failed[-1].at + failed[-1].seconds - failed[0].at)) if failed else 0
     )

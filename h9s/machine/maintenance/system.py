@@ -70,10 +70,12 @@ class System:
             return why
         if action == DRILL:
             with closing(Nftables()) as nftables:
+                # This only tests the rules, and raises an error if the kernel would refuse them.
                 nftables.check(self._cut_rules(1))
             return ""
         if systemd.systemctl("show", "--property=UnitFileState", "--value", systemd.SERVICE) != "enabled\n":
             return "h9s would not start after a reboot: run `systemctl enable h9s` there"
+        # DRBD matters only if this machine has copies of replicated volumes.
         return next_kernel.drbd_problem() if read_notes(self._layout) else ""
 
     async def is_serving(self) -> bool:

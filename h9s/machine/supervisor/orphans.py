@@ -28,11 +28,13 @@ def end_orphans(state_file: Path, *, grace: float = _GRACE_SECONDS) -> None:
     except UsageError as error:
         logger.warning("cannot look for processes of the last supervisor: %s", error.message)
         return
+    # There are orphans only if the last supervisor has left its file, and no longer runs.
     if state is None or record_of(state.pid) is not None:
         return
     orphans = _find_orphans(state)
     becomes_true(lambda: not any(process.is_alive() for process in orphans), timeout=grace)
     for process, name in orphans.items():
+        # A process that still runs writes its stacks to the log before it is killed.
         if process.signal(STACKS_SIGNAL) and not process.wait(STACKS_SECONDS):
             logger.warning("killing %s, which has not stopped after its supervisor ended", name)
             process.kill()

@@ -82,11 +82,13 @@ class _Process:
     pid: int = 0
     started_at: float = 0.0
     started_monotonic: float = 0.0
+    #: How often it has ended in a row without running for `_STABLE_SECONDS`.
     failures: int = 0
     restarts: int = 0
     last_exit: int | None = None
     #: When it starts again, on the monotonic clock.
     restart_at: float | None = None
+    #: False once it was told to stop, so that it is not restarted.
     is_wanted: bool = True
     pulse: Pulse = field(default_factory=Pulse)
     watch: HangWatch | None = None
@@ -126,7 +128,9 @@ class Supervisor:
         """Run everything; return when it has stopped."""
         signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
         show_stacks_on_signal()
+        # Make the kernel prefer other processes when it kills one for lack of memory.
         oom_scores.protect()
+        # The processes of an earlier supervisor are gone, so none of them stands still any more.
         for hang in self._hangs.load():
             self._hangs.withdraw(hang.process)
         for process in self._processes.values():
@@ -279,6 +283,8 @@ class Supervisor:
         return delay
 
     def _has_ended(self, process: _Process) -> bool:
+        """Return whether the process has ended. If so, also record its exit code, and reset its `pid` and its
+        watch."""
         pid, status = os.waitpid(process.pid, os.WNOHANG)
         if pid:
             process.last_exit = os.waitstatus_to_exitcode(status)

@@ -112,7 +112,7 @@ class LocalClusterTakeover:
             )
 
     def read_tokens(self, given: JoinTokens) -> JoinTokens:
-        """Return the new cluster's join tokens: the given ones, and random ones for those that are empty."""
+        """Return the given tokens. `set_up` makes random ones for those that are empty."""
         return given
 
     async def set_up(
@@ -135,6 +135,7 @@ class LocalClusterTakeover:
         address = find_address(settings)
         tokens = with_random_ones(tokens, rng=rng)
         require_valid_pair(tokens)
+        # If the file exists, an earlier attempt has written everything but the identity.
         if not layout.apiserver_config.exists():
             self.stop(self.local.state_dir)
             state = self._read_state()
@@ -171,6 +172,7 @@ class LocalClusterTakeover:
             logs.append(ReplicaLog(replica_id, report, identity.incarnation))
         newest = LogComparison(logs).most_up_to_date
         damaged = [log for log in logs if not log.is_undamaged]
+        # Each committed write is on two of the three replicas, so one damaged replica loses nothing.
         if newest is None or len(damaged) > 1:
             names = ", ".join(log.replica_id for log in damaged)
             findings = "; ".join(finding for log in damaged for finding in log.report.problems)
@@ -180,6 +182,7 @@ class LocalClusterTakeover:
             )
         machine = newest.report.machine
         state = with_revision_gap(machine.capture(), seed=machine.history_hash)
+        # A new cluster begins at feature level 1, which has only one clock. Its leader raises the level.
         return state._replace(feature_level=1, clocks=Clocks(state.clocks.ids_ms))
 
 

@@ -70,6 +70,8 @@ class MovedState:
         return self._state._replace(groups=self._editor.finish(), objects=objects)
 
     def _move_pod(self, stored: KeyValue, pod: core_pb2.Pod) -> None:
+        """Delete a pod of a DaemonSet, or one that only waits for its node to end it. Give a finished pod to
+        the new node, and let any other be scheduled again."""
         metadata = pod.metadata
         is_of_node = any(
             owner.controller and owner.kind == "DaemonSet" for owner in metadata.owner_references

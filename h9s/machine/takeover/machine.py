@@ -56,6 +56,7 @@ from h9s.syntax.addresses import format_address
 
 #: How long the other servers may take to have the whole log.
 _CATCH_UP_SECONDS = 30.0
+#: The programs that have a data directory, and the kind of component that each becomes.
 _DATA = {HOWBELET_PROGRAM: HOWBELET, PROXY_PROGRAM: PROXY, INGRESS_PROGRAM: INGRESS}
 
 
@@ -152,6 +153,7 @@ class MachineTakeover:
         cannot do without this server now."""
         identity = self._identity(settings)
         require_valid_name(identity.node_name)
+        # A worker's files do not have the cluster's id, so ask the cluster for it.
         if self.client is not None and not identity.cluster_id:
             async with Client(load_checked(self.client), clock=clock, rng=rng, name="h9s") as client:
                 await skipped_releases.check_cluster(client)
@@ -199,6 +201,8 @@ class MachineTakeover:
         old = self.apiserver
         assert old is not None
         require_valid_pair(tokens)
+        # This serves only to write the client configurations. The apiserver keeps its own files, so the keys
+        # and tokens are left empty.
         cluster = Cluster(
             id=old.cluster_id,
             ca=Credential(certificate=read_pem(old.pki.ca), key=read_pem(old.pki.ca_key)),

@@ -46,6 +46,7 @@ def options_of(
         host, _, port = apiserver.api_address.rpartition(":")
         if is_ip(host.strip("[]")):
             settings.address = host.strip("[]")
+        # The API port is the base port.
         base = int(port)
         metrics_host = apiserver.metrics_address.rpartition(":")[0]
         if is_ip(metrics_host.strip("[]")):
@@ -69,6 +70,7 @@ def options_of(
             if options[name] != defaults[name]:
                 setattr(settings, name, options[name])
         if apiserver is None:
+            # A worker has no API port, so its base port follows from the howbelet's port.
             base += options["port"] - Ports(base).howbelet
     if base != DEFAULT_BASE_PORT and 1024 <= base <= 65_000:
         settings.base_port = base

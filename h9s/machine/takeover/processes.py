@@ -72,7 +72,7 @@ def find_old_processes(ca: bytes, *, replica_data: Path | None = None) -> list[O
     found = (
         _old_process(process, ca, replica_data)
         for process in find_processes()
-        if _shares_processes(process.pid)
+        if _is_in_own_pid_namespace(process.pid)
     )
     return [process for process in found if process is not None]
 
@@ -98,7 +98,7 @@ def _old_process(process: ProgramProcess, ca: bytes, replica_data: Path | None) 
 def howbelet_config(data: Path) -> Path:
     """Return the client configuration of the howbelet with this data directory. Raises UsageError."""
     for process in find_processes():
-        if process.program == HOWBELET_PROGRAM and _shares_processes(process.pid):
+        if process.program == HOWBELET_PROGRAM and _is_in_own_pid_namespace(process.pid):
             try:
                 options = _options_of(process, Path(f"/proc/{process.pid}/cwd").readlink())
             except OSError:
@@ -124,8 +124,8 @@ def _options_of(process: ProgramProcess, folder: Path) -> dict[str, Any]:
     return options
 
 
-def _shares_processes(pid: int) -> bool:
-    """Return whether a process is outside of containers, or in the same one as this."""
+def _is_in_own_pid_namespace(pid: int) -> bool:
+    """Return whether a process is in the same container as this one, or both are outside of containers."""
     try:
         return os.stat(f"/proc/{pid}/ns/pid").st_ino == os.stat("/proc/self/ns/pid").st_ino
     except OSError:

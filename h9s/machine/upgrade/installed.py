@@ -82,4 +82,5 @@ class InstalledVersions:
             current = self._installation.current
             return self._installation.folder / current if current else Path(sys.prefix)
         command = (self._proc / str(state.pid) / "cmdline").read_bytes()
+        # The first word of the command line is ENVIRONMENT/bin/python.
         return Path(command.split(b"\0", 1)[0].decode()).parents[1]

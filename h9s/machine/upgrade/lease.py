@@ -32,12 +32,13 @@ _INTERVAL_SECONDS = 15.0
 _RELEASE_SECONDS = 5.0
 #: The prefix of the holder's name if the holder is a Maintenance. No machine has such a name.
 _MAINTENANCE = "maintenance/"
+#: The holder of the reservation. It appears in messages: "the cluster is being upgraded".
 _ALL_MACHINES = "the cluster"
 
 
 @asynccontextmanager
 async def upgrade_lease(client: Client, machine: str, name: str = UPGRADE) -> AsyncIterator[None]:
-    """Hold the Lease. Raises RefusedError if another machine has it."""
+    """Hold the Lease `name` for `machine` during the block. Raises RefusedError if somebody else has it."""
     await _take(client, machine, name)
     renewal = asyncio.create_task(_renew(client, machine, name))
     try:
@@ -169,6 +170,7 @@ def _new(name: str) -> coordination_pb2.Lease:
 
 
 def _held_by(old: coordination_pb2.Lease, holder: str, now: float) -> operations.Operation:
+    """Return the operation that gives the Lease to this holder. The holder "" frees it."""
     lease = copy.deepcopy(old)
     lease.spec.holder_identity = holder
     lease.spec.lease_duration_seconds = _DURATION_SECONDS

@@ -205,6 +205,7 @@ class MachineUpgrade:
         """Let the supervisor start the installed version in its own process, and wait until all is back."""
         state = load_supervisor(self._layout.supervisor_state)
         started = 0.0
+        # Whether systemd runs the supervisor. One that does not run is started through systemd below.
         is_service = state is None or systemd.service_state() == "active"
         if state is not None:
             started = state.started_at

@@ -90,6 +90,7 @@ class RequestWatch:
             logger.warning("%s", error.message)
             return
         followed = self._note.read_text(encoding="utf-8") if self._note.exists() else ""
+        # The upgrade has moved on to another machine, so this one's last request is over.
         if request.machine != self._machine and followed:
             await self._release_after(replace(request, id=followed))
         if request.machine != self._machine or request.id == followed:

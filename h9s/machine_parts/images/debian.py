@@ -31,7 +31,7 @@ _LEFT_OUT = (
 
 
 class PackageError(H9sError):
-    """A package could not be had; the message says why."""
+    """A package could not be downloaded or unpacked. The message says why."""
 
 
 class Packages:

@@ -114,6 +114,8 @@ class _ImageBuilder:
 
 
 def _is_outdated(client: docker.DockerClient, name: str, recipe: Recipe) -> bool:
+    """Return whether the image is missing, or was built from another recipe. An image without the recipe's
+    label is somebody else's, and is never outdated."""
     try:
         made_from = client.images.get(name).labels.get(RECIPE_LABEL)
     except ImageNotFound:

@@ -38,6 +38,7 @@ class Recipe:
     command: Sequence[str]
     files: Mapping[str, str] = field(default_factory=dict)
     ports: Sequence[int] = ()
+    #: The symbolic links: each path maps to its target.
     links: Mapping[str, str] = field(default_factory=dict)
     packages: Sequence[str] = ()
     #: Docker's ENTRYPOINT, which gets the command as its arguments.
@@ -54,7 +55,7 @@ class Recipe:
     instructions: Sequence[str] = ()
 
     def digest(self) -> str:
-        """Return a hash that changes whenever the recipe does."""
+        """Return a hash of all fields that affect the image."""
         described = [
             list(self.command),
             dict(self.files),

@@ -74,7 +74,7 @@ def without_entries(document: Document, owner: str) -> Document:
 
 
 def is_empty(document: Document) -> bool:
-    """Return whether the document says nothing."""
+    """Return whether the document has no content besides `apiVersion` and `kind`."""
     return not any(value for name, value in document.items() if name not in ("apiVersion", "kind"))
 
 

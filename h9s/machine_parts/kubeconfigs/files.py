@@ -75,6 +75,8 @@ def _explained(path: Path) -> Iterator[None]:
 
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
+    """Hold the lock that kubectl uses too: a file NAME.lock, which exists while somebody changes the
+    kubeconfig. Raises InvalidError if it stays locked."""
     lock = path.with_name(f"{path.name}.lock")
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     for _ in range(_LOCK_ATTEMPTS):

@@ -86,6 +86,7 @@ class KubeconfigText:
             text = json.dumps(document, indent=2) + "\n"
         else:
             text = _edit_lines(self._text, self.document, document)
+            # `_edit_lines` can go wrong with an unusual layout. The whole document is then written anew.
             if not _means(text, document):
                 text = _dump(document)
         return self._mark + text.replace("\n", self._newline).encode(self._encoding)
@@ -107,6 +108,7 @@ def _dump(value: Any) -> str:
 
 
 def _means(text: str, document: Document) -> bool:
+    """Return whether the text is YAML for exactly this document."""
     try:
         return bool(_load(text) == document)
     except InvalidError:

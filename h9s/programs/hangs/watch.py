@@ -47,6 +47,7 @@ class HangWatch:
         self._clock = clock
         self._beats = 0
         self._looked_at = clock.monotonic()
+        #: The time since the last beat. It is None while the beats keep coming.
         self._standstill: Standstill | None = None
         #: What is wrong with the process, as of the last look. Once it is hung, the watcher kills it, and
         #: this does not change any more.
