@@ -74,6 +74,7 @@ def remove(conditions: RepeatedCompositeFieldContainer[meta_pb2.Condition], type
 
 
 def _same(a: meta_pb2.Condition, b: meta_pb2.Condition) -> bool:
+    """Return whether two conditions of one type are equal apart from their times."""
     return (
         a.status == b.status
         and a.reason == b.reason

@@ -41,6 +41,7 @@ class Fault(StrEnum):
     TARGET_UNUSABLE = "TargetUnusable"
     #: A restore would replace what exists, and was not told to.
     WOULD_REPLACE = "WouldReplace"
+    # An autoscaler needs a resource request that a container does not have.
     REQUEST_MISSING = "RequestMissing"
     #: `value` is the command.
     COMMAND_NOT_FOUND = "CommandNotFound"
@@ -52,6 +53,7 @@ class Fault(StrEnum):
     PULL_DENIED = "PullDenied"
     IMAGE_NOT_FOUND = "ImageNotFound"
     PINNED_IMAGE_GONE = "PinnedImageGone"
+    # A node that runs pods as plain processes has no program for the image.
     NO_PROGRAM = "NoProgram"
     #: The disk of a node's images has no room for an image that it is to keep for a failover.
     NO_ROOM = "NoRoom"

@@ -149,6 +149,7 @@ def field_texts(message: extensions_pb2.CustomObject, paths: Collection[str]) ->
 
 def _field_text(message: ApiObject, path: str) -> str:
     """Return the scalar at a path, as text: `true` and `false` for booleans, "" where there is none."""
+    # An event of the newer form names its source in `reportingComponent`.
     if path == "source" and isinstance(message, core_pb2.Event):
         return message.source.component or message.reporting_component
     attributes = _attributes(message.DESCRIPTOR, path)
@@ -170,6 +171,7 @@ def _content_text(content: object, path: str) -> str:
 
 
 def _selectable_paths(kind: Kind) -> tuple[str, ...]:
+    """Return the paths by which a custom kind can be selected in any of its served versions."""
     versions = kind.definition.spec.versions if kind.definition else ()
     declared = {
         field.json_path.removeprefix(".")

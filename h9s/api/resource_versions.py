@@ -56,6 +56,7 @@ def revision_of(version: int) -> int:
 
 def last_complete_revision(version: int) -> int:
     """Return the last revision that a watcher has read completely when it is at this REST resourceVersion."""
+    # That is the version's own revision at the position `_END`, and otherwise the revision before.
     return (version + 1) // _POSITIONS - 1
 
 

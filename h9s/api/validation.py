@@ -47,6 +47,8 @@ def validate_update(new: ApiObject, old: ApiObject) -> list[FieldError]:
     if new.metadata != old.metadata:
         errors += metadata_update_errors(new.metadata, old.metadata)
         errors += metadata_errors(new.metadata, kind)
+    # A kind without a status, such as ConfigMap, may have its content outside of `spec`, so it is always
+    # checked.
     if not kind.has_status or getattr(new, "spec", None) != getattr(old, "spec", None):
         errors += rules.update(new, old) + rules.spec(new)
     if any(isinstance(each, RecentError) for each in errors):

@@ -53,6 +53,7 @@ class Disk:
         return stat.S_ISLNK(self._mode(path, follow_link=False))
 
     def _mode(self, path: str | Path, *, follow_link: bool) -> int:
+        """Return the type and mode bits of the path, or 0 if it is missing or cannot be examined."""
         try:
             return self.status(path, follow_link=follow_link).st_mode
         except (OSError, ValueError):

@@ -37,7 +37,11 @@ class Tree(NamedTuple):
 
 
 class Source:
-    """Where a project's files come from. This class stands for the user's own machine, and limits nothing."""
+    """Where a project's files come from. This class stands for the user's own machine, and limits nothing.
+
+    A sync has a subclass, which confines the project to its repository and decrypts files. There,
+    *placeholders* stand for decrypted values until `reveal` puts the values into a Secret.
+    """
 
     #: The user and group that files get in volumes, in place of their own.
     owner: tuple[int, int] | None = None

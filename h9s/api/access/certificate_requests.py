@@ -25,9 +25,9 @@ _ALLOWED_USAGES = frozenset({_REQUIRED_USAGE, "digital signature", "key encipher
 
 
 def is_ours(request: CertificateSigningRequest) -> bool:
-    """Return whether h9s has to answer the request.
+    """Return whether h9s has to answer the request, by signing it or by marking it as failed.
 
-    No other program may use the names of Kubernetes' signers.
+    That holds for all signers in Kubernetes' domain, because no other program may use their names.
     """
     return request.spec.signer_name.startswith("kubernetes.io/")
 

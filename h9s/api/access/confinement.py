@@ -1,4 +1,8 @@
-"""How a namespace is confined, and which hosts are set aside for it. Pure."""
+"""How a namespace is confined, and which hosts are set aside for it. Pure.
+
+Those who may edit a *confined* namespace must not get access to the nodes, or to the traffic of other
+namespaces.
+"""
 
 from __future__ import annotations
 

@@ -51,7 +51,9 @@ def is_automatic(volume: volumes_pb2.Volume) -> bool:
 
 
 def is_unchanged(volume: volumes_pb2.Volume) -> bool:
-    """Return whether the volume is exactly as admission adds it: valid, and with all defaults."""
+    """Return whether the volume is exactly the token volume that `add` creates, which is valid and has all
+    its defaults.
+    """
     return volume.name == NAME and volume == _VOLUME
 
 
@@ -94,6 +96,7 @@ def keep(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
 
 
 def _keep(new: _Entries, old: _Entries) -> None:
+    """Make `new` a copy of `old` if the two lists differ only in the token volume's entries in `old`."""
     added = [entry for entry in old if entry.name.startswith(NAME_PREFIX)]
     if [entry for entry in new if entry not in added] == [entry for entry in old if entry not in added]:
         del new[:]

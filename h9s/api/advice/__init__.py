@@ -42,6 +42,7 @@ def _first_warnings(obj: ApiObject) -> list[str]:
 
 @singledispatch
 def _advice(_message: Any) -> Iterator[str]:
+    """Yield the warnings about an object. The functions below are registered for the kinds that have any."""
     return iter(())
 
 
@@ -72,6 +73,8 @@ def _of_daemon_set(daemon_set: apps_pb2.DaemonSet) -> Iterator[str]:
 @_advice.register
 def _of_stateful_set(stateful_set: apps_pb2.StatefulSet) -> Iterator[str]:
     yield from pod_spec_advice(stateful_set.spec.template.spec, "spec.template.spec")
+    # The pods also get claims from the claim templates. If the pod template has a claim itself, the warning
+    # has been given above.
     if stateful_set.spec.volume_claim_templates and not has_claim(stateful_set.spec.template.spec):
         yield from pull_policy_advice(stateful_set.spec.template.spec, "spec.template.spec")
     for index, claim in enumerate(stateful_set.spec.volume_claim_templates):

@@ -63,6 +63,7 @@ def _containers(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
     identities = ((port.container_port, port.protocol, port.host_port, port.host_ip) for _, port in ports)
     for index, first in values.repeated(identities):
         yield f"{ports[index][0]}: it is the same port as {ports[first][0]}"
+    # A port without a name is represented by its path, so that it repeats no other.
     for index, first in values.repeated(port.name or place for place, port in ports):
         yield f"{ports[index][0]}: {ports[first][0]} has the same name, so Services will use that one"
 

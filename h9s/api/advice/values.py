@@ -48,6 +48,7 @@ def fractional_bytes(
                 continue
             value = quantity.parse(text)
             if value.denominator != 1:
+                # So small an amount suggests that `m` was written in place of `Mi`.
                 hint = "; m is a thousandth, Mi a mebibyte" if value < 1024 else ""
                 yield f"{path}.resources.{field}[{name}]: {text} is not a whole number of bytes{hint}"
 
@@ -86,6 +87,7 @@ def address(text: str, path: str) -> Iterator[str]:
 
 def block(text: str, path: str) -> Iterator[str]:
     """Yield a warning if the text is a CIDR block that has bits set beyond its prefix length."""
+    # `check.cidr` returns errors, so this skips an invalid block. Validation reports it.
     if text and not check.cidr("", text):
         given = ipaddress.ip_interface(text)
         if given.ip != given.network.network_address:

@@ -27,10 +27,12 @@ def removal_of(
 ) -> Removal:
     """Decide whether and how a backup can be removed. `target` is None if the backup's target was deleted."""
     name = backup.metadata.name
+    # Without a target, or if the backup has ended without a snapshot, only the object is deleted.
     if target is None or not (backup.status.snapshot or backups.is_unfinished(backup)):
         return Removal(deletes_data=False)
     if problem := backups.removal_problem(backup, target):
         return Removal(refusal=problem)
+    # `owner` identifies the cluster that makes a backup. A cluster gets a new one when it is restored.
     if backup.status.owner not in ("", target.status.owner):
         return Removal(
             refusal=f"another cluster has made {name}, or this one before it was restored. To remove it, run "

@@ -13,7 +13,9 @@ PENDING, RUNNING, FAILED = "", "Running", "Failed"
 READY = "Ready"
 COMPLETE, PARTIAL, DAMAGED = "Complete", "Partial", "Damaged"
 PLANNED, SUCCEEDED = "Planned", "Succeeded"
+# The types of a backup's parts: a local or replicated claim, any other volume, or a loaded image.
 CLAIM, FOLDER, IMAGE = "Claim", "Folder", "Image"
+# The values of a restore's `spec.existing`, which says what happens to things that exist already.
 REPLACE, KEEP = "Replace", "Keep"
 #: In a restore's `spec.reach`: the restored copy may connect to anything.
 REACH_ALL = "all"
@@ -26,6 +28,7 @@ COPY_POLICY = "h9s-copy"
 COPY_OF = "h9s.io/copy-of"
 #: One step in the plan of a restored copy says what the copy can connect to. That step begins with this text.
 REACHES = "the copy reaches"
+#: What users are told about a plan for which `restore_steps.may_hide_claims` is true.
 HIDDEN_CLAIMS = "the server that restores is too old to list all claims that such a long plan would replace"
 #: The value of `spec.schedule` for a target that gets no scheduled backups.
 NEVER = "never"
@@ -103,7 +106,7 @@ def volumes_repository(target: BackupTarget) -> str:
 
 
 def is_suspect(backup: ClusterBackup, target: BackupTarget) -> bool:
-    """Return whether the backup may share the damaged data of another backup."""
+    """Return whether the backup's parts are in a repository that was given up because it is damaged."""
     return backup.status.repository not in ("", volumes_repository(target))
 
 
@@ -122,7 +125,7 @@ def find_part(backup: ClusterBackup, namespace: str, name: str) -> BackupPart | 
 
 
 def has_part(backup: ClusterBackup, namespace: str, name: str) -> bool:
-    """Return whether the part can be had from this backup."""
+    """Return whether the backup is complete or partial, and the part has arrived at the target."""
     part = find_part(backup, namespace, name)
     return backup.status.phase in (COMPLETE, PARTIAL) and part is not None and bool(part.snapshot)
 
@@ -152,6 +155,7 @@ def part_name(part: BackupPart) -> str:
     if part.type == IMAGE:
         # The name is a digest. Messages show the first 12 digits after "sha256:".
         return f"image archive {part.name[7:19]}"
+    # The name of a pod's volume is POD/VOLUME. That of a claim has no slash.
     noun = "volume" if "/" in part.name else "claim"
     return f"{noun} {part.namespace}/{part.name}"
 
@@ -164,6 +168,7 @@ def problems(target: BackupTarget, now: float) -> dict[str, str]:
         ("complete", status.last_complete_time, status.complete_due_time),
         ("proven", status.last_proven_time, status.proven_due_time),
     ):
+        # A time of 0 is not set: nothing is due, or there has been no such backup.
         if 0 < due.seconds < now:
             age = human_duration(now - last.seconds)
             state = f"the last one is {age} old" if last.seconds else "there is none"

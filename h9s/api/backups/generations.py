@@ -1,4 +1,4 @@
-"""Tells a restored cluster from those before it, which have the same authority. Pure.
+"""Tells a restored cluster from those before it, which have the same certificate authority. Pure.
 
 Its *generation* is the time of the restore in milliseconds; a cluster that was never restored has 0. It is
 the end of the cluster's id, and a DNS name in the certificates of its machines. So a machine keeps it across
@@ -47,4 +47,5 @@ def of_certificate(certificate: bytes) -> int:
     # This is imported here, so that commands which do not need it start faster.
     from h9s.pki import dns_names_of
 
+    # `of_cluster` also reads the names that `certificate_names` makes, and gives 0 for any other name.
     return max(map(of_cluster, dns_names_of(certificate)), default=0)

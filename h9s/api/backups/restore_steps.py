@@ -23,13 +23,13 @@ CREATE, REPLACE, REPLACE_DATA, DELETE = "Create", "Replace", "ReplaceData", "Del
 FILL, LOAD, KEEP, LEAVE_OUT = "Fill", "Load", "Keep", "LeaveOut"
 REACH, ADAPT, WARNING, MORE, UNKNOWN = "Reach", "Adapt", "Warning", "More", "Unknown"
 
-#: A status lists this many steps, or more if more of them destroy.
+#: A status lists this many steps. It lists more only if they destroy, or have the type Reach or Warning.
 MOST_STEPS = 1500
 #: An object has room for about a megabyte.
 _MOST_BYTES = 1_000_000
 #: What protobuf adds to a step and to its sentence in a status.
 _FRAMING_BYTES = 6
-#: If a plan is too long, these steps get their places before the harmless ones, in this order.
+#: If a plan is too long, steps of these types are listed right after those that destroy, in this order.
 _PREFERRED = (REACH, WARNING, REPLACE, LEAVE_OUT)
 
 
@@ -65,8 +65,8 @@ def listed(steps: Sequence[RestoreStep]) -> list[RestoreStep]:
     size = 0
     for index in by_importance:
         size += _size(steps[index])
-        is_harmless = _importance(steps[index]) > _PREFERRED.index(WARNING)
-        if size > _MOST_BYTES or (len(chosen) >= MOST_STEPS and is_harmless):
+        is_subject_to_count = _importance(steps[index]) > _PREFERRED.index(WARNING)
+        if size > _MOST_BYTES or (len(chosen) >= MOST_STEPS and is_subject_to_count):
             break
         chosen.append(index)
     kept = [steps[index] for index in sorted(chosen)]
@@ -124,6 +124,7 @@ def require_shown(steps: Sequence[RestoreStep], status: BackupRestoreStatus) -> 
     for each in filter(destroys, steps):
         if _subject(each) not in shown:
             raise RefusedError(f"the plan has changed since it was shown, and would now {each.text}")
+        # The uid is "" if the status had only sentences.
         if shown[_subject(each)] not in ("", each.uid):
             raise RefusedError(
                 f"the plan has changed since it was shown: {each.kind} {each.namespace}/{each.name} was "

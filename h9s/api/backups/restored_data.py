@@ -19,6 +19,7 @@ def claim_place(name: str) -> str:
 
 def places_of(part: BackupPart) -> Iterator[str]:
     """Yield what `data_of` calls a part of a backup. A stack's host folder is both a claim and a path."""
+    # A name with a slash is POD/VOLUME. Any other is that of a claim.
     if "/" not in part.name:
         yield claim_place(part.name)
     if part.source.HasField("nfs"):
@@ -30,6 +31,7 @@ def places_of(part: BackupPart) -> Iterator[str]:
 def data_of(pod: Pod) -> Iterator[str]:
     """Yield the data that the pod may write to and that outlives the pod, under the names that messages
     use."""
+    # A helper pod only mounts volumes for a transfer of files, and runs no application.
     if is_helper(pod):
         return
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
@@ -50,7 +52,10 @@ def data_of(pod: Pod) -> Iterator[str]:
 
 
 def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:
-    """Return the other data of the pods that write to any of `restored`, or to a folder in one."""
+    """Return the other data of the pods that write to any of `restored`, or to a folder in one.
+
+    `restored` and the result have the names that `data_of` gives.
+    """
     folders = tuple(f"{each.rstrip('/')}/" for each in restored)
     other_data: set[str] = set()
     for pod in namespace_pods:

@@ -31,6 +31,7 @@ def machine_reports(
 
 
 def _report_of(node: Node) -> MachineReport | None:
+    """Return the report in a worker's annotation, or None if that is missing or is not a JSON object."""
     try:
         document = json.loads(node.metadata.annotations.get(REPORT_ANNOTATION, "null"))
     except (ValueError, RecursionError):
@@ -38,7 +39,7 @@ def _report_of(node: Node) -> MachineReport | None:
     if not isinstance(document, dict):
         return None
     report = MachineReport(name=node.metadata.name, worker=True)
-    # A newer worker may report fields that this version does not know.
+    # Errors are ignored, because a newer worker may report fields that this version does not know.
     json_mapping.read(report.shared, document)
     return report
 

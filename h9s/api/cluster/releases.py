@@ -48,5 +48,6 @@ def node_problem(node: Node) -> str:
 
 
 def _numbers(version: str) -> tuple[int, ...]:
+    """Return the major and the minor number of a version, or () if the text does not begin with them."""
     match = _MAJOR_AND_MINOR.match(version)
     return (int(match[1]), int(match[2])) if match else ()

@@ -23,6 +23,7 @@ def split_selector(kind: Kind, selector: FieldSelector) -> tuple[FieldSelector, 
     """
     definition = kind.definition
     version = kind.declared_version
+    # The kind is built in, or its definition of this version is not known. Apiservers get the whole selector.
     if definition is None or version is None:
         return selector, FieldSelector()
     known = (*_METADATA, *(each.json_path.removeprefix(".") for each in version.selectable_fields))
@@ -42,6 +43,7 @@ def split_selector(kind: Kind, selector: FieldSelector) -> tuple[FieldSelector, 
 
 
 def _is_read_as_stored(definition: CustomResourceDefinition, path: str) -> bool:
+    """Return whether readers always see the stored value of a field: no webhook or default can change it."""
     if path in _METADATA:
         return True
     if definition.spec.conversion.strategy == "Webhook":

@@ -21,6 +21,7 @@ _UNIT = (
     r"nanos?(?:econds?)?|micros?(?:econds?)?|millis?(?:econds?)?|sec(?:ond)?s?|min(?:ute)?s?|hours?|days?"
     r"|weeks?|hr|wk|[nuµμm]s|[smhdw]"
 )
+#: One or more numbers with a unit each, such as `1h 30m`.
 _SPANS = possessive(rf"(?:\d++\.?\d*+|\.\d++) *+(?:{_UNIT})(?![a-z]) *+", least=1)
 _BYTE = r"\s*+(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\s*+"
 

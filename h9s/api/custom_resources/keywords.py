@@ -9,6 +9,7 @@ from h9s.api.custom_resources.json_values import printable, shown, type_name
 from h9s.errors import FieldCode, FieldError
 from h9s.syntax.suggestions import suggestion
 
+#: The keywords that combine a list of schemas. Kubernetes calls them, and `not`, logical junctors.
 JUNCTORS = ("allOf", "anyOf", "oneOf")
 
 _COUNTS = ("maxItems", "minItems", "maxLength", "minLength", "maxProperties", "minProperties")

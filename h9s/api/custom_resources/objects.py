@@ -72,6 +72,7 @@ def _cheap_size(schema: Schema) -> int:
         for part in (node.items, node.values):
             if part:
                 repeated.update(part.nodes())
+    # `work` estimates the extra steps for each item. It starts with the defaults that an item can get.
     work = sum(1 + len(node.default) // 8 for node in repeated if node.default)
     # Each alternative walks all that is below its place again.
     work += sum(len(node.junctors) for node in nodes)
@@ -89,6 +90,7 @@ def normalize(version: bytes, content: bytes) -> Normalized:
     schema = schema_of(CustomResourceDefinitionVersion.FromString(version))
     fields = content_of(CustomObject(kind="object", content=content))
     refuse_too_deep(fields)
+    # These have fields of their own in a CustomObject, and are not part of its content.
     for name in RESOURCE_FIELDS:
         fields.pop(name, None)
     pruned = prune(fields, schema)
@@ -132,6 +134,7 @@ def object_errors(
         return field_errors
     if any(each.code in _BLOCK_RULES for each in field_errors):
         return [*field_errors, _RULES_NOT_CHECKED]
+    # The import is local, so that CEL is loaded only for schemas with rules.
     from h9s.api.custom_resources.rule_validation import rule_errors
 
     return field_errors + rule_errors(document, schema, before)

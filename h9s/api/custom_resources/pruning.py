@@ -16,6 +16,7 @@ MAX_DEFAULTS_BYTES = 1024 * 1024
 #: Up to this size, a float holds every integer exactly.
 _MAX_EXACT_INTEGER = 2**53
 _METADATA_FIELDS = frozenset({"selfLink", *(field.json_name for field in ObjectMeta.DESCRIPTOR.fields)})
+#: A schema that knows no field, so that all fields are pruned.
 _NO_FIELDS = Schema({})
 
 
@@ -51,6 +52,9 @@ def _prune(value: Any, schema: Schema, location: Location, pruned: list[Location
 
 
 def _prune_metadata(metadata: dict[str, Any], location: Location, pruned: list[Location]) -> None:
+    """Remove the unknown and the null fields of an embedded resource's metadata. Only the unknown ones are
+    added to `pruned`.
+    """
     for name, field in list(metadata.items()):
         if name not in _METADATA_FIELDS:
             pruned.append((location, name))
@@ -70,9 +74,11 @@ class _Defaulter:
     """A walk over one object that fills in defaults, and limits how much they add."""
 
     def __init__(self) -> None:
+        #: How many bytes of JSON the defaults have added so far.
         self._added = 0
 
     def complete(self, value: Any, schema: Schema) -> Any:
+        """Return the value with the defaults of the schema, and of those below it."""
         if value is None and schema.default and not schema.nullable:
             value = self._default("", schema)
         if isinstance(value, dict):
@@ -92,6 +98,7 @@ class _Defaulter:
         return value
 
     def _default(self, name: str, schema: Schema) -> Any:
+        """Return a new copy of the schema's default for the field `name`, and count its size."""
         self._added += len(name) + len(schema.default) + len('"":,')
         if self._added > MAX_DEFAULTS_BYTES:
             raise InvalidError(

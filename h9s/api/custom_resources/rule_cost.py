@@ -1,7 +1,8 @@
-"""Finds the CEL rules whose loops alone can turn more often than Kubernetes lets a rule cost.
+"""Finds the CEL rules whose loops alone can take more iterations than Kubernetes lets a rule cost.
 
-Kubernetes estimates the worst case of a whole rule, in which each turn costs at least one unit. What is
-counted here is never more than that, so no rule that Kubernetes accepts is over budget.
+A *turn* is one iteration of a loop, such as `all` or `map`. Kubernetes estimates the worst case of a whole
+rule, in which each turn costs at least one unit. What is counted here is never more than that, so no rule
+that Kubernetes accepts is over budget.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ def _turns(node: Node, scope: Mapping[str, Schema], max_items: int) -> int:
     parts: list[Node] = []
     match node:
         case Macro():
+            # The loop's own variables hide outer ones of the same name. Their schemas are not tracked.
             inner = {name: schema for name, schema in scope.items() if name not in node.variables}
             turns_per_item = 1 + sum(_turns(body, inner, max_items) for body in node.bodies)
             return (

@@ -70,18 +70,24 @@ class _Evaluation:
     def __init__(self) -> None:
         self._budget = cel.Budget()
         #: Whether the budget is used up, so that no further rule is run.
-        self._is_over = False
+        self._is_budget_spent = False
         #: The CEL value of each object or list, by its id, so that rules at several levels convert it once.
         self._converted: dict[int, Any] = {}
 
     def field_errors(
         self, value: Any, old: Any, schema: Schema, at: Location, *, unchanged: bool
     ) -> Iterator[FieldError]:
-        if value is None or not schema.has_rules or self._is_over:
+        """Yield the rules that the value and its parts break.
+
+        `unchanged` says that a value around this one is the same as before the update.
+        """
+        if value is None or not schema.has_rules or self._is_budget_spent:
             return
         unchanged = unchanged or (old is not None and same(value, old))
         for rule in schema.rules:
-            if not self._is_over and (problem := self._check(rule, value, old, schema, at, unchanged)):
+            if not self._is_budget_spent and (
+                problem := self._check(rule, value, old, schema, at, unchanged)
+            ):
                 yield problem
         if isinstance(value, dict):
             before = old if isinstance(old, dict) else {}
@@ -97,12 +103,15 @@ class _Evaluation:
     def _check(
         self, rule: ValidationRule, value: Any, old: Any, schema: Schema, at: Location, unchanged: bool
     ) -> FieldError | None:
+        """Return the error if the value breaks the rule, or None if it passes or the rule does not apply."""
         try:
             program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool)
         except cel.CompileError as error:
             # A stored rule can fail to compile if another version of h9s accepted it, or if it is nested so
             # deeply that it only just fitted the stack when it was checked.
             return FieldError(path_text(at), f"Invalid value: rule compile error: {printable(str(error))}")
+        # A transition rule compares with the old value, so it is skipped if there is none, unless it has
+        # `optionalOldSelf`.
         is_transition = "oldSelf" in program.variables
         if is_transition and old is None and not rule.optional_old_self:
             return None
@@ -115,7 +124,7 @@ class _Evaluation:
             if program.evaluate(bindings, budget=self._budget):
                 return None
         except cel.EvaluationError as error:
-            self._is_over = isinstance(error, cel.CostError)
+            self._is_budget_spent = isinstance(error, cel.CostError)
             cause = f"{printable(str(error))} evaluating rule: {printable(rule.message or rule.rule.strip())}"
             return FieldError(path_text(at), f'Invalid value: "{type_name(value)}": {cause}')
         for name in field_path_names(rule.field_path) or ():
@@ -128,6 +137,9 @@ class _Evaluation:
         return FieldError(path_text(at), f"{start}: {message}", code)
 
     def _message(self, rule: ValidationRule, bindings: dict[str, Any]) -> str:
+        """Return the result of the rule's `messageExpression`, or its fixed message if that result is
+        unusable.
+        """
         fixed = rule.message.strip() or f"failed rule: {rule.rule.strip()}"
         if not rule.message_expression:
             return fixed

@@ -88,12 +88,14 @@ def scale_warnings(definition: bytes) -> list[FieldError]:
 
 
 def _at(content: dict[str, Any], path: str) -> Any:
+    """Return the value at a path such as `.spec.replicas`, or None if it is missing or the path is ""."""
     return value_at(content, field_names(path)) if path else None
 
 
 def _with_replicas(
     version: CustomResourceDefinitionVersion, obj: CustomObject, replicas: int
 ) -> dict[str, Any]:
+    """Return a copy of the object's content with these replicas. Missing objects on the way are created."""
     path = version.subresources.scale.spec_replicas_path
     *parents, last = field_names(path)
     content = parent = content_of(obj)

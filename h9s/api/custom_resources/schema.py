@@ -60,6 +60,7 @@ class Schema:
         self.default = b"" if get("default") is None else canonical(node["default"])
 
         self.properties = {name: Schema(each or {}) for name, each in (get("properties") or {}).items()}
+        #: The name and the schema of each property that has a default.
         self.defaulted = tuple((name, each) for name, each in self.properties.items() if each.default)
         self.items = None if get("items") is None else Schema(node["items"])
         additional = get("additionalProperties")
@@ -80,9 +81,11 @@ class Schema:
             tuple(map(Schema, get(name) or ())) for name in ("allOf", "anyOf", "oneOf")
         )
         self.negated = None if get("not") is None else Schema(node["not"])
+        #: The schemas in allOf, anyOf, oneOf and not.
         self.junctors = (*self.all_of, *self.any_of, *self.one_of, *filter(None, [self.negated]))
 
         self.preserves_unknown = bool(get("x-kubernetes-preserve-unknown-fields"))
+        #: Whether the value is a whole object of the API, with apiVersion, kind and metadata.
         self.embedded = bool(get("x-kubernetes-embedded-resource"))
         self.int_or_string = bool(get("x-kubernetes-int-or-string"))
         self.list_type: str = get("x-kubernetes-list-type") or "atomic"
@@ -123,4 +126,5 @@ def schema_of(version: CustomResourceDefinitionVersion) -> Schema:
 
 @lru_cache(maxsize=256)
 def _parse(raw: bytes) -> Schema:
+    # A version without a schema keeps all fields.
     return Schema(orjson.loads(raw) if raw else {"x-kubernetes-preserve-unknown-fields": True})

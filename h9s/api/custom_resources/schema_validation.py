@@ -58,6 +58,7 @@ def schema_errors(definition: bytes, old: bytes = b"") -> list[FieldError]:
     `old` is the stored definition. An expression that is over budget there already is tolerated.
     """
     versions = CustomResourceDefinition.FromString(definition).spec.versions
+    # The stored definition is examined at most once, and only if an expression is over budget.
     tolerated = cache(partial(_stored_over_budget, old))
     field_errors = (
         problem
@@ -123,6 +124,7 @@ def _places_below(place: _Place) -> Iterator[_Place]:
         children.append(
             _Place(node["additionalProperties"], schema.values, f"{path}.additionalProperties", has_old)
         )
+    # Only a limit of 0 matters here, so 1 stands for no limit.
     limit = schema.bounds.get("maxItems" if schema.items else "maxProperties", 1)
     for child in children:
         below = child._replace(can_exist=can_exist and limit > 0)
@@ -154,6 +156,7 @@ def _rule_errors(rule: ValidationRule, place: _Place) -> _FieldErrors:
         yield FieldError(
             "fieldPath", f"Invalid value: {shown(rule.field_path)}: must be a valid path to a field"
         )
+    # With `optionalOldSelf`, `oldSelf` is an optional value, which the field's schema does not describe.
     schemas = dict.fromkeys(("self",) if rule.optional_old_self else VARIABLES, place.node)
     try:
         program = cel.compile_expression(rule.rule, variables=VARIABLES, result=bool, schemas=schemas)
@@ -194,6 +197,7 @@ def _cost_errors(place: _Place, tolerated: Callable[[], set[str]]) -> _FieldErro
 def _cost_cause(expression: str, schema: Schema) -> str:
     turns = estimated_turns(expression, schema)
     count = f"{turns:,}" if turns <= _MAX_SHOWN_TURNS else f"more than {_MAX_SHOWN_TURNS:,}"
+    # If the rule costs too much even with one item in each list, limits in the schema cannot help.
     if estimated_turns(expression, schema, max_items=1) > MAX_TURNS:
         advice = "shorten the ranges and list literals that it goes through"
     else:
@@ -210,6 +214,7 @@ def _over_budget(schema: Schema) -> Iterator[tuple[int, str, str]]:
 
 
 def _stored_over_budget(definition: bytes) -> set[str]:
+    """Return the expressions that are over budget in a serialized definition. b"" has none."""
     expressions: set[str] = set()
     for version in CustomResourceDefinition.FromString(definition).spec.versions:
         for schema in schema_of(version).nodes():

@@ -186,6 +186,11 @@ def _junctor_errors(node: Node, path: str) -> _FieldErrors:
 
 
 def _undeclared_errors(part: Schema, declared: Schema | None, path: str, where: str) -> _FieldErrors:
+    """Yield an error for each field that `part` names and `declared` lacks.
+
+    `part` is in an allOf, anyOf, oneOf or not, at the path `where`. `declared` is the schema of the same
+    value outside of them, at `path`.
+    """
     if declared is None:
         yield FieldError(path, f"Required value: because it is defined in {where}", FieldCode.REQUIRED)
         return

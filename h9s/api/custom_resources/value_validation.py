@@ -72,6 +72,7 @@ def _errors(value: Any, schema: Schema, old: Any, at: Location) -> _FieldErrors:
         return
     actual = type_name(value)
     expected = "integer,string" if schema.int_or_string else schema.type
+    # "" allows any type. `not in` searches the text, which can name two types. An integer is also a number.
     if expected and actual not in expected and (actual, expected) != ("integer", "number"):
         yield _invalid(at, actual, f'must be of type {expected}: "{actual}"', FieldCode.WRONG_TYPE)
         return
@@ -135,6 +136,7 @@ def _list_errors(value: list[Any], schema: Schema, old: Any, at: Location) -> _F
 
 
 def _count_errors(count: int, schema: Schema, what: str, at: Location) -> _FieldErrors:
+    """Yield the errors in the size of a list or an object. `what` is "Items" or "Properties"."""
     if count > (most := schema.bounds.get(f"max{what}", math.inf)):
         unit = "item" if most == 1 else "items"
         yield FieldError(

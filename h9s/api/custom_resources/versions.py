@@ -15,6 +15,7 @@ from h9s.errors import InvalidError
 
 _K = TypeVar("_K", bound=Kind)
 _CONVENTIONAL = re.compile(r"v([0-9]{1,9})(?:(beta|alpha)([0-9]{1,9}))?")
+#: The stages of versions, the preferred one first. None is that of a stable version, such as `v1`.
 _STAGES = (None, "beta", "alpha")
 
 
@@ -68,6 +69,7 @@ def in_version(definition: CustomResourceDefinition, obj: CustomObject, api_vers
     wanted = version_of(definition, api_version)
     if wanted is None:
         raise InvalidError(f"{definition.metadata.name} has no version {api_version!r}")
+    # `own` is None if the object's version has been removed from the definition.
     content = content_of(obj) if own is None else content_as_read(obj, schema_of(own))
     if own is None or own.name != wanted.name:
         prune(content, schema_of(wanted))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 
 def _table(**fields: str) -> dict[str, tuple[str, ...]]:
+    """Return a table from arguments of the form `Message="field1 field2"`."""
     return {message: tuple(names.split()) for message, names in fields.items()}
 
 

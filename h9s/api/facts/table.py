@@ -63,6 +63,7 @@ def types() -> dict[str, Entry]:
     text = "".join(Path(__file__).with_name(table).read_text("utf-8") for table in _TABLES)
     entries = {}
     version = ""
+    # Each match is either a heading, or a type with the indented lines of its fields.
     for heading, name, atomic, lines in re.findall(r"\n(?:\[(.*)\]|(\w+)( atomic)?((?:\n .*)*))", text):
         version = heading or version
         if name:
@@ -127,7 +128,10 @@ def is_atomic(message: str) -> bool:
 
 @cache
 def facts_of(field: FieldDescriptor) -> Field:
-    """Return what Kubernetes says about a field of one of h9s' messages: nothing, if it has no such field."""
+    """Return what Kubernetes says about a field of one of h9s' messages.
+
+    If Kubernetes has no such field, the result is a Field with only its name, and the number 0.
+    """
     message_name = field.full_name.split(".")[-2]
     known = json_fields(type_of(message_name))
     return known.get(field.json_name) or Field(0, field.json_name)

@@ -1,5 +1,8 @@
 """ImagePins and StandbyImageSets: which pods have a pin, and what nodes report. Pure.
 
+A *pin* records which images the pods of one revision of a workload run, since a tag can later mean another
+image. A StandbyImageSet lists the images that a node keeps for pods that it would take over.
+
 The name of a pod's pin follows from the pod alone. So it also fits pods that an earlier version has started,
 and nothing is added to what users write.
 """
@@ -23,6 +26,7 @@ from h9s.api.workloads.pods import top_controller
 WORKLOAD_LABEL = "h9s.io/workload"
 #: On an ImagePin: `true` if one of its images was loaded.
 LOADED_LABEL = "h9s.io/loaded"
+#: The states of an image on a node, from best to worst. `pin_states` relies on this order.
 PRESENT, PULLING, FAILED = STATES = ("Present", "Pulling", "Failed")
 #: The message of a report with the fault NoRoom. Controllers of 0.4.0 compare it.
 NO_ROOM = "the disk of the node's images has no room for it"
@@ -49,7 +53,7 @@ def has_claim(spec: core_pb2.PodSpec) -> bool:
 
 
 def keeps_version(pod: core_pb2.Pod) -> bool:
-    """Return whether the pod is part of a stack or has a claim."""
+    """Return whether the pod must keep the version of its images, because it is in a stack or has a claim."""
     return STACK_LABEL in pod.metadata.labels or has_claim(pod.spec)
 
 
@@ -59,9 +63,9 @@ def containers(pod: core_pb2.Pod) -> list[core_pb2.Container]:
 
 
 def workload_of(pod: core_pb2.Pod) -> Workload | None:
-    """Return the workload whose pin the pod has.
+    """Return the workload whose pin the pod has, or None if it has no pin.
 
-    Single pods and Jobs have one only if they keep their version.
+    Single pods and Jobs have one only if `keeps_version` is true for them.
     """
     metadata = pod.metadata
     owner = eventual_controller_of(pod)
@@ -138,7 +142,9 @@ def new_pin(pod: core_pb2.Pod) -> ImagePin:
 
 
 def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
-    """Return the pin whose images a new pin takes over. `others` are its workload's pins, the latest first.
+    """Return the pin whose images a new pin takes over, or None if it starts without images.
+
+    `others` are the other pins of its workload, the latest first. There must be at least one.
 
     If nobody has asked for the new revision, the new pin inherits from the latest one. That is the case when
     a restore has changed the template, or when a ConfigMap or Secret has changed. After a rollback that has
@@ -149,6 +155,8 @@ def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
     if latest.spec.restored or own.config_change not in ("", latest.spec.config_change):
         return latest
     earlier = next((each for each in others if each.spec.template_checksum == own.template_checksum), None)
+    # This is no rollback if the template is new or still the latest one, or if somebody has asked for a
+    # restart.
     if earlier is None or earlier is latest or own.restarted_at != latest.spec.restarted_at:
         return None
     if earlier.spec.restarted_at == own.restarted_at and earlier.spec.config_change == own.config_change:
@@ -160,7 +168,7 @@ def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
 def is_for(entry: PinnedImage, container: core_pb2.Container) -> bool:
     """Return whether the entry is for the container.
 
-    Containers that follow a tag share no entry with those that do not.
+    A container with the pull policy Always follows its tag. It shares no entry with containers that do not.
     """
     follows = container.image_pull_policy == ALWAYS
     return entry.image == container.image and (entry.pull_policy == ALWAYS) == follows
@@ -173,6 +181,7 @@ def entry_of(pin: ImagePin, container: core_pb2.Container) -> PinnedImage | None
 
 def covers(entry: PinnedImage, platform: str) -> bool:
     """Return whether the entry says which image a node of this platform runs."""
+    # A registry's digest holds for all platforms.
     return bool(entry.digest) or any(each.platform == platform for each in entry.platforms)
 
 

@@ -11,6 +11,7 @@ from h9s.api import conditions
 from h9s.api.workloads import pods
 from h9s.syntax.image_names import SANDBOX_REPOSITORY, is_reference, short_name
 
+#: The states of an image on a node. Kept means that the node has the archive, but cannot run the image.
 FETCHING, LOADING, LOADED, KEPT, FAILED = STATES = ("Fetching", "Loading", "Loaded", "Kept", "Failed")
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 #: This many nodes get an upload, and must have an archive before loading counts as done.

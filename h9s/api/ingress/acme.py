@@ -31,8 +31,11 @@ _CERT_MANAGER_DEFAULT = "kubernetes.io/tls-acme"
 
 
 def is_allowed(labels: Mapping[str, str], *, has_lease: bool) -> bool:
-    """Return whether nodes may get certificates, by the labels of h9s-system and whether `ORDER_LEASE`
-    exists."""
+    """Return whether nodes may get certificates.
+
+    `labels` are those of the namespace h9s-system. If they do not decide, nodes may go on if they have
+    already begun, which `has_lease` shows: it says whether `ORDER_LEASE` exists.
+    """
     return labels[ACME_LABEL] == "true" if ACME_LABEL in labels else has_lease
 
 

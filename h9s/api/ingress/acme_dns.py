@@ -69,7 +69,9 @@ class DnsSettings:
     wait_seconds: int = _WAIT_SECONDS
     #: 0 stands for the provider's default.
     ttl: int = 0
+    #: The resourceVersion of the Secret.
     version: str = ""
+    #: What is wrong with the Secret, or "".
     problem: str = ""
 
     def covers(self, host: str) -> bool:
@@ -103,6 +105,7 @@ def settings_in(secret: config_pb2.Secret) -> DnsSettings:
         nameservers=take("nameservers", _servers, ()),
         wait_seconds=take("wait_seconds", lambda text: _seconds(text, _LONGEST_WAIT_SECONDS), _WAIT_SECONDS),
         ttl=take("ttl", lambda text: _seconds(text, _LONGEST_TTL), 0),
+        # `take` has removed each entry that it has read, so only the provider's own are left.
         options=entries,
         version=secret.metadata.resource_version,
         problem=f"{SECRET}: {'; '.join(problems)}" if problems else "",
@@ -115,7 +118,8 @@ def check_provider(provider: str, options: Mapping[str, str]) -> None:
 
     if provider == "rfc2136":
         tsig_access(options)
-    # The servers may have a provider's packages even if this machine does not.
+    # `find_providers` tells whether a provider's packages are installed. If they are missing here, nothing is
+    # checked, because the servers may have them. `options_of` refuses an excluded or unknown provider.
     elif provider in _EXCLUDED or find_providers().get(provider, True):
         options_of(provider, options)
 

@@ -73,6 +73,7 @@ def parse_auth_url(text: str) -> AuthUrl:
         raise ValueError(f"$scheme needs the host {REQUEST_HOST}")
     elif host.startswith("["):
         host = str(ipaddress.IPv6Address(host[1:-1]))
+    # `$scheme` counts as https.
     is_https = scheme != "http"
     port = int(match["port"] or (443 if is_https else 80))
     return AuthUrl(is_https, host, port, "/" + (match["rest"] or "").removeprefix("/"))
@@ -90,10 +91,11 @@ def judged_auth_annotations(metadata: meta_pb2.ObjectMeta) -> tuple[str, ...]:
 
 
 def confined_auth_problem(ingress: networking_pb2.Ingress, allowed: Collection[str], domain: str) -> str:
-    """Return why the Ingress must not be in a confined namespace that is allowed these URLs; "" if it may.
+    """Return why a confined namespace may not have this Ingress, or "" if it may.
 
-    The request comes from a machine, past all NetworkPolicies, and the Ingress's pods can get the headers of
-    the answer. `domain` is the cluster's domain.
+    `allowed` are the URLs in the namespace's annotation, and `domain` is the cluster's domain. The URL is
+    restricted because the request to it comes from a machine, past all NetworkPolicies, and the Ingress's
+    pods can get the headers of the answer.
     """
     text, method, snippet = judged_auth_annotations(ingress.metadata)
     if not text:

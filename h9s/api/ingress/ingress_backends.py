@@ -19,6 +19,7 @@ def backends_of(ingress: Ingress) -> list[IngressBackend]:
 
 def service_keys_of(ingress: Ingress) -> list[tuple[str, str]]:
     """Return the namespace and name of each Service that the Ingress leads to."""
+    # The name is "" for a backend that is not a Service.
     names = {each.service.name for each in backends_of(ingress)} - {""}
     return [(ingress.metadata.namespace, name) for name in sorted(names)]
 

@@ -87,6 +87,7 @@ def why_unserved(
     """
     name = class_of(ingress)
     if name not in our_classes(classes, names):
+        # The class, or the default class, is that of another controller.
         if not name or any(one.metadata.name == name for one in classes):
             return
         is_field = bool(ingress.spec.ingress_class_name)

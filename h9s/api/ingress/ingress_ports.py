@@ -44,6 +44,7 @@ def taken_by_proxy(
 ) -> str:
     """Return a clause that names the proxy which publishes one of these ports at the nodes' addresses, or
     ""."""
+    # A deploy marks the published Services of a stack's proxy as keeping the client's address.
     for service in sorted(filter(keeps_client_address, services), key=key_of):
         pool_address = "" if network is None else load_balancer_address(service, network)
         is_at_nodes = not pool_address or any(

@@ -19,4 +19,5 @@ def auth_secret_of(ingress: networking_pb2.Ingress) -> str:
 
 def secrets_of(ingress: networking_pb2.Ingress) -> set[str]:
     """Return the names of the Secrets with an Ingress's certificates and passwords."""
+    # "" stands for a Secret that is not named.
     return {auth_secret_of(ingress), *(tls.secret_name for tls in ingress.spec.tls)} - {""}

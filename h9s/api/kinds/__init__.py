@@ -85,6 +85,7 @@ def kind_of(message: M | ClassOrKind[M]) -> Kind:
     except KeyError:
         if isinstance(message, Kind):
             return message
+        # All custom kinds share one class, so the kind is made from the names in the object.
         if isinstance(message, extensions_pb2.CustomObject):
             group, _, version = message.api_version.rpartition("/")
             return custom_kind(group, version, message.kind, message.plural, bool(message.metadata.namespace))

@@ -1,6 +1,6 @@
 """Kinds of Kubernetes of which h9s never has an object.
 
-Schedulers and other programs do not start until they have listed them, so the gateways serve them as empty.
+Schedulers and other programs do not start until they have listed these kinds, so gateways serve empty lists.
 """
 
 from __future__ import annotations

@@ -64,6 +64,8 @@ def _fields(message: ApiObject, writer: KubernetesWriter) -> Document:
     elif isinstance(message, autoscaling_pb2.HorizontalPodAutoscaler):
         _add_zero_utilization(document)
     elif isinstance(message, core_pb2.Node) and (port := scrape_ports.port_of(message)):
+        # The stored port is that of the howbelet's gRPC server. Kubernetes' clients expect the one for
+        # metrics.
         document["status"] = {**document["status"], "daemonEndpoints": {"kubeletEndpoint": {"Port": port}}}
     return document
 
@@ -87,6 +89,7 @@ def from_document(document: Document, kind: Kind) -> Decoded:
     """
     message, reader = _read(document, kind)
     # Paths are reported with the field names of the version that was sent.
+    # Only events have other names. For any other object, `str` leaves a path as it is.
     as_sent = events.path_from_core if document.get("apiVersion") == events.API_VERSION else str
     errors = reader.field_errors[:_MAX_ERRORS]
     field_errors = [FieldError(as_sent(error.path), error.message) for error in errors]
@@ -154,6 +157,8 @@ def _restore(new: Message, shown: Message, live: Message) -> None:
         sent = new_values.get(field)
         seen = shown_values.get(field)
         stored = live_values.get(field)
+        # Nothing is restored if the document shows the field as it is stored. If the client has sent back
+        # what it saw, the stored value returns. A changed message or list is examined part by part.
         if _same(seen, stored):
             continue
         if _same(sent, seen):

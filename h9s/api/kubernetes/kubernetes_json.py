@@ -22,6 +22,7 @@ from h9s.api.manifests.json_writer import Convert, EmptyValues, Writer, embedded
 from h9s.errors import InvalidError, TooLargeError
 from h9s.syntax import quantity
 
+#: The values that ask for nothing. False is among them, because it equals 0.
 _EMPTY: tuple[object, ...] = (None, "", 0, [], {})
 #: Only some of Kubernetes' types for conditions have these.
 _OPTIONAL_CONDITION_FIELDS = ("observedGeneration", "lastUpdateTime", "lastHeartbeatTime", "lastProbeTime")
@@ -60,6 +61,9 @@ class KubernetesWriter(Writer):
         return super().value_converter(field)
 
     def _empty_value(self, field: FieldDescriptor) -> Callable[[], Any]:
+        """Return a function that makes the JSON of a field that is unset, such as "", 0, [] or null for a
+        time.
+        """
         if field.is_repeated:
             return list
         if field.message_type is None:
@@ -76,6 +80,8 @@ class KubernetesWriter(Writer):
         """
         write = self.message_converter(meta_pb2.Condition.DESCRIPTOR)
         own = json_fields(type_name)
+        # Fields that this type lacks are left out. Its required fields and its times are written even if
+        # unset.
         foreign = [name for name in _OPTIONAL_CONDITION_FIELDS if name not in own]
         empty: dict[str, str | None] = {"type": "", "status": ""}
         for name in (*_OPTIONAL_CONDITION_FIELDS, "lastTransitionTime"):
@@ -119,13 +125,14 @@ class SharingWriter(KubernetesWriter):
 
 @lru_cache(maxsize=1024)
 def _text(convert: Callable[[bytes], Any], stored: bytes) -> orjson.Fragment:
+    """Return the JSON of a serialized part. The cache is what lets equal parts be converted only once."""
     return orjson.Fragment(compact_json(convert(stored)))
 
 
 def compact_json(value: Any) -> bytes:
-    """Return JSON text that is fit to be kept.
+    """Return JSON text that takes no more memory than its length, so that it can be cached.
 
-    It is a copy of the exact size, since orjson's result keeps the whole of its buffer.
+    It is a copy, since orjson's result keeps the whole of its buffer.
     """
     return bytes(memoryview(orjson.dumps(value)))
 
@@ -214,10 +221,12 @@ def _is_map_of_text(field: FieldDescriptor) -> bool:
 
 
 def _listed(table: dict[str, tuple[str, ...]], descriptor: Descriptor) -> list[FieldDescriptor]:
+    """Return the fields of a message that one of the tables in `exceptions` lists."""
     return [field for field in descriptor.fields if field.json_name in table.get(descriptor.name, ())]
 
 
 def _embedded(descriptor: Descriptor) -> list[FieldDescriptor]:
+    """Return the fields of a message that are always written, and for which empty and unset are the same."""
     fields = descriptor.fields_by_name
     parts = ("metadata", "spec", "status") if "metadata" in fields else ()
     return [fields[name] for name in parts if name in fields] + _listed(exceptions.EMBEDDED, descriptor)
@@ -225,5 +234,6 @@ def _embedded(descriptor: Descriptor) -> list[FieldDescriptor]:
 
 @cache
 def _read_rules(descriptor: Descriptor) -> tuple[list[FieldDescriptor], ...]:
+    """Return a message's embedded fields, its fields in which zero means unset, and its quantities."""
     quantities = [field for field in descriptor.fields if is_quantity(field)]
     return _embedded(descriptor), _listed(exceptions.ZERO_IS_UNSET, descriptor), quantities

@@ -15,6 +15,7 @@ FIELDS = tuple(MachineDefaults.DESCRIPTOR.fields_by_name)
 ACME_FIELDS = ("acme_email", "acme_server", "acme_ca")
 #: The groups of fields whose defaults change together. Each field outside ACME is a group of its own.
 _FIELD_GROUPS = (*((name,) for name in FIELDS if name not in ACME_FIELDS), ACME_FIELDS)
+#: The fields whose option is not simply the field's name with dashes.
 _OPTIONS = {"ingress_classes": "ingress-class", "trusted_proxies": "trusted-proxy"}
 
 
@@ -48,10 +49,11 @@ def as_options(values: MachineDefaults, *, ca_file: str = "FILE") -> str:
 def with_report(
     stored: ClusterSettings, own: MachineReport, *, members: Collection[str], voters: Collection[str]
 ) -> ClusterSettings:
-    """Return the ClusterSettings as they are after a server has reported.
+    """Return the ClusterSettings as they are after a server has sent the report `own`.
 
-    A cluster without defaults gets them once all voters have reported. Later, a default follows when the last
-    server that had its value changes to the value that all others have.
+    Reports of servers that are no longer `members` are dropped. A cluster without defaults gets them once all
+    `voters` have reported. Later, a default changes when the last server that had its value changes to the
+    value that all other servers have.
     """
     reports = {each.name: each for each in stored.status.servers if each.name in members}
     before = reports.get(own.name)
@@ -68,7 +70,8 @@ def with_report(
             defaults.SetInParent()
     elif before is not None:
         for names in _FIELD_GROUPS:
-            # A server without pods has no say about the Ingress.
+            # All fields but `vip` are settings of howbe-ingress, which a server without pods does not run. So
+            # only `worker` servers count for them.
             values = [only(each.shared, names) for each in servers if each.worker or names == ("vip",)]
             is_agreed = all(value == only(own.shared, names) for value in values)
             if is_agreed and only(before.shared, names) == only(defaults, names):

@@ -20,8 +20,8 @@ _REFUSED = "refusedMachine"
 class Claimant(NamedTuple):
     """A machine that uses a name.
 
-    Only apiservers see the random `nonce`, so an error that they merely pass on from a node or a webhook
-    cannot pass for a refusal.
+    An apiserver repeats the random `nonce` when it refuses the machine. Only apiservers see it, so an error
+    that they merely pass on from a node or a webhook cannot be mistaken for a refusal.
     """
 
     name: str

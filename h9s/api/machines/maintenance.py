@@ -23,6 +23,7 @@ CORDONED = "h9s.io/cordoned-for-reboot"
 
 def is_active(maintenance: Maintenance) -> bool:
     """Return whether the Maintenance has not ended yet."""
+    # A new Maintenance has no phase yet.
     return maintenance.status.phase in ("", RUNNING)
 
 

@@ -76,6 +76,7 @@ def subresource_part(document: Document, kind: Kind, subresource: str) -> Docume
 
 
 def _schema(kind: Kind) -> Schema | None:
+    """Return the schema of a custom kind in its version, or None if its definition is not known."""
     version = kind.declared_version
     return None if version is None else schema_of(version)
 

@@ -47,6 +47,7 @@ def writable_config(config: Document, kind: Kind, subresource: str = "") -> Docu
 
 
 def _writable(document: Document, kind: Kind, subresource: str) -> Document:
+    """Return the part of a document that a write to the subresource changes. "" is the object itself."""
     if subresource and kind.is_custom:
         return custom_objects.subresource_part(document, kind, subresource)
     if subresource in _SPEC_FIELDS:

@@ -12,6 +12,7 @@ from h9s.api.managed_fields.paths import Path, Values, decode_fields, encode_fie
 
 APPLY = "Apply"
 UPDATE = "Update"
+#: An object keeps at most this many entries with the operation Update.
 MAX_UPDATERS = 10
 
 _FIELDS_TYPE = "FieldsV1"
@@ -63,6 +64,7 @@ def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) 
             paths = decode_fields(stored.fields_v1.raw)
         except ValueError:
             return {}
+        # An apply that is stored without paths must stay stored, although it owns nothing.
         entry = Entry(
             stored.api_version, stored.time.seconds, keep_empty=stored.operation == APPLY and not paths
         )
@@ -99,7 +101,8 @@ def write_managers(message: ApiObject, managers: Managers, stored: ApiObject | N
         _abbreviate_large_maps(managers)
         _write(message, managers)
     if not managers and stored is not None and stored.metadata.managed_fields:
-        # Without any entry, the apiserver would keep the stored ones.
+        # The apiserver keeps the stored entries if a write has none. As in Kubernetes, a single empty entry
+        # tells it to remove them.
         message.metadata.managed_fields.add()
 
 
@@ -125,6 +128,7 @@ def _in_order(managers: Managers) -> list[Manager]:
 
 
 def _merge_oldest_updaters(managers: Managers) -> None:
+    """Merge the oldest updaters into `ancient-changes`, in place, so that `MAX_UPDATERS` remain."""
     ancient = Manager(_ANCIENT, UPDATE)
     updaters = [manager for manager in _in_order(managers) if manager.operation == UPDATE]
     if len(updaters) <= MAX_UPDATERS:

@@ -64,6 +64,7 @@ def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: b
             items.append(item)
     # The positions in `items` of the items that both lists have.
     shared = deque(index for index, step in enumerate(steps) if step in existing)
+    # Walk the live list. `taken` counts the entries of `items` that have been placed so far.
     merged = []
     taken = 0
     for item in live:

@@ -97,6 +97,7 @@ def apply_document(
 ) -> ApiObject:
     """Return the object to store for a manifest. Raises InvalidError and ApplyConflictError."""
     config = without_last_applied(document)
+    # The status stays in the manifest only for a custom kind that has no status subresource.
     if kind.declared_version is None or kind.writes_status_apart:
         config.pop("status", None)
     for name in SERVER_METADATA:
@@ -105,6 +106,7 @@ def apply_document(
     # --prune must also find an object whose manifest has only a name.
     applier.entry.keep_empty = True
     applier.extra_paths = _selector_entries(applier.wanted, kind)
+    # Only the default manager takes over what client-side apply, rollbacks and `replace` have written.
     # Another manager may apply just a part of the object, and must not remove the rest.
     is_default_manager = options.manager == DEFAULT_MANAGER
     if is_default_manager and live is not None:
@@ -121,6 +123,7 @@ def apply_document(
         appliers = [entry for manager, entry in applier.others.items() if manager.operation == APPLY]
         result = applier.merge(keep=appliers, clear_unions=True)
         _keep_added_selector_entries(result, applier, kind)
+    # The last-applied annotation is kept only while kubectl owns it, for its next client-side apply.
     kubectl_entries = (
         entry for manager, entry in applier.others.items() if manager.name.startswith("kubectl")
     )
@@ -135,9 +138,10 @@ def apply_document(
 
 
 def _selector_entries(values: Values, kind: Kind) -> set[Path]:
-    """Return the paths that the entries of selectors would have.
+    """Return a path for each entry of a Service's selector or of a nodeSelector.
 
-    To field managers, a selector is one value.
+    To Kubernetes' field managers, a selector is one value. With these extra paths, howbectl remembers which
+    of its entries it has applied.
     """
     if kind.is_custom:
         return set()
@@ -183,6 +187,7 @@ def _take_over_restored_fields(applier: Applier, kind: Kind) -> None:
 
 
 def _restored_paths(manager: Manager, entry: Entry, kind: Kind) -> set[Path]:
+    """Return an entry's paths that a rollback or `replace` has written, and that an apply may take over."""
     if manager.operation != UPDATE or manager.subresource:
         return set()
     paths = {path for path in entry.paths if not is_within(path, _NEVER_TAKEN_OVER)}

@@ -60,6 +60,7 @@ def _flatten(value: Any, rule: Rule, path: Path, values: Values) -> None:
                 _flatten(items[0], item_rule(rule), (*path, step), values)
             else:
                 values[(*path, step)] = Duplicates(items)
+    # In a custom object, a value of an unexpected shape counts as one value.
     elif rule.schema is not None:
         values[path] = value
 
@@ -84,6 +85,7 @@ def item_step(item: Any, rule: Rule) -> str:
 
 
 def _key_value(item: Document, name: str, rule: Rule) -> Any:
+    """Return the value of one key field of a list item, or its default. None if it has neither."""
     if rule.schema is None:
         return item.get(name) or KEY_DEFAULTS.get(name)
     declared = rule.schema.items.field(name) if rule.schema.items else None
@@ -127,6 +129,7 @@ def applied_paths(config: Values) -> set[Path]:
     return {
         path
         for path, value in config.items()
+        # A leaf is the parent of no other path. The step of a list item begins with `k:`.
         if (path not in parents or path[-1][0] == "k") and not is_permanent(path, value)
     }
 

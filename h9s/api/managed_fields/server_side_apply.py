@@ -109,6 +109,7 @@ class Applier:
         self.wanted = flatten(self._config, self._rule)
         self.before = {} if live is None else object_values(live, manager.subresource, kind)
         self._duplicates = {path for path, value in self.wanted.items() if isinstance(value, Duplicates)}
+        #: The entries of all managers but the one that applies.
         self.others: Managers = {}
         if live is not None:
             self.others = read_managers(live.metadata.managed_fields, self.before)
@@ -131,6 +132,8 @@ class Applier:
     def merge(self, *, keep: Iterable[Entry], clear_unions: bool = False) -> ApiObject:
         """Return the live object with the configuration, and without what the manager no longer applies,
         except for the fields in `keep`."""
+        # The candidates for removal are the fields that the manager has applied before, and that nobody in
+        # `keep` owns.
         dropped = with_parent_fields(self.entry.paths) - with_parent_fields(owned_paths(keep))
         dropped = {
             path
@@ -170,6 +173,7 @@ class Applier:
         changed = changed_paths(before, after)
         removed = before.keys() - after.keys()
         if not force:
+            # Only a leaf can conflict. A struct, map or list has a Shape in place of its value.
             contested = {
                 path for path in applied & (changed | removed) if not isinstance(self.wanted[path], Shape)
             }

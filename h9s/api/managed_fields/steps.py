@@ -37,6 +37,8 @@ def step_towards(wanted: ApiObject, current: ApiObject | None, revision: str = "
     """Return the step from `current` to `wanted`.
 
     `current` is None if the object does not exist. `revision` is the one that the manifest names.
+
+    A `revision` is written into `wanted`, in place.
     """
     if current is None:
         return Step(Action.CREATE, wanted)

@@ -19,9 +19,12 @@ class _Side(NamedTuple):
     Both have the same structure under different names.
     """
 
+    #: The top-level field, and the field in it that lists the metrics.
     part: str
     metrics: str
+    #: The field of a metric's source that has its amounts. In old versions, their names begin with this word.
     amounts: str
+    #: The annotation in which v1 keeps the metrics, without its prefix.
     annotation: str
 
 
@@ -110,6 +113,7 @@ def _cpu_metric(metrics: list[Any], side: _Side) -> Any:
 
 
 def _sources(document: Document) -> Iterator[tuple[_Side, str, Document]]:
+    """Yield the source of each metric, with its side and its field name, such as `resource`."""
     for side in _SIDES:
         metrics = _map(document.get(side.part)).get(side.metrics)
         if isinstance(metrics, list):
@@ -138,12 +142,14 @@ def _old_names(side: _Side, source: str) -> dict[str, dict[str, str]]:
 
 
 def _to_annotation(document: Document, annotation: str, part: str, name: str) -> None:
+    """Move `document[part][name]` into an annotation as JSON. An empty value is only removed."""
     if value := document.get(part, {}).pop(name, None):
         annotations = document.setdefault("metadata", {}).setdefault("annotations", {})
         annotations[_ANNOTATION_PREFIX + annotation] = json.dumps(value, separators=(",", ":"))
 
 
 def _from_annotation(document: Document, annotation: str, part: str, name: str, expected: type) -> None:
+    """Move the JSON in an annotation to `document[part][name]`, if it has the `expected` type."""
     annotations = _map(_map(document.get("metadata")).get("annotations"))
     text = annotations.get(_ANNOTATION_PREFIX + annotation)
     if not isinstance(text, str):

@@ -108,7 +108,10 @@ def to_dict(message: ApiObject) -> dict[str, Any]:
 
 
 def with_explicit_zeros(known: dict[str, Any], written: Mapping[str, Any]) -> dict[str, Any]:
-    """Return `known` with the fields that were written as false, 0 or empty."""
+    """Return `known` with the fields that were written as false, 0 or empty.
+
+    `written` is a manifest, and `known` is the document of its message, which leaves such fields out.
+    """
     result = dict(known)
     for name, value in written.items():
         present = known.get(name)
@@ -196,6 +199,7 @@ class _Reading:
         elif self._unknown is not None and _is_foreign(written):
             title = f"{written['kind']} ({written['apiVersion']})"
             if reason := absence_of(f"{written['kind']}.{written['apiVersion'].partition('/')[0]}"):
+                # The reason goes inside the closing parenthesis.
                 title = f"{title[:-1]}; {reason})"
             place = location(self._source, kind_or_error.line)
             self._unknown.append(
@@ -243,6 +247,7 @@ def _is_foreign(document: dict[str, Any]) -> bool:
 
 
 def _kind(document: dict[str, Any]) -> Kind | ReadError:
+    """Return the built-in kind of a document, or the error that says why it has none."""
     name = document.get("kind")
     api_version = document.get("apiVersion")
     if not isinstance(name, str) or not name:

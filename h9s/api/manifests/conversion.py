@@ -85,6 +85,7 @@ def _budget(spec: Document) -> None:
 
 
 def _old_budget(spec: Document) -> None:
+    """Reverse `_budget`: in the old version, an empty selector would choose no pods."""
     if spec.get("selector") == {}:
         spec["selector"] = _all_pods()
 
@@ -176,6 +177,7 @@ def _like(mapping: Document) -> Document:
 
 
 def _set(mapping: Document, key: str, value: Any) -> None:
+    """Set a key. In a mapping from a text, a new key gets the mapping's line, for error messages."""
     mapping[key] = value
     if isinstance(mapping, MarkedDict) and key not in mapping.marks:
         mapping.marks[key] = Mark(mapping.line, "")

@@ -35,7 +35,7 @@ _WRITER = Writer()
 
 
 def write(message: Message) -> dict[str, Any]:
-    """Return the JSON object of a message: fields in the order of the contract, unset ones left out."""
+    """Return the JSON object of a message: fields in the .proto file's order, unset ones left out."""
     return _WRITER.write(message)
 
 
@@ -91,10 +91,15 @@ def _simple_fields(descriptor: Descriptor) -> dict[str, tuple[str, type]]:
 
 
 class Reader:
-    """One pass over a value, collecting errors. Every method has the value's path and line."""
+    """One pass over a value, collecting errors.
+
+    Every method has the value's path and line. Where it has `text`, that is the value as it was written in
+    YAML, or "" if that is not known.
+    """
 
     def __init__(self) -> None:
         self.field_errors: list[ReadError] = []
+        #: The unsupported fields that were left out, for warnings.
         self.dropped: list[ReadError] = []
 
     def field_error(self, path: str, line: int, message: str) -> None:
@@ -118,6 +123,7 @@ class Reader:
         descriptor = message.DESCRIPTOR
         fields = _fields(descriptor)
         simple_fields = _simple_fields(descriptor)
+        # An object inside another one has a path. Its apiVersion and kind are ignored.
         if path and "metadata" in fields:
             ignore |= _KIND_KEYS
         for name, item in value.items():
@@ -139,7 +145,7 @@ class Reader:
                 self.fill_field(message, field, item, item_path, item_line, text)
 
     def unknown(self, message: Message, name: str, _value: Any, path: str, line: int, /) -> None:
-        """Report a field that the contract lacks as refused, left out or unknown. Kubernetes may have it."""
+        """Report a field that the message lacks as refused, left out or unknown. Kubernetes may have it."""
         full_name = f"{message.DESCRIPTOR.name}.{name}"
         if full_name in unsupported_fields.REFUSED:
             self.field_error(path, line, f"h9s does not support it: {unsupported_fields.REFUSED[full_name]}")

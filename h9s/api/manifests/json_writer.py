@@ -36,7 +36,7 @@ _ALWAYS_WRITTEN: dict[str, EmptyValues] = {
 class Writer:
     """A writer of messages as manifests show them. A subclass can change how single fields are written."""
 
-    #: Whether keys follow the order of the contract. It takes time, and only people care.
+    #: Whether keys follow the order of the .proto file. That takes time, and matters only to people.
     ordered = True
 
     def __init__(self) -> None:
@@ -82,6 +82,8 @@ class Writer:
         empty_values = tuple(self.empty_values(descriptor).items())
         names = [field.json_name for field in fields]
         numbers = [field.number for field in fields]
+        # `ListFields` goes by field number, and empty values are added last. Otherwise the order is right
+        # already.
         reorder = self.ordered and (bool(empty_values) or numbers != sorted(numbers))
 
         def write(message: Message) -> dict[str, Any]:

@@ -69,6 +69,7 @@ def field_rule(rule: Rule, name: str) -> Rule | None:
     schema = rule.schema
     if schema is None:
         return _ATOMIC if rule.shape is Shape.MAP else rules_of(rule.message).get(name)
+    # This is the top of a custom object: see `custom_object_rule`. Nobody owns its apiVersion and kind.
     if name in RESOURCE_FIELDS and rule.message is not None:
         return message_rule(rule.message) if name == "metadata" else None
     if name == "metadata" and schema.embedded:
@@ -143,6 +144,7 @@ def displaced_fields(descriptor: Descriptor | None, written: dict[str, Any]) -> 
     """
     if descriptor is None:
         return frozenset()
+    # In an update strategy, the other fields depend on `type`, so only the written ones stay.
     if descriptor.name in exceptions.DISCRIMINATED_UNIONS:
         return frozenset(rules_of(descriptor)).difference(written)
     inline = json_fields(exceptions.INLINE_UNIONS.get(descriptor.name, ""))

@@ -148,7 +148,7 @@ class IgnoredField(NamedTuple):
 
 
 def ignored_fields(message: ApiObject) -> list[IgnoredField]:
-    """Return the object's fields that have no effect, in the order of the contract, except those of its
+    """Return the object's fields that have no effect, in the order of the message, except those of its
     status.
 
     The object must have its defaults set. Default values are never listed.
@@ -156,6 +156,7 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
     ignored = [IgnoredField(*each) for each in config_changes.without_effect(message)]
     if (reason := IGNORED.get(message.DESCRIPTOR.name)) is not None:
         return [IgnoredField(WHOLE_KIND, reason)]
+    # This provisioner uses the fields of a StorageClass that the others ignore, or refuses them.
     if isinstance(message, StorageClass) and message.provisioner == replication.PROVISIONER:
         return []
     if isinstance(message, PersistentVolume) and message.spec.mount_options:
@@ -200,6 +201,7 @@ def _collect(message: Message, path: str, ignored: list[IgnoredField]) -> None:
 
 
 def _says_nothing(field: FieldDescriptor, value: Any, harmless: tuple[str | bool | int, ...]) -> bool:
+    """Return whether the value of an ignored field is empty or harmless, and so needs no warning."""
     if field.is_repeated:
         return not map_value(field) and all(item in harmless for item in value)
     if field.message_type is not None:

@@ -48,6 +48,7 @@ _NODE_BYTES = 4
 _MAX_INTEGER_LENGTH = 80
 #: The line width of written YAML. It is so large that long values are not folded.
 _LINE_WIDTH = 2**20
+#: The value of a node while it is being built. An alias that meets it refers to its own parent.
 _UNFINISHED = object()
 
 
@@ -118,8 +119,10 @@ def built_documents(
 
 
 def stops_at(text: str) -> int | None:
-    """Return where the first token begins that the parser cannot read; None if the text has no or another
-    fault."""
+    """Return the index of the first token that the scanner cannot read.
+
+    Return None if the text is valid, or has an error of another sort.
+    """
     try:
         _check_limits(text, None)
     except (yaml.YAMLError, UnicodeEncodeError) as error:
@@ -163,12 +166,14 @@ class _ReusingLoader(_Loader):
         self.anchors: dict[str, yaml.Node] = {}
 
     def compose_document(self) -> Any:
+        # PyYAML forgets the anchors at the end of a document, so they are put back.
         anchors = self.anchors
         node = Composer.compose_document(self)
         self.anchors = anchors
         return node
 
     def compose_node(self, parent: Any, index: Any) -> Any:
+        # PyYAML refuses an anchor that it knows already, so the earlier one is forgotten.
         if not self.check_event(yaml.AliasEvent):
             self.anchors.pop(self.peek_event().anchor, None)
         return Composer.compose_node(self, parent, index)
@@ -310,6 +315,7 @@ def _refuse_duplicate_keys(node: yaml.Node, visited: set[yaml.Node]) -> None:
 
 
 def _json(text: str) -> Any:
+    """Return the value of a JSON text, or None if it is not valid JSON or repeats a key."""
     try:
         return json.loads(text, object_pairs_hook=_unique)
     except (ValueError, RecursionError):

@@ -96,6 +96,7 @@ def _ranges(serialized: bytes) -> Ranges:
 
 def trusted_networks(spec: network_pb2.ClusterNetworkSpec) -> tuple[IPv4Network, ...]:
     """Return the networks that may reach pods and cluster IPs by a route. `spec` must be valid."""
+    # The transport is empty only in a cluster that is older than both fields. That trusts every network.
     return tuple(map(IPv4Network, spec.trusted_networks if spec.transport else [EVERY_NETWORK]))
 
 
@@ -177,6 +178,7 @@ def name_server(text: str) -> tuple[str, int]:
 
 def connects_pods(node: core_pb2.Node) -> bool:
     """Return whether the node's pods use the transport. On other nodes, the runtime connects the pods."""
+    # A howbelet that connects its pods itself reports this condition, whether it is true or false.
     return conditions.get(node.status.conditions, "NetworkUnavailable") is not None
 
 

@@ -110,6 +110,7 @@ def _key(service: services_pb2.Service) -> Key:
     return service.metadata.namespace, service.metadata.name
 
 
+#: The `clusterIP` of a Service that has no address of its own.
 HEADLESS = "None"
 
 

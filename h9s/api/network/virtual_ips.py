@@ -11,7 +11,7 @@ from h9s._pb import coordination_pb2
 
 #: The label of these Leases.
 VIRTUAL_IP_LABEL = "h9s.io/virtual-ip"
-#: How their names begin. Nodes may write no other Leases.
+#: How their names begin. Every node may write the Leases with this prefix.
 LEASE_PREFIX = "virtual-ip-"
 #: Label of nodes whose addresses are not used by load balancers.
 EXCLUDED_LABEL = "node.kubernetes.io/exclude-from-external-load-balancers"

@@ -14,8 +14,9 @@ from h9s.syntax.addresses import host_of, is_ip
 def lacks_label(node: Node, status: ClusterStatusResponse) -> bool:
     """Return whether the Node is a server's, and does not have the control plane's label with any value.
 
-    Any node can give itself `SERVER_LABEL`. So it must also have the name of a replica, unless the whole
-    cluster is on one machine.
+    `SERVER_LABEL` alone does not prove that it is a server's, because any node can give itself that label. So
+    the Node must also have the name of one of the replicas in `status`, unless all replicas are on one
+    machine.
     """
     if CONTROL_PLANE_LABEL in node.metadata.labels or SERVER_LABEL not in node.metadata.labels:
         return False

@@ -16,7 +16,8 @@ from h9s.api.cluster import components
 LEASE_NAMESPACE = "kube-node-lease"
 #: How often a kubelet renews its Lease, and for how long. Within one period, all gateways show the same time.
 PERIOD_SECONDS, _LEASE_SECONDS = 10, 40
-#: A machine may only be restarting. No advice gives up its data before it has been away for this long.
+#: A machine may only be restarting. So users are not advised to give up the data on a node before it has been
+#: away for this long.
 GIVE_UP_SECONDS = 600
 #: The leader and the howbelet keep these conditions, so they always show the last heartbeat. Any other
 #: condition keeps the time that its writer has given it.
@@ -34,13 +35,17 @@ def last_heartbeat(node: Node, now: float) -> int:
     if ready is None:
         return 0
     if ready.reason == components.HOWBELET_READY:
+        # The node sends heartbeats, so the start of the current period stands for the last one.
         return max(int(now // PERIOD_SECONDS) * PERIOD_SECONDS, ready.last_transition_time.seconds)
     # A condition that an old release has stored has no time of the last heartbeat.
     return ready.last_heartbeat_time.seconds or ready.last_transition_time.seconds
 
 
 def give_up_time(node: Node) -> int:
-    """Return from when advice may give up the data of a node that is not ready, in seconds since 1970."""
+    """Return the time from which users may be advised to give up the data on a node that is not ready.
+
+    The time is in seconds since 1970.
+    """
     ready = conditions.get(node.status.conditions, components.READY)
     since = ready.last_transition_time if ready else node.metadata.creation_timestamp
     return since.seconds + GIVE_UP_SECONDS

@@ -29,6 +29,7 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
     if ":" in internal_ip:
         return [f"[{internal_ip}]:{port}"]
     if WIREGUARD_KEY in node.metadata.annotations and node.spec.pod_cidr:
+        # A node has the first address of its pod range itself.
         tunnel_ip = IPv4Network(node.spec.pod_cidr).network_address + 1
         return [f"{tunnel_ip}:{port}", f"{internal_ip}:{port}"]
     return [f"{internal_ip}:{port}"]

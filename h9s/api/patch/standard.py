@@ -96,6 +96,8 @@ def _check(operation: Any) -> None:
 
 
 def _apply_operation(document: dict[str, Any], operation: dict[str, Any]) -> dict[str, Any]:
+    """Apply one operation and return the document, which may have been changed in place."""
+    # A missing field counts as null: `replace` may set it, and a `test` for null passes.
     if operation["op"] in ("replace", "test") and operation["path"]:
         parent, name = JsonPointer(operation["path"]).to_last(document)
         if isinstance(parent, dict) and name not in parent:

@@ -47,6 +47,7 @@ class _Merger:
     def merge_object(
         self, current: dict[str, Any], patch: dict[str, Any], descriptor: Descriptor | None
     ) -> dict[str, Any]:
+        """Return an object with the patch merged into it. `descriptor` is None if its type is not known."""
         directive = _directive(patch)
         if directive == "delete":
             return {}
@@ -103,6 +104,7 @@ class _Merger:
         return _ordered(merged, _positions(changes, key), positions, key)
 
     def _merge_items(self, items: list[Any], changes: list[Any], rule: Rule) -> list[Any]:
+        """Merge each change into the item with the same key, in place, or append it if there is none."""
         positions = _positions(items, partial(self._key, rule))
         repeats: dict[Hashable, int] = {}
         for change in changes:
@@ -121,6 +123,7 @@ class _Merger:
     def _merge_in_order(
         self, items: list[Any], patch: list[Any] | None, order: list[Any], rule: Rule
     ) -> list[Any]:
+        """Merge a list that has a `$setElementOrder`. `patch` is None if only the order changes."""
         key = partial(self._key, rule)
         changed = [key(item) for item in patch or () if _directive(item) == "merge"]
         # Each `in` consumes the iterator up to the key that it finds, so this also checks the keys' order.
@@ -177,6 +180,7 @@ def _retain(current: dict[str, Any], fields: dict[str, Any], names: Any) -> dict
 
 
 def _directive(value: Any) -> str:
+    """Return the `$patch` of a value: merge, replace or delete. Without one, a value is merged."""
     directive = value.get(_PATCH, "merge") if isinstance(value, dict) else "merge"
     if directive not in ("merge", "replace", "delete"):
         raise InvalidError(
@@ -186,6 +190,7 @@ def _directive(value: Any) -> str:
 
 
 def _list_directives(patch: dict[str, Any], prefix: str) -> dict[str, list[Any]]:
+    """Return the values of the directives with this prefix, by the name of the list that each is for."""
     return {
         name.removeprefix(prefix): _require_list(value, name)
         for name, value in patch.items()

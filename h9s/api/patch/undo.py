@@ -44,6 +44,8 @@ def restored(current: ApiObject, old: ApiObject, kind: Kind) -> ApiObject:
 def _restore_managers(wanted: ApiObject, old: ApiObject, current: ApiObject, kind: Kind) -> None:
     """Give the fields that are restored the managers that they had, in place."""
     managers = read_managers(old.metadata.managed_fields, object_values(old, kind=kind))
+    # The status, finalizers and owners are not restored. So they lose their old managers, and keep their
+    # current ones.
     for entry in managers.values():
         entry.paths = {path for path in entry.paths if not is_within(path, LIFECYCLE)}
     if managers:

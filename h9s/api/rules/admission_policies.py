@@ -41,6 +41,7 @@ def validating_policy_errors(policy: pb.ValidatingAdmissionPolicy) -> FieldError
     errors += check.unique("spec.auditAnnotations", "key", (one.key for one in spec.audit_annotations))
     for index, annotation in enumerate(spec.audit_annotations):
         path = f"spec.auditAnnotations[{index}]"
+        # The key is checked in the form that it has behind the policy's name.
         full_key = f"{policy.metadata.name or 'policy'}/{annotation.key}"
         errors += check.required(f"{path}.key", annotation.key) or check.qualified(f"{path}.key", full_key)
         errors += check.required(f"{path}.valueExpression", annotation.value_expression.strip())

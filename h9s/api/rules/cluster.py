@@ -84,6 +84,7 @@ def _node_status_errors(node: core_pb2.Node) -> FieldErrors:
     status = node.status
     errors = condition_errors(status.conditions)
     errors += quantity_errors(status.capacity, "status.capacity")
+    # `allocatable` defaults to `capacity`, so an entry that is the same in both is reported only once.
     return errors + quantity_errors(status.allocatable, "status.allocatable", but=status.capacity)
 
 

@@ -47,6 +47,9 @@ def _window_errors(window: RebootWindow, path: str) -> FieldErrors:
 
 
 def _require_fixed_times(text: str) -> None:
+    """Raise InvalidError unless the schedule has cron fields with a single minute, or is a shorthand for such
+    fields, like `@daily`.
+    """
     if cron_schedules.parse(text).fields:
         is_shorthand = text.strip().startswith("@")
         minute = text.split()[0]

@@ -215,6 +215,7 @@ def _resource_errors(resources: core_pb2.ResourceRequirements, path: str) -> Fie
         place = f"{path}.requests[{name}]"
         if limit is not None and limit != request and quantity.parse(request) > quantity.parse(limit):
             errors += check.error(place, f"{request} is more than the limit, {limit}")
+        # Huge pages and extended resources, such as GPUs, must be requested exactly as they are limited.
         elif limit != request and name not in CONTAINER_RESOURCES:
             errors += check.error(place, f"must be equal to the limit: {name} cannot be overcommitted")
     for name in limits:

@@ -60,6 +60,7 @@ def _job_defaults(job: batch_pb2.Job) -> None:
 def _select_own_pods(job: batch_pb2.Job) -> None:
     metadata = job.metadata
     spec = job.spec
+    # A Job that has not been stored yet has no uid. A selector that is there already is left to validation.
     if not metadata.uid or spec.selector.match_labels or spec.selector.match_expressions:
         return
     labels = spec.template.metadata.labels

@@ -45,6 +45,7 @@ def metadata_errors(metadata: meta_pb2.ObjectMeta, kind: Kind) -> FieldErrors:
 
 def name_problem(kind: Kind, name: str) -> str:
     """Return what is wrong with an object's name, or ""."""
+    # The fallback is for custom kinds.
     return _NAME_RULES.get(kind.kind, names.dns_subdomain_problem)(name)
 
 

@@ -92,6 +92,7 @@ def _slice_address_errors(path: str, address: str, address_type: str) -> FieldEr
         return check.subdomain(path, address)
     if errors := _endpoint_address_errors(path, address):
         return errors
+    # `other_type` is the type that the address does not have.
     other_type = "IPv4" if ":" in address else "IPv6"
     if address_type == other_type:
         return check.error(path, f"{address!r} is not of {address_type}")

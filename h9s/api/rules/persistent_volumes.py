@@ -106,8 +106,8 @@ def claim_update_errors(
     expected.CopyFrom(old.spec)
     restored = new.metadata.annotations.get(RESTORED_VOLUME)
     is_restored = bool(restored) and restored == new.spec.volume_name
-    # An older controller would bind the unbound claim of a host folder to an empty volume, and pods would
-    # mount that volume instead of the folder. So such a binding is refused.
+    # An unbound claim may get a volume. The exception is a claim that stands for a host folder: an older
+    # controller would bind it to an ordinary, empty volume, and pods would mount that instead of the folder.
     may_bind = not old.spec.volume_name
     if may_bind and host_folders.is_tie(old) and host_folders.is_adopted(new):
         may_bind = False
@@ -121,6 +121,7 @@ def claim_update_errors(
     wanted = new.spec.resources.requests.get("storage")
     before = old.spec.resources.requests.get("storage")
     try:
+        # Only the claim of a replicated volume has this condition.
         if before and conditions.get(old.status.conditions, replication.CONDITION) is not None:
             # A request for more than a replicated volume could get may be taken back.
             before = min(before, old.status.capacity.get("storage") or before, key=quantity.parse)

@@ -50,6 +50,8 @@ def pod_spec_defaults(spec: core_pb2.PodSpec) -> None:
     for ephemeral in spec.ephemeral_containers:
         _container_defaults(ephemeral)
     for volume in spec.volumes:
+        # Admission adds a token volume to most pods. As long as that is exactly as it was added, it has all
+        # its defaults, and is skipped to save time.
         if not token_volume.is_unchanged(volume):
             _volume_defaults(volume)
 

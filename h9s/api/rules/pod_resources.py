@@ -89,6 +89,7 @@ def _pod_level_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
             problem = "" if _is_supported(name) else "a pod as a whole has only cpu, memory and huge pages"
             below = f"{place}.{part}[{name}]"
             errors += check.error(below, problem) or check.amount(below, text)
+    # The remaining checks calculate with the quantities, so these must be valid.
     if errors or _has_invalid_amounts(spec):
         return errors
     if not any(name in own.limits or name in own.requests for name in resize.RESOURCES):

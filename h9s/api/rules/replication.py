@@ -40,6 +40,7 @@ def update_errors(new: ReplicatedVolume, old: ReplicatedVolume) -> FieldErrors:
     errors: FieldErrors = []
     if new.spec.size_bytes < old.spec.size_bytes:
         errors += check.error("spec.sizeBytes", f"cannot be less than it was, {old.spec.size_bytes}")
+    # A record from a backup is exempt, because it gets the port that its copies remember.
     if old.status.copies and not old.status.restored and new.spec.port != old.spec.port:
         errors += check.error("spec.port", "cannot be changed while there are copies", FieldCode.IMMUTABLE)
     return errors

@@ -32,6 +32,7 @@ def _autoscaler_defaults(autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) ->
         metric.resource.name = "cpu"
         metric.resource.target.type = "Utilization"
         metric.resource.target.average_utilization = _DEFAULT_CPU_PERCENT
+    # The rules for scaling get their defaults only if `behavior` is set.
     if not spec.HasField("behavior"):
         return
     up = spec.behavior.scale_up

@@ -35,7 +35,7 @@ _POD = kind_of(core_pb2.Pod)
 _CLAIM = kind_of(volumes_pb2.PersistentVolumeClaim)
 _COMPUTE = ("cpu", "memory", "ephemeral-storage")
 _STORAGE_CLASS = ".storageclass.storage.k8s.io/"
-#: Kinds that are counted by their plural too, for history's sake.
+#: Kinds that a quota can also count by their plain plural, such as `secrets` for `count/secrets`.
 _BY_PLURAL = frozenset(
     {
         "configmaps",
@@ -165,6 +165,7 @@ def _in_billionths(amount: Fraction) -> Fraction:
 
 
 def _concerns(kind: Kind, resource: str) -> bool:
+    """Return whether objects of the kind can use this resource of a quota."""
     if resource == count_resource(kind):
         return True
     if kind is _CLAIM:
@@ -177,6 +178,7 @@ def _concerns(kind: Kind, resource: str) -> bool:
 
 
 def _is_compute(resource: str) -> bool:
+    """Return whether a quota's resource limits the requests or limits of pods, such as `limits.cpu`."""
     part, _, rest = resource.partition(".")
     if part in ("requests", "limits") and rest:
         return rest in _COMPUTE or rest.startswith("hugepages-") or ("/" in rest and part == "requests")
@@ -197,9 +199,11 @@ def _usage_of_pod(pod: core_pb2.Pod) -> ResourceList:
     if pods.is_terminal(pod) or (pod.status.reason == pods.NODE_LOST and _is_leaving(pod)):
         return {}
     used: ResourceList = {"pods": Fraction(1)}
+    # During a resize, the larger of the old and the new amounts counts.
     pod = resize.at_its_largest(pod)
     for name, amount in resource_requests(pod).items():
         used[f"requests.{name}"] = amount
+        # A quota may write `cpu` for `requests.cpu`, but not for a resource with a domain.
         if "/" not in name:
             used[name] = amount
     for name, amount in resource_limits(pod).items():

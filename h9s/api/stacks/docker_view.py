@@ -1,4 +1,7 @@
-"""What deploys, apiservers and howbelets agree on for the docker.sock that shows the whole cluster. Pure."""
+"""What deploys, apiservers and howbelets agree on for the docker.sock that shows the whole cluster. Pure.
+
+That socket is called the *view*: a read-only imitation of Docker's API that lists the services of all stacks.
+"""
 
 from __future__ import annotations
 
@@ -51,6 +54,7 @@ def binding_name(namespace: str, stack: str) -> str:
 
 
 def _stem(stack: str) -> str:
+    """Return the stack's name for use in the names of objects, or a hash of it if it is not a DNS label."""
     return hashlib.sha256(stack.encode()).hexdigest()[:8] if names.dns_label_problem(stack) else stack
 
 

@@ -1,7 +1,7 @@
 """How a service of a stack is stopped and started again. Pure.
 
-Only ordinary fields end the pods, so controllers of any version follow. The annotation tells a stopped
-service from one that was scaled to zero, and remembers its replicas.
+The pods are ended by ordinary fields, such as `replicas`, so this works with controllers of any version. The
+annotation tells a stopped service from one that was scaled to zero, and remembers its replicas.
 """
 
 from __future__ import annotations

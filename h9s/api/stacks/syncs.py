@@ -10,6 +10,7 @@ from h9s.errors import InvalidError
 
 #: The namespace of the Leases, and of service accounts for the whole cluster.
 NAMESPACE = "h9s-system"
+#: The name of the coordinator's Lease.
 LEASE = "syncs"
 #: On what `howbectl sync add` has created for a sync.
 LABEL = "h9s.io/sync"
@@ -121,5 +122,8 @@ def title(entry: SyncObject, *, with_namespace: bool = False) -> str:
 
 
 def newly_pruned(before: SyncStatus, after: SyncStatus) -> list[str]:
-    """Return what was removed between two statuses."""
+    """Return what was removed between two statuses.
+
+    If the commit has changed, that is everything in `after.pruned`. Otherwise it is only the new entries.
+    """
     return [each for each in after.pruned if before.commit != after.commit or each not in before.pruned]

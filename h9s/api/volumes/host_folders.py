@@ -1,12 +1,13 @@
 """The folders of machines in which stacks keep their data, and the claims that stand for them.
 
-A deploy makes one claim for each such folder, and a controller binds it to a volume that names the path and
+A deploy makes one claim for each such folder, a *tie*. A controller binds it to a volume with the path and
 the node. So the scheduler, plans, backups and moves treat the folder as they treat other volumes. Templates
 keep their hostPath: pod security still judges it, and no pod restarts when a tie is made. Admission adds the
 claim to each new pod.
 
 When the folder is *moved*, the claim gets a volume of the cluster with a copy of the files, and admission
-mounts that in place of the hostPath. Nothing here ever deletes or replaces the folder itself.
+mounts that in place of the hostPath. The folder is then *adopted*. Nothing here ever deletes or replaces
+the folder itself.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ MISSING, EMPTY, FILLED, ON_NETWORK, UNKNOWN = "Missing", "Empty", "Filled", "Sha
 
 _PREFIX = "host-"
 _LONGEST_NAME = 54
+#: The endings of the sockets of container engines.
 _ENGINES = ("/docker.sock", "/podman.sock", "/containerd.sock")
 #: These folders belong to the system, but applications have folders of their own below them.
 _SYSTEM_ROOTS = re.compile(r"/|/(etc|tmp|usr|usr/local|usr/share|var|var/cache|var/lib|var/tmp)")
@@ -73,8 +75,9 @@ def overlaps(one: str, other: str) -> bool:
 
 
 def is_system_path(path: str) -> bool:
-    """Return whether every machine has this path by nature, so that a container that mounts it may run on
-    any."""
+    """Return whether the path belongs to the operating system, so that every machine has it and a container
+    that mounts it may run on any.
+    """
     return bool(_SYSTEM_ROOTS.fullmatch(path) or _SYSTEM_TREES.match(path) or path.endswith(_ENGINES))
 
 
@@ -110,8 +113,11 @@ def mounts(spec: PodSpec, folder: str) -> bool:
 
 
 def claim_name(folder: str) -> str:
-    """Return the name of a folder's claim, such as `host-srv-notes` for `/srv/notes`. No two paths get the
-    same name."""
+    """Return the name of a folder's claim, such as `host-srv-notes` for `/srv/notes`.
+
+    If the name is cut or loses a character of the path, it ends with a hash, so that similar paths get
+    different names.
+    """
     name = _PREFIX + re.sub(r"[^a-z0-9]+", "-", folder.lower()).strip("-")
     if re.fullmatch(r"[a-z0-9/]+", folder) and len(name) <= _LONGEST_NAME:
         return name
@@ -125,6 +131,7 @@ def possible_claims(pod: Pod) -> set[str]:
         return set()
     claim_names = set()
     for path in data_paths(pod.spec):
+        # The claim may be that of the path itself, or of any folder above it.
         parts = path.split("/")
         claim_names |= {claim_name("/".join(parts[:end])) for end in range(2, len(parts) + 1)}
     return claim_names
@@ -133,6 +140,7 @@ def possible_claims(pod: Pod) -> set[str]:
 def folder_of(claim: PersistentVolumeClaim) -> str:
     """Return the path that the claim stands for; "" for an ordinary claim."""
     path = claim.metadata.annotations.get(FOLDER, "")
+    # The annotation counts only if the claim has the name that belongs to this path.
     if path and claim_name(path) == claim.metadata.name and path == plain(path):
         return path
     return ""
@@ -157,6 +165,7 @@ def is_folder(volume: PersistentVolume) -> bool:
 def is_adopted(claim: PersistentVolumeClaim) -> bool:
     """Return whether a volume of the cluster has taken the place of the claim's folder."""
     name = claim.spec.volume_name
+    # Only a volume that names the folder itself has this prefix: see `volume_name`.
     return bool(folder_of(claim) and name) and not name.startswith(_PREFIX)
 
 

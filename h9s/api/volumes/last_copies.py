@@ -21,6 +21,7 @@ def ready_names(nodes: Iterable[core_pb2.Node]) -> set[str]:
 
 def has_data(record: ReplicatedVolume) -> bool:
     """Return whether the volume's copies may have data that somebody wants."""
+    # A record from a backup may be older than the file system, so it counts as having data.
     return not record.spec.released and (record.status.formatted or record.status.restored)
 
 
@@ -45,7 +46,10 @@ def can_do_without(record: ReplicatedVolume, node: str, usable: Collection[str])
 def last_on(
     records: Iterable[ReplicatedVolume], node: str, nodes: Iterable[core_pb2.Node]
 ) -> list[ReplicatedVolume]:
-    """Return those of the node's volumes whose pods could run nowhere if it were drained."""
+    """Return the volumes whose pods could run nowhere if the node were drained.
+
+    `records` are those of the volumes that have a copy on the node.
+    """
     usable = ready_names(each for each in nodes if not each.spec.unschedulable)
     return [each for each in records if not can_do_without(each, node, usable)]
 

@@ -189,5 +189,10 @@ def current_nodes(record: ReplicatedVolume) -> list[str]:
 
 
 def is_proven(copy: VolumeCopy) -> bool:
-    """Return whether the copy could be promoted without its peer, going by its last report."""
+    """Return whether the copy could be promoted without its peer, going by its last report.
+
+    An *attachment* lasts from when DRBD gets the copy's files until it gives them back or the machine
+    reboots. The record names the one in which the copy is known to have every confirmed write. That must
+    still be the one that the node reports.
+    """
     return copy.state == CURRENT and bool(copy.attachment) and copy.attachment == copy.report.attachment

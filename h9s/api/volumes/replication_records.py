@@ -1,5 +1,10 @@
 """The changes of a replicated volume's record. Pure: each returns a changed copy.
 
+The record is the ReplicatedVolume. Its *primary* is the only node that may write, and the *peer* has the
+other copy. The *successor* is to become the primary. The *link* says whether the copies may connect. The
+*epoch* rises with each change. A copy's *attachment* lasts from when DRBD gets its files until it gives them
+back or the machine reboots.
+
 Every change is written by compare-and-swap on the version that was read, and may arrive late. No copy that
 has missed a confirmed write is promoted, because:
 
@@ -72,7 +77,10 @@ def with_link(record: ReplicatedVolume, link: str) -> ReplicatedVolume:
 
 
 def _with_peer_met(record: ReplicatedVolume) -> ReplicatedVolume:
-    """Record that the copies have met, by clearing `from_zeros` in place. Return the same record."""
+    """Record that the copies have met, in place, and return the same record.
+
+    `from_zeros` marks a first copy that has never had a peer, so it is cleared.
+    """
     for each in record.status.copies:
         each.from_zeros = False
     return record
@@ -81,7 +89,7 @@ def _with_peer_met(record: ReplicatedVolume) -> ReplicatedVolume:
 def created(record: ReplicatedVolume, node: str, public_key: str) -> ReplicatedVolume:
     """Record that the node has made its copy's files.
 
-    The first copy is current, because nothing was written yet.
+    The primary's copy is current at once if the volume has no file system, because nothing was written yet.
     """
     changed = next_epoch(record)
     own = _copy(changed, node)
@@ -128,6 +136,7 @@ def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> Replicat
     changed = next_epoch(record)
     # Retired copies count too, because they may be recalled.
     everything = (*changed.status.copies, *changed.status.retired)
+    # A copy has a public key once its files exist. One that has failed already keeps its failure.
     own = [each for each in everything if each.node_name == node and each.public_key and not each.failure]
     if not own or len(everything) == 1 or record.status.restored:
         return None
@@ -176,7 +185,10 @@ def retired(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVo
 
 
 def may_need_retired(record: ReplicatedVolume) -> bool:
-    """Return whether the primary has yet to close the link to the copy that was retired last."""
+    """Return whether the primary has yet to close the link to the copy that was retired last.
+
+    Until then, `recalled` can make that copy the peer again.
+    """
     status = record.status
     return len(status.copies) == 1 and status.link != CLOSED and bool(status.retired)
 
@@ -240,6 +252,8 @@ def waits_for(record: ReplicatedVolume, node: str, ready: Collection[str]) -> bo
         return False
     if other_copy is None or other_copy.node_name not in ready or other_copy.state == NEW:
         return False
+    # If the node is the primary, the volume waits for it unless a proven successor is about to take over. If
+    # it is the peer, the volume waits if the primary's attachment has changed while the link was not closed.
     if status.primary == node:
         return not (status.successor and is_proven(other_copy))
     return other_copy.attachment != other_copy.report.attachment and status.link != CLOSED
@@ -252,6 +266,10 @@ def _copy(record: ReplicatedVolume, node: str) -> VolumeCopy:
 
 
 def _make_stale(record: ReplicatedVolume, volume_copy: VolumeCopy, now: Timestamp) -> None:
+    """Mark a copy of the record as lacking writes, in place.
+
+    It can no longer be the successor, and the primary is told to disconnect.
+    """
     volume_copy.attachment = ""
     if volume_copy.state == CURRENT:
         volume_copy.state = STALE
@@ -308,6 +326,7 @@ def awaited_nodes(record: ReplicatedVolume) -> list[str]:
         if each.node_name not in reports:
             awaited.append(each.node_name)
             continue
+        # A node without a copy sends an empty report, whose epoch is 0.
         lacks_copy = not reports[each.node_name].epoch
         may_have_had_data = each.state == CURRENT or each.node_name == newest.primary
         if lacks_copy and may_have_had_data:
@@ -324,6 +343,7 @@ def recovered(record: ReplicatedVolume) -> ReplicatedVolume | None:
 
 
 def _as_remembered(record: ReplicatedVolume, memory: RememberedStatus) -> ReplicatedVolume:
+    """Return the record with the status in `memory`, in a much later epoch, and without `restored`."""
     changed = copy.deepcopy(record)
     sizes = (each.size_bytes for each in record.status.remembered.values())
     changed.spec.size_bytes = max((record.spec.size_bytes, *sizes))

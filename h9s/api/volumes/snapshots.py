@@ -121,6 +121,7 @@ def predates_cluster_restore(obj: SnapshotOrRestore, revision: int) -> bool:
     if is_over(obj):
         return False
     written_at = int(obj.metadata.resource_version or revision)
+    # A restore of the cluster makes the revision jump by `REVISION_GAP`.
     return revision - written_at >= REVISION_GAP
 
 
@@ -146,8 +147,9 @@ def advanced(obj: S, phase: str = "") -> S:
 def outlasts_nodes(restore: ClaimRestore) -> bool:
     """Return whether the restore goes on if a node is lost.
 
-    It then has all its data and no pods, and other claims of the same BackupRestore may have their new
-    volumes already. A failure would leave the claims with data of two different times.
+    That holds for a restore from a backup once all its data has arrived and its pods have stopped. Other
+    claims of the same BackupRestore may have their new volumes by then, so a failure would leave the claims
+    with data of two different times.
     """
     return restore.status.phase == BINDING and restore.status.backup.stopped
 

@@ -167,6 +167,7 @@ def with_claim_ref(
 ) -> volumes_pb2.PersistentVolume:
     """Return the volume with a claimRef to the claim."""
     changed = copy.deepcopy(volume)
+    # A volume that has a claimRef already was reserved for the claim, so the controller has not chosen it.
     if not changed.spec.HasField("claim_ref"):
         changed.metadata.annotations[BOUND_BY_CONTROLLER] = "yes"
     if changed.spec.claim_ref.uid != claim.metadata.uid:

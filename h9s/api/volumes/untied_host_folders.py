@@ -15,7 +15,7 @@ from h9s.api.volumes import host_folders, storage
 def has_one_pod(workload: ApiObject) -> bool:
     """Return whether the workload runs at most one pod at a time.
 
-    Several pods are not tied to one machine's folder.
+    Only such a workload is tied to the machine that has its folder.
     """
     if isinstance(workload, Job):
         return workload.spec.parallelism <= 1

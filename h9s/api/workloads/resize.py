@@ -100,6 +100,7 @@ def at_its_largest(pod: core_pb2.Pod) -> core_pb2.Pod:
 def on_its_node(pod: core_pb2.Pod) -> core_pb2.Pod:
     """Return the pod as `at_its_largest` does, but without what the node can never grant."""
     pending = conditions.get(pod.status.conditions[:], PENDING)
+    # If the node has found the current spec infeasible, the resources that are in force count instead.
     if pending and (pending.reason, pending.observed_generation) == (INFEASIBLE, pod.metadata.generation):
         pod = with_resources(pod, {status.name: status.resources for status in statuses(pod)})
     return at_its_largest(pod)

@@ -30,7 +30,8 @@ def is_kept_apart(pod: core_pb2.Pod, labels: Mapping[str, str]) -> bool:
     """Return whether the pod is a stack's only writer, and a pod with these labels cannot start on its
     machine.
 
-    A writer has an anti-affinity for each of its writer labels, which can change from version to version.
+    A writer has an anti-affinity for each of its writer labels. The labels are compared because a later
+    revision of the service may have other ones.
     """
     own = pod.metadata.labels.items()
     return any(key.startswith(WRITER_LABEL) and labels.get(key) == value for key, value in own)

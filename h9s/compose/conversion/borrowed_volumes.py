@@ -50,9 +50,11 @@ class BorrowedVolumes:
 
     def __init__(self, stack: Stack) -> None:
         self._stack = stack
+        #: A cache of the results of `of`, by service.
         self._held: dict[str, Holdings] = {}
         #: A cache of what borrowers get, by the lender and by whether the borrower may only read.
         self._offered: dict[tuple[str, bool], Holdings] = {}
+        #: How many volumes all services have borrowed so far.
         self._borrowed = 0
 
     def of(self, name: str) -> Holdings:
@@ -66,6 +68,7 @@ class BorrowedVolumes:
         holdings = Holdings()
         for text in keys.take("volumes_from", ()):
             lender, _, mode = text.partition(":")
+            # `container:NAME` names a container of Docker, not a service.
             if lender == "container":
                 advice = "ignored: it is not a service of this stack; mount the same host folder in both"
                 keys.lose("volumes_from", advice, about=text)

@@ -51,6 +51,7 @@ def convert_container(service: Service) -> None:
 
 def _literal(text: str) -> str:
     """Escape a text, because the howbelet reads `$(NAME)` as a variable and `$$` as `$`."""
+    # A Reference is meant to be read as a variable.
     if isinstance(text, Reference):
         return str(text)
     return text.replace("$", "$$") if "$(" in text or "$$" in text else text
@@ -60,6 +61,8 @@ def _command(service: Service) -> None:
     keys = service.keys
     entrypoint = keys.take("entrypoint")
     command = keys.take("command")
+    # An empty entrypoint turns off that of the image. A pod can do that only by replacing it, so the command
+    # takes its place.
     if entrypoint in ([], [""]):
         if not command:
             keys.lose("entrypoint", "ignored: an empty entrypoint needs a command")
@@ -180,6 +183,7 @@ def _lifecycle(service: Service) -> None:
                 )
     if signal := keys.take("stop_signal", "").upper():
         lifecycle["stopSignal"] = "SIG" + _SIGNALS.get(signal, signal).removeprefix("SIG")
+        # Kubernetes accepts a stop signal only in a pod that names its operating system.
         service.pod["os"] = {"name": "linux"}
     service.container["lifecycle"] = lifecycle
     # In Docker, a negative grace period means no limit.
@@ -227,6 +231,7 @@ def _resources(service: Service) -> None:
 
 
 def _cpu(cores: float) -> str:
+    """Return a number of cores as a quantity of at least `1m`, or "" for 0."""
     return f"{max(round(cores * 1000), 1)}m" if cores else ""
 
 

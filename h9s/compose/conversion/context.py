@@ -58,6 +58,7 @@ class Stack:
     name: str
     namespace: str
     directory: str
+    #: The top-level mapping of the project. All warnings are collected below it.
     top: Keys
     routing: Routing
     #: The external secrets, configs and volumes that are known to exist, by their section and key.
@@ -95,6 +96,7 @@ class Stack:
         metadata["labels"] = metadata.get("labels", {}) | self.selector(service)
         manifest = {"apiVersion": api_version, "kind": kind, "metadata": metadata, **body}
         self.manifests[kind, name] = manifest, origin
+        # The object would contain text that is still encrypted with sops.
         if SOPS_MARK in str(body):
             origin.lose("", _ENCRYPTED)
 
@@ -108,6 +110,7 @@ class Stack:
         """
         body: Model = {"immutable": True}
         for key, given in files.items():
+            # In a sync, placeholders stand for decrypted values. Only a Secret may get the real ones.
             content = SOURCE.get().reveal(given) if kind == "Secret" else given
             if SOPS_MARK.encode() in content:
                 origin.lose("", _ENCRYPTED)
@@ -126,8 +129,10 @@ class Service:
     stack: Stack
     name: str
     keys: Keys
+    #: The labels and annotations of its pod.
     labels: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
+    #: The pod's spec and the service's container, as a manifest writes them.
     pod: Model = field(default_factory=dict)
     container: Model = field(default_factory=dict)
     #: The names of the pod's volumes, by their sources as JSON.

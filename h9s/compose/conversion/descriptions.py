@@ -73,6 +73,7 @@ def outlast_proxies(service: Service) -> None:
     There is no delay if the new pod cannot start before the old one has ended.
     """
     routing, lifecycle = service.stack.routing, service.container["lifecycle"]
+    # A sole writer, or a pod with ports on its machine, must end before the new one starts.
     blocks_successor = service.writes_alone or service.container.get("ports") or "hostNetwork" in service.pod
     if not service.is_proxied or service.name in routing.proxy_services or blocks_successor:
         return
@@ -80,6 +81,7 @@ def outlast_proxies(service: Service) -> None:
     is_polled = any(map(docker_view.is_for_traefik, service.deploy.peek("labels") or ()))
     seconds = max(
         it.task_lag_seconds if is_polled else it.container_lag_seconds
+        # If no Traefik is known to run, the delays of one with default options count.
         for it in routing.running or [Proxy().running()]
     )
     if "preStop" in lifecycle:

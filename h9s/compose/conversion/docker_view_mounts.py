@@ -105,6 +105,7 @@ def add_grant(stack: Stack, origin: Keys) -> None:
         "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": stack.namespace}],
     }
     name = docker_view.binding_name(stack.namespace, stack.name)
+    # The empty namespace replaces that of the stack, because this kind has none.
     stack.add(f"{group}/v1/ClusterRoleBinding", name, binding, origin, {"namespace": ""})
 
 

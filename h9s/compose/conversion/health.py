@@ -54,6 +54,7 @@ def convert_health_check(service: Service) -> None:
         keys.note("test", "it has no command, so it always fails")
         test = ["CMD", "false"]
     command = test[1:] if test[0] == "CMD" else ["/bin/sh", "-c", *test[1:]]
+    # The defaults for the interval, the retries and the timeout are Docker's.
     interval = keys.seconds("interval") or 30
     retries = keys.integer("retries") or 3
     probe = {"exec": {"command": command}, "timeoutSeconds": keys.seconds("timeout") or 30}

@@ -77,11 +77,14 @@ class Folders:
     def __init__(self, project: Project, deployed: Deployed) -> None:
         self._project = project
         self._deployed = deployed
+        #: The folders and files that have or get a claim.
         self._by_path: dict[Path, Folder] = {}
         #: Two indexes of `_by_path`: the paths by their claim, and by each of their parent folders.
         self._paths_of_claim: dict[str, set[Path]] = defaultdict(set)
         self._paths_below: dict[Path, set[Path]] = defaultdict(set)
+        #: A cache of the results of `tree`.
         self._trees: dict[Path, files.Tree | None] = {}
+        #: The claims of the project's named volumes. No folder may get one of these names.
         self._named_volumes = {
             object_name((v or {}).get("name") or n) for n, v in project.model["volumes"].items()
         }
@@ -92,6 +95,7 @@ class Folders:
             (Path(entry["source"]), entry, service)
             for service in project.services.values()
             for entry in service.get("volumes", ())
+            # `local` marks a bind of the user's own files, as opposed to a path on a node.
             if entry.get("local")
         ]
         # First keep the claims that exist, also those of parent folders.
@@ -130,6 +134,7 @@ class Folders:
         outer = self.holding(path)
         claim = self._deployed.claims.get(outer.claim) if outer else None
         is_filled = claim is not None and claim.get(stack_volumes.CONTENT) != stack_volumes.PENDING
+        # A path inside another folder's claim has no content of its own to push.
         is_kept = outer is not None and (outer.path != path or is_filled)
         return not (is_kept or self.stays_on_node(path))
 
@@ -138,8 +143,9 @@ class Folders:
         return folder.claim in self._deployed.claims
 
     def has_content(self, container: str, target: str) -> bool:
-        """Return whether the deployed container mounts anything at this path but the stand-in for a missing
-        file."""
+        """Return whether the deployed container mounts anything at this path, other than the empty file that
+        replaces a missing one.
+        """
         secret = self._deployed.mounts.get((container, target))
         return secret is not None and not secret.startswith(f"{container}-empty-")
 
@@ -197,12 +203,18 @@ class Folders:
         return True
 
     def _exists(self, folder: Folder) -> bool:
+        """Return whether the cluster has the claim of this very folder.
+
+        A claim of that name may instead be a named volume's or another folder's. One that does not say which
+        folder it is for counts as this one's.
+        """
         annotations = self._deployed.claims.get(folder.claim)
         if annotations is None or folder.claim in self._named_volumes:
             return False
         return annotations.get(stack_volumes.FOLDER, folder.name) == folder.name
 
     def _name(self, path: Path, entry: Model) -> str:
+        """Return the path as `Folder.name` has it: relative to the home folder or to the project."""
         if entry["local"] == "home":
             return f"~/{os.path.relpath(path, os.path.expanduser('~'))}"
         return os.path.relpath(path, self._project.directory)

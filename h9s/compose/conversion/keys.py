@@ -101,7 +101,9 @@ class Keys:
         self.path = path
         self._values = values
         self._places = places
+        #: The keys that count as converted.
         self._taken: set[str] = set()
+        #: The results of `section` and `entries`. They are kept, so that their warnings can be collected.
         self._children: dict[KeyPath, Keys] = {}
         self._notes: list[Note] = []
 
@@ -206,6 +208,7 @@ class Keys:
         return summarize((each for each in self._all_notes() if each.is_loss == losses), self._places)
 
     def _all_notes(self) -> Iterator[Note]:
+        """Yield the notes of this mapping and of those below it, and one for each key that was not taken."""
         yield from self._notes
         for key, value in self._values.items():
             if key in self._taken or value in (None, [], {}):
@@ -218,6 +221,7 @@ class Keys:
             is_needless_relabel = key == "bind" and value.keys() == {"selinux"}
             if key.startswith("x-") or is_needless_relabel:
                 continue
+            # A key that is set to false asks for no function, so none is lost.
             is_loss = key not in _HARMLESS | _MINOR and value is not False
             message = f"ignored: {_REASONS.get(key, 'it has no counterpart in h9s')}"
             if is_loss:

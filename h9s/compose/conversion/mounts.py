@@ -78,6 +78,7 @@ def _add_volume(service: Service, source: Model) -> str:
 
 
 def _mount(service: Service, source: Model, target: str, *, read_only: bool, **options: object) -> None:
+    """Mount a volume in the container, and record in `service.written` which lasting data it may write to."""
     mount = {"name": _add_volume(service, source), "mountPath": target, "readOnly": read_only}
     service.container.setdefault("volumeMounts", []).append(mount | options)
     claim = source.get("persistentVolumeClaim", {}).get("claimName")
@@ -89,13 +90,14 @@ def _mount(service: Service, source: Model, target: str, *, read_only: bool, **o
 
 
 def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only: bool) -> None:
+    """Mount a named or an anonymous volume. `owner` is the service in which the entry is written."""
     name = entry.take("source")
     options = entry.section("volume")
     sub_path = options.take("subpath", "")
     can_fill = not sub_path
     if name:
-        source, is_local = volumes.named_volume(service, name)
-        can_fill &= is_local
+        source, may_be_filled = volumes.named_volume(service, name)
+        can_fill &= may_be_filled
     elif claim := volumes.unnamed_claim(service.stack, owner):
         source = volumes.unnamed_volume(service, claim)
         sub_path = stack_volumes.folder_in_claim(object_name(owner), target)
@@ -104,6 +106,7 @@ def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only
         text = "as in Swarm, each new pod starts with an empty volume: give it a name to keep its data"
         entry.note("target", text, about=target)
     _mount(service, source, target, read_only=read_only, subPath=sub_path)
+    # As in Docker, an empty volume gets the files that the image has at this path.
     if not options.boolean("nocopy") and can_fill:
         earlier = service.annotations.get(stack_labels.FILL_FROM_IMAGE)
         service.annotations[stack_labels.FILL_FROM_IMAGE] = f"{earlier}\n{target}" if earlier else target
@@ -162,6 +165,8 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
     else:
         try:
             tree = folders.tree(path)
+            # `tree` is None if the files do not fit into a Secret. They then go into a claim, which is on one
+            # machine and so is of no use to a global service.
             if tree is None and is_global:
                 return False
             if tree is None:
@@ -177,6 +182,7 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
                 _copy(service, entry, target, tree, read_only=read_only)
         except InvalidError as error:
             raise entry.error("", error.message) from error
+    # The folders inside that have claims of their own are mounted on top.
     for folder in inner:
         if outer is not None and folders.is_earlier(outer) and folders.is_earlier(folder):
             text = "it stays a separate volume from its parent folder, as it was deployed"
@@ -191,6 +197,7 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
 def _mount_folder(
     service: Service, folder: Folder, folders: Folders, target: str, path: Path, *, read_only: bool
 ) -> None:
+    """Mount the part of a folder's claim that stands for the local `path`, at `target`."""
     folders.used[folder.claim] = folder
     marks = {stack_volumes.IS_COPY: folder.is_copy, stack_volumes.IS_FILE: folder.is_file}
     annotations = {stack_volumes.FOLDER: folder.name} | {key: "true" for key, is_so in marks.items() if is_so}
@@ -208,6 +215,8 @@ def _missing_file(service: Service, entry: Keys, target: str, folders: Folders, 
         raise entry.error(
             "", f"{shown} does not exist, but the deployed service has {target}: put the file back"
         )
+    # This function is called only for paths without content in the cluster, so such a claim is not filled
+    # yet.
     if folder and folders.has_claim(folder):
         raise entry.error("", f"{shown} does not exist, and its last push has not finished: provide the file")
     if folder:
@@ -333,6 +342,7 @@ def _mode(entry: Keys) -> int:
     if isinstance(written, int) and mode > 0o777 and re.fullmatch(r"[0-7]{3}", str(mode)):
         entry.note("mode", f"it is read as octal, which Compose does not do: write 0{mode}")
         return int(str(mode), 8)
+    # These decimal numbers are valid modes, so they are kept, although they were probably meant as octal.
     if written in (400, 440, 444, 500):
         entry.note("mode", f"as in Compose, the number {mode} is the mode 0{mode:o}: did you mean 0{mode}?")
     elif mode > 0o777:

@@ -82,6 +82,7 @@ def _needs_policy(mode: str | None, used: set[str], networks: Sequence[_Network]
 
 
 def _note_merged_networks(stack: Stack, networks: Sequence[str]) -> None:
+    """Warn of networks whose names become the same label, so that the cluster treats them as one."""
     first: dict[str, str] = {}
     for network in networks:
         name = docker_name(stack, network)
@@ -146,6 +147,7 @@ def _publish(service: Service, entry: Keys, ports: _Ports, taken: _Published) ->
     """Convert one entry of `ports`: add it to `ports`, and to the container if it is a host port."""
     target = entry.take("target")
     protocol = entry.choice("protocol", _PROTOCOLS)
+    # The port 0 stands for a number that the cluster chooses.
     numbers = checked(entry, "published", port_range, entry.take("published") or "0")
     address = entry.take("host_ip", "")
     if address in ("0.0.0.0", "::"):
@@ -210,6 +212,7 @@ def _name(service: Service, targets: list[Model], links: list[str]) -> None:
     networks = keys.section("networks")
     for network in networks:
         wanted += networks.section(network).take("aliases", ())
+    # "" is a `container_name` that is not set. The Service's own name needs no alias.
     aliases = sorted({alias.lower() for alias in wanted} - {"", service.object_name})
     if len(aliases) > stack_labels.MAX_ALIASES:
         raise keys.error("", f"a service can have at most {stack_labels.MAX_ALIASES} names")
@@ -311,6 +314,9 @@ def _network(service: Service, name: str) -> _Network:
 
 
 def _policy(service: Service, networks: list[_Network], published: list[Model]) -> None:
+    """Add the NetworkPolicy that admits the pods on the service's networks, and anybody at its published
+    ports.
+    """
     peers = [peer for peer, _ in networks]
     spec: Model = {
         "podSelector": {"matchLabels": service.stack.selector(service.name)},
@@ -324,6 +330,7 @@ def _policy(service: Service, networks: list[_Network], published: list[Model]) 
         # the policy has to admit everything.
         spec["ingress"] = [{}]
         service.keys.note("networks", "all pods can reach it, since Traefik has network_mode: host")
+    # A service on internal networks only, or on none, cannot connect to anything else either.
     if all(is_internal for _, is_internal in networks):
         spec |= {"policyTypes": ["Ingress", "Egress"], "egress": [{"to": peers}] if peers else []}
     service.stack.add("networking.k8s.io/v1/NetworkPolicy", service.object_name, {"spec": spec}, service.keys)

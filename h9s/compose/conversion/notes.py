@@ -39,6 +39,7 @@ def _line(notes: Sequence[Note], places: Places) -> str:
     first, *others = notes
     details: dict[str, dict[str, None]] = {}
     for note in others:
+        # The first two keys of a path name the entry, such as `services.web`.
         is_other_entry = note.path[:2] != first.path[:2]
         is_other_value = note.about and note.about != first.about
         if is_other_entry or is_other_value:

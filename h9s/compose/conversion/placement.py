@@ -27,6 +27,7 @@ def convert_placement(service: Service) -> None:
     """Add affinity, spreading and tolerations to the pod."""
     keys, pod = service.deploy.section("placement"), service.pod
     terms = [term for text in keys.take("constraints", ()) if (term := _constraint(keys, text))]
+    # A platform has the form OS/ARCHITECTURE[/VARIANT].
     if architecture := service.keys.take("platform", "").partition("/")[2].partition("/")[0]:
         terms.append(_is(_ARCHITECTURE, "==", architecture))
     affinity = pod.setdefault("affinity", {})
@@ -67,6 +68,7 @@ def on_machine_of(labels: dict[str, str]) -> Model:
 
 
 def _constraint(keys: Keys, text: str) -> Model | None:
+    """Return a Swarm constraint as a requirement on node labels, or None if it is ignored with a warning."""
     found = _CONSTRAINT.fullmatch(text.strip())
     if not found:
         raise keys.error("constraints", f"{text!r} is not a constraint such as node.labels.disk == ssd")
@@ -85,6 +87,7 @@ def _constraint(keys: Keys, text: str) -> Model | None:
 
 
 def _spread(keys: Keys) -> str:
+    """Return the node label that a placement preference spreads by, or "" if it is ignored with a warning."""
     attribute = keys.take("spread", "")
     if attribute.lower().startswith(_LABEL_PREFIXES) or attribute in _LABELS:
         return _label(keys, "spread", attribute)

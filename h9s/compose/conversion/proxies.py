@@ -24,6 +24,8 @@ def mark_proxies(services: Mapping[str, Service]) -> None:
     """
     for name, service in services.items():
         routing, host = service.stack.routing, host_of(service, services)
+        # `host` is the service whose pod this one runs in. That is the service itself unless it has
+        # `network_mode: service:NAME`.
         host.is_proxied |= service.is_proxied
         has_web_ports = any(each.get("published") in ("80", "443") for each in host.keys.peek("ports") or ())
         host.has_proxy_ports |= name in routing.proxy_services or (name in routing.readers and has_web_ports)
@@ -130,6 +132,8 @@ def note_routing(project: Project, stack: Stack, deployed: Deployed) -> None:
 def _note_handover(project: Project, stack: Stack, surroundings: FindProxiesResponse) -> None:
     """Warn of what the stack's Ingresses did for it, and a running Traefik may not do."""
     for other in surroundings.proxies:
+        # `guards` are the protections of a Traefik's entry points. If Ingresses replace that Traefik, only
+        # Ingresses get them.
         if other.guards and not other.runs and not stack.routing.own.names:
             stack.top.lose(
                 "",

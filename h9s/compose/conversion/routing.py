@@ -59,6 +59,8 @@ def choose_routing(project: Project, surroundings: FindProxiesResponse) -> Routi
     """Decide who routes by the project's labels.
 
     Raises InvalidError for options that contradict each other or the project.
+
+    `surroundings` has the options of this deploy, and what the cluster knows about proxies and this stack.
     """
     options = copy.deepcopy(surroundings.options)
     readers = _readers(project, options.docker_socket)

@@ -31,6 +31,7 @@ def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Ser
         if host is not service and {name, host.name} & tasks:
             service.keys.lose("network_mode", "ignored: a task cannot share a pod; use the service's name")
             hosts[name] = service
+        # A guest without replicas must not run, so it keeps a workload of its own.
         elif host is not service and not service.replicas:
             hosts[name] = service
     owners = {name: service for name, service in services.items() if hosts[name] is service}
@@ -77,6 +78,8 @@ def _redirect_dependencies(services: Mapping[str, Service], hosts: Mapping[str, 
     waiters: dict[str, set[str]] = {name: set() for name in services}
     awaited = set()
     for name, service in services.items():
+        # These pods wait for this service's pod, directly or not. Waiting for one of them would close a
+        # cycle.
         waiting_for_own = _reached(waiters, hosts[name].name)
         service.pod.pop("schedulingGates", None)
         for entry in filter(None, service.annotations.pop(stack_labels.DEPENDS_ON, "").split(",")):
@@ -88,6 +91,7 @@ def _redirect_dependencies(services: Mapping[str, Service], hosts: Mapping[str, 
             elif other in waiting_for_own:
                 text = "it does not wait for a service that waits for its pod"
                 service.keys.note("depends_on", text, about=by_label[label])
+            # If several services of a pod wait for the same other pod, waiting for its health wins.
             elif waits[own].get(other) != stack_labels.HEALTHY:
                 waits[own][other] = condition
                 waiters[other].add(own)

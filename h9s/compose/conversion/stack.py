@@ -120,6 +120,7 @@ def convert(
     for name, service in services.items():
         workloads.add_workload(service, awaited.get(name, set()))
     set_requests(context, sizes)
+    # `granted` says that the stack's ServiceAccount may already read the cluster's view of Docker.
     if routing.options.docker_socket.startswith("cluster") and not deployed.surroundings.granted:
         add_grant(context, context.top)
     record = add_record(project, context, deployed.surroundings.own_proxy)
@@ -150,6 +151,7 @@ def _convert_services(
         keys = stack.entry("services", name)
         if "provider" in keys or name in replaced:
             _note_left_out(stack, name)
+            # The warning above covers the whole service, so its keys get none of their own.
             for key in keys:
                 keys.take(key)
         else:
@@ -174,6 +176,7 @@ def _note_left_out(stack: Stack, name: str) -> None:
 
 def _service(service: Service, image: str | None, folders: Folders, borrowed: BorrowedVolumes) -> Service:
     keys = service.keys
+    # The profiles have been applied when the project was read.
     keys.take("profiles")
     written = (
         build_of(keys, service.name, service.stack.name).image if "build" in keys else keys.take("image")

@@ -50,6 +50,9 @@ def convert_keys(service: Service) -> None:
 
 
 def _mount(service: Service, keys: Keys, key: str, target: str, options: list[str]) -> None:
+    """Add one tmpfs with these mount options. Errors are reported at `key`, or at `keys` itself if that is
+    "".
+    """
     source = {"medium": "Memory"}
     for index, option in enumerate(options):
         if found := re.fullmatch(r"size=([^%]*)", option):

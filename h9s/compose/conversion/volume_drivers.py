@@ -37,6 +37,7 @@ def require_known_volumes(service: Service, deployed: Deployed) -> None:
 
 
 def _check(service: Service, name: str, keys: Keys, deployed: Deployed) -> None:
+    """Refuse a named volume that h9s cannot mount, unless an earlier deploy has created one in its place."""
     options = keys.peek("driver_opts") or {}
     key, unknown = _unknown(keys)
     if not unknown and options.get("type") in SHARE_TYPES:
@@ -50,6 +51,7 @@ def _check(service: Service, name: str, keys: Keys, deployed: Deployed) -> None:
                 "driver_opts", "ignored: a bind mount uses the options of its disk", about=",".join(flags)
             )
         return
+    # An earlier deploy would have created a claim of this name, or have mounted one of these host paths.
     paths = {per_machine_path(service.stack, name), *([options.get("device")] if is_bind(options) else [])}
     if name not in deployed.claims and paths.isdisjoint(deployed.host_paths):
         raise keys.error(key, f"h9s does not know {unknown}, so it cannot mount this volume. {_ADVICE}")

@@ -43,6 +43,8 @@ def _read_options(text: str, keys: Keys) -> tuple[dict[str, bytes], list[str]]:
     for number, option in enumerate(_OPTION.findall(text), 1):
         key, has_value, value = option.partition("=")
         if key in smb.LOGIN_KEYS and has_value:
+            # In a sync, a placeholder stands for a decrypted value. The login goes into a Secret, so it gets
+            # the real one.
             written = SOURCE.get().reveal(value.encode(errors="surrogateescape"))
             login[smb.LOGIN_KEYS[key]] = written.replace(b",,", b",")
         elif key in ("credentials", "cred"):

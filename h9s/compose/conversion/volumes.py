@@ -118,6 +118,7 @@ def keep_together(services: Sequence[Service]) -> None:
         groups.append(service.local_volumes.union(*joined))
     for group in groups:
         members = [service for service in services if group & service.local_volumes]
+        # If each service mounts all volumes of the group, the volumes alone keep them on one machine.
         if all(service.local_volumes == group for service in members):
             continue
         for service in members:
@@ -145,6 +146,8 @@ def keep_writers_apart(services: Sequence[Service]) -> None:
             continue
         for data in sorted(service.written):
             key = WRITER_LABEL + (f"path-{digest(data)}" if data.startswith("/") else data)
+            # The anti-affinity compares this value. A sole writer has "only", which stays the same if the
+            # service is renamed. Several writers have their own names, and so do not exclude each other.
             service.labels[key] = "only" if writers[data] == 1 else service.object_name
             labels = service.stack.selector() | {key: service.labels[key]}
             apart = service.pod.setdefault("affinity", {}).setdefault("podAntiAffinity", {})
@@ -156,6 +159,7 @@ def _claim(name: str) -> Model:
 
 
 def _local(service: Service, name: str, origin: Keys, metadata: Model | None) -> Model:
+    """Add a claim of the default class to the stack, and return the source of a pod's volume for it."""
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": _SIZE}}
     service.stack.add(_CLAIM, name, {"spec": spec}, origin, metadata)
     service.local_volumes.add(name)

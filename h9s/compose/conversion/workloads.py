@@ -49,6 +49,7 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
         entry.accept("restart", False, "false")
         if not entry.take("required"):
             entry.note("required", "it is part of the stack, so the service waits for it", about=name)
+        # A service that is left out, or has no replicas, would be waited for forever.
         if other is None or not other.replicas:
             continue
         if condition == stack_labels.HEALTHY and is_unchecked(other.keys):
@@ -227,6 +228,7 @@ def _job(service: Service) -> Model:
 
 def _strategy(service: Service, *, is_global: bool) -> Model:
     update = service.deploy.section("update_config")
+    # In Swarm, a parallelism of 0 updates all replicas at once.
     step = update.integer("parallelism", 1) or "100%"
     starts_first = update.choice("order", ("stop-first", "start-first")) == "start-first"
     if starts_first and service.container.get("ports"):

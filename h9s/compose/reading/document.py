@@ -22,6 +22,7 @@ _MAX_VALUES = 50_000
 _MAX_DEPTH = 50
 _MAX_DOCUMENTS = 100
 _BINARY = "tag:yaml.org,2002:binary"
+#: What `_for_libyaml` rewrites: tabs before a comment or the end of a line, and anchors with odd characters.
 _BEYOND_LIBYAML = re.compile(r"\t[\t ]{0,99}(?=[#\r\n]|\Z)|[&*][\w-]*+[^\s,:\[\]{}]++", re.ASCII)
 _NO_TEXT = re.compile(r"[\x00\ud800-\udfff]")
 _PWD = re.compile(r"\$\{?PWD\b")
@@ -99,6 +100,7 @@ class _Builder:
         self._loader = loader
         self._source = source
         self._variables = variables
+        #: How many values have been built, and how many characters of text. Both are limited.
         self._count = 0
         self._size = 0
 
@@ -130,10 +132,12 @@ class _Builder:
         return mapping
 
     def _placed(self, start: yaml.Node, node: yaml.Node, path: KeyPath) -> Any:
+        """Return the value of `node`, and record the line of `start` as its place."""
         self.document.places[path] = f"{self._source}:{start.start_mark.line + 1}"
         return self.value(node, path)
 
     def _scalar(self, node: yaml.ScalarNode, path: KeyPath) -> Any:
+        # The tag has hidden the scalar's own type, so that is worked out again.
         if node.tag == _OVERRIDE:
             tag = self._loader.resolve(yaml.ScalarNode, node.value, (not node.style, False))
             node = yaml.ScalarNode(tag, node.value, node.start_mark, node.end_mark)

@@ -70,6 +70,7 @@ def read_env_file(
         position = statement.end()
         line = line + statement[0].count("\n")
         name = (statement["name"] or "").strip("'")
+        # `gap` is the space after `=` or `:`. It is None in a line with only a name.
         if name and statement["gap"] is not None:
             remarks: list[str] = []
             # Messages about a decrypted file omit the name: after a stray quote, part of a secret can look

@@ -45,6 +45,7 @@ def interpolate(
             end = _closing_brace(text, reference)
             argument = text[position:end]
             position = end + 1
+            # With a colon, an empty variable counts as not set.
             is_set = bool(variables.get(name)) if operator[0] == ":" else name in variables
             # `+` uses its argument if the variable is set. `-` and `?` use theirs if it is not.
             uses_argument = is_set if operator[-1] == "+" else not is_set

@@ -112,6 +112,11 @@ def _project(
     name: str,
     default: str,
 ) -> Project:
+    """Read the files into a Project.
+
+    `name` is the name that the user has chosen, or "". `default` is used if neither the user nor a file names
+    the project.
+    """
     active, warnings = loader.profiles, loader.warnings
     try:
         model = loader.project(files, directory, variables, ())
@@ -126,6 +131,7 @@ def _project(
     known = {profile for service in services.values() for profile in service.get("profiles", ())}
     warnings += (
         f"no service has the profile {profile!r}{suggestion(profile, known)}"
+        # "" comes from an empty COMPOSE_PROFILES, and "*" stands for all profiles.
         for profile in sorted(active - known - {"", "*"})
     )
     inactive = {key: services.pop(key) for key in list(services) if not loader.is_active(services[key])}
@@ -167,6 +173,7 @@ def _stack_name(name: str) -> str:
 def _variables(
     environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
 ) -> dict[str, str]:
+    """Return the variables of the env files, or else of the folder's `.env`, with `environment` on top."""
     default_file = directory / ".env"
     if not env_files and disk().is_file(admitted(default_file)):
         env_files = [default_file]
@@ -196,6 +203,7 @@ class _Loader:
         self.profiles = profiles
         self._stdin = stdin
         self.warnings = warnings
+        #: The real paths of the files that were included, and of those whose services were extended.
         self.included: set[str] = set()
         self.extended: set[str] = set()
         #: Messages about invisible characters, which are the likely cause of any error.
@@ -204,13 +212,15 @@ class _Loader:
         self.uses_name = False
         #: By service and path, the variables that an `env_file` sees: those of the project that names it.
         self._scopes: dict[tuple[str, str], Mapping[str, str]] = {}
+        #: How many files or documents have been read, and how many characters `extends` has copied. Both are
+        #: limited.
         self._files = 0
         self._inherited = 0
         #: The documents that were used, each with the path of the part that was used. `()` is the whole
         #: document.
         self._used: list[tuple[Document, KeyPath]] = []
         #: The documents of extended files, by the file and its variables.
-        self._extended: dict[tuple[str, frozenset[tuple[str, str]]], list[Document]] = {}
+        self._extended_documents: dict[tuple[str, frozenset[tuple[str, str]]], list[Document]] = {}
         #: The included projects, by their files, folder and variables.
         self._projects: dict[object, Model] = {}
 
@@ -301,19 +311,22 @@ class _Loader:
 
     def _bases(self, file: Path, wanted: str, variables: Mapping[str, str]) -> Document:
         """Return the services of an extended file. Only `wanted` and what it extends there must be valid."""
-        if (key := (str(file), frozenset(variables.items()))) not in self._extended:
-            self._extended[key] = self._documents(str(file), variables)
+        if (key := (str(file), frozenset(variables.items()))) not in self._extended_documents:
+            self._extended_documents[key] = self._documents(str(file), variables)
         whole = Document({"services": {}}, Places({(): shown(file)}))
-        for document in self._extended[key]:
+        for document in self._extended_documents[key]:
             if not isinstance(services := document.model.get("services"), dict):
                 continue
             found, name = dict[str, Model](), wanted
+            # Follow `extends` within this file. The loop ends at a service that extends nothing, or one in
+            # another file.
             while name in services and name not in found:
                 part = Document({"services": {name: copy.deepcopy(services[name])}}, document.places)
                 self._rewrite(part, file.parent, variables)
                 found |= part.model["services"]
                 extends = found[name].get("extends", {})
                 name = name if "file" in extends else extends.get("service", name)
+            # The other services stay as empty entries, so that an error can suggest their names.
             named = {each: found.get(each, {}) for each in services}
             whole = replace(document, model=merge(whole.model, {"services": named}, document.replaced))
         return whole

@@ -104,6 +104,7 @@ class LongSyntax:
         return value
 
     def _checked(self, path: KeyPath, rewrite: Callable[[Any], Any], value: Any) -> Any:
+        """Return `rewrite(value)`. Its warnings and errors are reported at `path`."""
         self._at = path
         try:
             return rewrite(value)
@@ -174,6 +175,8 @@ class LongSyntax:
         return [long]
 
     def _resource(self, entry: Model) -> Model:
+        """Return a top-level network, volume, config or secret in the long syntax."""
+        # `external: {name: NAME}` is the old form of `external: true` with `name: NAME`.
         if isinstance(external := entry.get("external"), dict):
             entry |= {**external, "external": True}
         if "file" in entry:

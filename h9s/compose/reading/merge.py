@@ -52,6 +52,7 @@ def _remove(model: Any, path: KeyPath) -> None:
 
 
 def _merged(base: Any, top: Any, path: KeyPath) -> Any:
+    # `inner` is the path within a service. It is empty outside of services.
     inner = path[2:] if path[:1] == ("services",) else ()
     if inner in _COMMANDS or inner[:-1] in _VARIABLES:
         return top

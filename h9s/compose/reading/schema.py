@@ -60,12 +60,15 @@ def check(model: Model, places: Places) -> None:
         parent: Any = model
         for step in way:
             parent = parent[step]
+        # A text that stands for true or false becomes a boolean. A service or a dependency without a value
+        # becomes an empty mapping. Any other key without a value is removed.
         if error.instance is not None:
             parent[key] = boolean(error.instance)
         elif way == ["services"] or way[2:] == ["depends_on"]:
             parent[key] = {}
         else:
             parent.pop(key, None)
+    # The mended values have not been checked yet.
     if mendable:
         check(model, places)
 
@@ -134,6 +137,8 @@ def _causes(error: ValidationError) -> Iterator[ValidationError]:
 
     If a value may have several forms, these are the problems in the form that it has.
     """
+    # `schema_path[0]` is the index of a form. A form is ruled out if the value itself has the wrong type for
+    # it.
     wrong_forms = {e.schema_path[0] for e in error.context or () if e.validator == "type" and not e.path}
     inner = [e for e in error.context or () if e.schema_path[0] not in wrong_forms]
     if not inner:

@@ -12,10 +12,12 @@ from h9s.syntax.patterns import possessive
 from h9s.syntax.suggestions import suggestion
 
 _IN_DOUBLE_QUOTES = possessive(r'[^"\\]|\\.')
+#: A text in single or double quotes, or one escaped character.
 _QUOTED = rf"""'[^']*+'|"{_IN_DOUBLE_QUOTES}"|\\."""
 _PIECE = re.compile(_QUOTED, re.DOTALL)
 _WORD = re.compile(possessive(rf"""{_QUOTED}|[^\s'"\\]""", least=1), re.DOTALL | re.ASCII)
 _COMMAND = re.compile(possessive(rf"""{_QUOTED}|[^'"\\]"""), re.DOTALL)
+#: A command up to its first shell operator that is neither quoted nor escaped.
 _BEFORE_OPERATOR = re.compile(
     possessive(rf"""{_QUOTED}|[^'"\\;&|<>`(]""") + "(?P<operator>[;&|<>`(])", re.DOTALL
 )

@@ -74,6 +74,7 @@ class BackendOptions:
     """
 
     is_closed: bool = False
+    #: The address ranges of the clients that are let in, and of those that are refused.
     allowed: tuple[str, ...] = ()
     denied: tuple[str, ...] = ()
     auth: BasicAuth | None = None
@@ -136,6 +137,7 @@ def annotations_of(
     if not values and not inherited:
         return NO_ANNOTATIONS
     reader = _Reader(values)
+    # This is the older name of `allowlist-source-range`, which wins if both are set.
     allowed: tuple[str, ...] = reader.get("whitelist-source-range", parse_ranges, (), closes=True)
     read_timeout = reader.get("proxy-read-timeout", _timeout, 0)
     send_timeout = reader.get("proxy-send-timeout", _timeout, 0)
@@ -174,8 +176,10 @@ def annotations_of(
     # Canaries are left out earlier. The annotation is read only so that it is not reported as unsupported.
     reader.get("canary", _boolean, False)
     reader.report_unread()
+    # These are the protections that h9s cannot apply: those in unread annotations, and those of the Services.
     asked = [*protections.protections_in(reader.unread), *inherited]
     way_out = ""
+    # The Ingress is closed by an annotation that is bad or surely protects, or by one of these protections.
     if reader.is_closed:
         cause = "; ".join(message for _, message in reader.problems)
     elif protections.in_force(ingress, asked):
@@ -193,7 +197,9 @@ class _Reader:
     """A parser of the annotations of one Ingress, which collects their problems."""
 
     def __init__(self, values: dict[str, str]) -> None:
+        #: The annotations that `get` has not been asked for yet. Those left at the end are not supported.
         self.unread = dict(values)
+        #: The reason and the message of an event for each problem.
         self.problems: list[tuple[str, str]] = []
         self.is_closed = False
 
@@ -220,6 +226,9 @@ class _Reader:
         self.problems.append(("BadAnnotation", f"{message}; {consequence}"))
 
     def report_unread(self) -> None:
+        """Report the annotations that have no effect, and close the Ingress if one of them surely protects
+        it.
+        """
         names = {key.removeprefix(NGINX_PREFIX): key for key in sorted(self.unread)}
         if not names:
             return
@@ -234,6 +243,9 @@ class _Reader:
 
 
 def _auth(reader: _Reader, secret: str) -> BasicAuth | None:
+    """Read basic authentication. `secret` is the name in `auth-secret`, or "" if that is in another
+    namespace.
+    """
     realm = reader.get("auth-realm", _realm, "")
     kind = reader.get("auth-secret-type", _one_of("auth-file", "auth-map"), "auth-file", closes=True)
     has_type = reader.has("auth-type")
@@ -335,6 +347,7 @@ def _realm(text: str) -> str:
 
 
 def _template(text: str, *, also_safe: str = "") -> str:
+    """Return the text percent-encoded for a URL, with its variables kept. Raises ValueError."""
     encoded = quote(text, safe="%/:?[]@!$&'()*+,;=" + also_safe)
     if not text.isprintable() or len(encoded) > _MAX_TEXT_LENGTH:
         raise ValueError(f"expected one line of at most {_MAX_TEXT_LENGTH} characters")

@@ -86,6 +86,7 @@ def parse_snippet(text: str) -> dict[str, str]:
     if len(text) > 16 * _MAX_LENGTH:
         raise ValueError(f"expected at most {16 * _MAX_LENGTH} characters")
     headers: dict[str, str] = {}
+    # Each round removes the white space and comments at the beginning, and then one directive.
     while text := _COMMENT.sub("", text, count=1):
         match = _SET_HEADER.match(text)
         if match is None or len(headers) == _MAX_HEADERS:

@@ -17,7 +17,9 @@ _MAX_GROUPS = 50
 #: PCRE gives up after this many steps; without the limit, a match can take seconds.
 MATCH_LIMIT = 10_000
 
+#: One character in a class `[...]`, plain or escaped.
 _MEMBER = r"(?:[^\\\[\]-]|\\[^A-Za-z0-9])"
+#: One piece of an accepted expression. An `atom` matches one character, and `other` is `|` or an anchor.
 _TOKEN = re.compile(
     rf"""(?P<atom>[^\\\[\](){{}}*+?|^$]|\\[^A-Za-z0-9]|\\[dDsSwW]
         |\[(?![:=]|\.[^\]]*\.\])\^?+-?
@@ -30,6 +32,7 @@ _TOKEN = re.compile(
 )
 #: Python warns that these may get a meaning in a class.
 _SET_OPERATOR = re.compile(r"--|&&|~~|\|\|")
+#: Plain characters, up to one that a quantifier may make optional.
 _LITERAL = re.compile(r"(?:(?:[\w/~-]|\\\.)(?![*?{]))*", re.ASCII)
 
 
@@ -61,6 +64,7 @@ def pattern_of(path: str) -> Pattern:
         re.compile(text)
     except re.error as error:
         raise PatternError(error.msg) from None
+    # With alternatives, the paths that match need not have a common beginning.
     return Pattern(text, "" if has_alternatives else literal_of(text))
 
 

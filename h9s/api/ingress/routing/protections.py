@@ -20,6 +20,7 @@ GUARDS_NOTHING = "h9s.io/guards-nothing"
 UNAPPLIED = "ProtectionNotApplied"
 _MAX_NAMED = 20
 
+#: The annotations of ingress-nginx, of NGINX Inc., and of the other controllers in these domains.
 _COMMON = r"(.*\.)?(ingress\.kubernetes\.io|nginx\.(org|com)|haproxy\.(org|com))/.*"
 #: The annotations of all ingress controllers that are widely used.
 FOR_A_CONTROLLER = re.compile(
@@ -59,7 +60,9 @@ _SNIPPET = re.compile(r".*snippet.*|config-(backend|frontend).*")
 _OFF = ("", "false", "none")
 #: The usual names of entry points that everybody can reach.
 _PUBLIC = re.compile(r"web|https?|(web[-_]?)?(in)?secured?|ssl|tls|80|443|internet-facing|contour|howbe")
+#: Directives in a snippet that surely refuse clients.
 _REFUSING_CODE = re.compile(r"\b(deny|internal|auth_\w+|ssl_verify_client|return\s+4\d\d)\b")
+#: Directives in a snippet that may refuse clients.
 _DOUBTFUL_CODE = re.compile(
     r"\b((access|rewrite)_by_lua|secure_link|include\s|SecRule|return\s+5\d\d|reject\b|tarpit|silent-drop"
     r"|http-request\s+(auth|return|lua\.)"
@@ -78,8 +81,7 @@ class Protection(NamedTuple):
 
 
 def surely_refuses(key: str, text: str) -> bool:
-    """Return whether an annotation of an Ingress is so plainly a protection that nobody can call it
-    harmless."""
+    """Return whether an annotation surely keeps clients out, so that `GUARDS_NOTHING` cannot waive it."""
     name = key.rpartition("/")[2]
     refusal = _REFUSING_CODE.search(text) if "snippet" in name else _REFUSES.fullmatch(name)
     return bool(refusal and re.fullmatch(_COMMON, key))
@@ -134,7 +136,7 @@ def _hashed(name: str, text: str) -> str:
 
 
 def in_force(ingress: Ingress, protections: Sequence[Protection]) -> list[Protection]:
-    """Return the protections that the owner of the Ingress has not called harmless."""
+    """Return the protections that the Ingress's annotation `GUARDS_NOTHING` does not waive."""
     harmless = set(ingress.metadata.annotations.get(GUARDS_NOTHING, "").replace(",", " ").split())
     return [each for each in dict.fromkeys(protections) if each.name not in harmless]
 
@@ -143,6 +145,7 @@ def explain(ingress: Ingress, protections: Sequence[Protection]) -> tuple[str, s
     """Return why these protections close the Ingress, and the way out. At least one must be in force."""
     left = in_force(ingress, protections)
     unnamed = set(left[_MAX_NAMED:])
+    # The command overwrites the annotation, so it also repeats the protections that are waived already.
     names = ",".join(dict.fromkeys(each.name for each in protections if each not in unnamed))
     listed = ", ".join(f"{each.name} ({each.place})" for each in left[:_MAX_NAMED])
     return (

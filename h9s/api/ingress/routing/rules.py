@@ -178,9 +178,11 @@ class _RuleCollector:
     ) -> None:
         self._services = services
         self._annotations = annotations
+        #: For each match, the Ingress that has it, and the backend. Both mappings have the same keys.
         self.origins: dict[Match, Origin] = {}
         self.routes: dict[Match, ServiceBackend | None] = {}
         self.certificates: list[Certificate] = []
+        #: The problems, as an ordered set.
         self.problems: dict[Problem, None] = {}
 
     def add(self, ingress: networking_pb2.Ingress) -> None:
@@ -205,11 +207,12 @@ class _RuleCollector:
         if spec.HasField("default_backend"):
             origin = Origin(key, self._annotations[key])
             destination = self._service_backend(key, spec.default_backend)
+            # The host "" stands for all hosts without a rule.
             for host in dict.fromkeys([*(rule.host.lower() for rule in spec.rules), ""]):
                 self._claim(Match(host, "/", exact=False), origin, destination, is_default=True)
 
     def close_protected_hosts(self, ingresses: Iterable[networking_pb2.Ingress]) -> None:
-        """Close the paths that another Ingress of their namespace wants to protect with its whole host."""
+        """Close the paths at each host that another Ingress of their namespace protects as a whole."""
         protector_by_host = {
             (one.metadata.namespace, rule.host.lower()): one.metadata.name
             for one in ingresses
@@ -263,6 +266,7 @@ class _RuleCollector:
                 self.origins[match] = origin._replace(asks=asks)
 
     def _named_service(self, url: AuthUrl, key: Key) -> ServiceBackend:
+        """Return the backend for an `auth-url` that names a Service. Raises _NoServiceError."""
         service = self._services.get(key)
         name = f"service {key[1]!r} in namespace {key[0]!r}"
         if service is None:
@@ -291,6 +295,7 @@ class _RuleCollector:
                 self.origins[redirected] = Origin(origin.ingress, NO_ANNOTATIONS, www_of=host)
 
     def _add_path(self, ingress: Key, host: str, path: networking_pb2.HTTPIngressPath) -> None:
+        # The path of an ACME challenge is exempt from all annotations, so that the authority can reach it.
         annotations = NO_ANNOTATIONS if _is_challenge(path.path) else self._annotations[ingress]
         match = match_of(host, path.path, path.path_type)
         # The message says why the path is not accepted. It stays empty for a valid path.
@@ -334,18 +339,21 @@ class _RuleCollector:
                 and held_destination.service == destination.service
             )
             wins = is_same_service and options.protects and not holder.annotations.backend.protects
+            # A default backend that gives way to a rule is no problem.
             if wins or not is_default:
                 message = f"{match.host or '*'}{match.path} is already used by another Ingress or rule"
                 loser = holder if wins else origin
                 self._problem(loser.ingress, "DuplicatePath", message)
             if not wins:
                 return
+        # HAProxy applies these options in a backend, so an Ingress that has any gets a backend of its own.
         if destination is not None and options != BackendOptions():
             destination = destination._replace(ingress=origin.ingress[1])
         self.routes[match] = destination
         self.origins[match] = origin
 
     def _service_backend(self, ingress: Key, backend: networking_pb2.IngressBackend) -> ServiceBackend | None:
+        """Return the Service port that a backend names, or record a problem and return None."""
         if not backend.HasField("service"):
             kind = backend.resource.kind
             name = backend.resource.name

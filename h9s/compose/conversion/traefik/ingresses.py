@@ -26,9 +26,11 @@ class _Route:
 
     router: Router
     match: Match
+    #: The Compose service and its port.
     backend: tuple[str, int]
     #: Why no request may pass, or "" if the route is open.
     closed: str
+    #: Whether plain HTTP is served, and not redirected to HTTPS.
     serves_http: bool
     #: What is cut from the beginning of the path.
     stripped: str = ""
@@ -57,6 +59,8 @@ def _routes(routers: Sequence[Router]) -> Iterator[_Route]:
     A rule that an Ingress cannot express gets no route, unless its router protects something. It then gets a
     closed route, so that its requests do not fall through to a router without the protection.
     """
+    # A backend for each host that the stack serves; "" stands for any host. An Ingress rule must name a
+    # backend, so the closed route of a router that has none borrows one of these.
     backends = {
         m.host: each.backend for each in routers for m in each.matches if each.backend and _is_plain(m)
     }
@@ -140,7 +144,7 @@ def _winners(routes: Iterator[_Route]) -> list[_Route]:
     routes for HTTP and HTTPS, so routers with TLS rank highest.
     """
     hosts: dict[str, list[_Route]] = {}
-    lost: dict[Router, Router] = {}
+    outranked: dict[Router, Router] = {}
 
     def rank(route: _Route) -> tuple[bool, int, bool]:
         return route.router.has_tls, route.router.priority, route.router.effects.protects
@@ -156,9 +160,9 @@ def _winners(routes: Iterator[_Route]) -> list[_Route]:
             if not is_same:
                 route.router.note("HTTP is redirected to the router for HTTPS instead", harmless=True)
         else:
-            lost[route.router] = winner.router
+            outranked[route.router] = winner.router
     winners = [route for kept in hosts.values() for route in kept]
-    for router, other in lost.items():
+    for router, other in outranked.items():
         if other is not router and any(match.host for match in router.matches):
             router.note(f"router {other.name} has priority, and receives its requests")
     return winners

@@ -106,6 +106,7 @@ def _convert(effects: Effects, option: str, value: str) -> bool:
         case "buffering.maxrequestbodybytes" if value.isdecimal():
             annotations["proxy-body-size"] = value
         case _:
+            # These options are accepted, although they have no effect.
             return option in ("basicauth.removeheader", "redirectscheme.permanent", "stripprefix.forceslash")
     return True
 

@@ -98,6 +98,7 @@ class Proxy:
         The list is empty if its configuration is not in the project.
         """
         addresses = [self.options.get(f"entrypoints.{it}.address", "") for it in self.known_entry_points]
+        # Traefik's default entry point is on port 80.
         if self.providers and not addresses:
             return [80]
         found = (re.search(r":([1-9][0-9]{0,4})(/tcp)?$", each) for each in addresses)
@@ -175,6 +176,7 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
             raise project.places.error(("services", name), f"Traefik's configuration: {error}") from error
         providers = _providers(options)
         may_read_labels = not providers and (has_socket(service) or is_assumed)
+        # `has_routers` says that some service of the project has the labels of a router.
         if providers & {"docker", "swarm"} or may_read_labels or has_routers:
             proxy.on_host_network |= service.get("network_mode") == "host"
             proxy.has_endpoint |= "DOCKER_HOST" in service.get("environment", {}) or any(
@@ -276,6 +278,7 @@ def _configuration_files(service: Model, model: Model, names: Sequence[str]) -> 
 
 
 def _flattened(key: str, value: Any) -> Iterator[tuple[str, str]]:
+    """Yield the values of a configuration file by their dotted names. A key without a value means "true"."""
     if isinstance(value, dict) and value:
         for name, item in value.items():
             yield from _flattened(f"{key}.{name}".lower().removeprefix("."), item)

@@ -36,6 +36,7 @@ class Router:
     priority: int
     effects: Effects
     backend: tuple[str, int] | None
+    #: Whether it serves HTTPS, and whether it serves plain HTTP without a redirect.
     has_tls: bool
     serves_http: bool
     routing: Routing
@@ -163,6 +164,7 @@ def entry_point_protections(project: Project, routing: Routing) -> list[EntryPoi
     for name in proxy.known_entry_points:
         entry = proxy.entry_point(name)
         # The routers of other stacks may turn TLS on themselves, but hardly on the entry point for HTTP.
+        # `Proxy()` has no options, so it judges an entry point by its name alone, as other stacks do.
         is_secure = entry.has_tls or Proxy().entry_point(name).has_tls
         effects = _effects([entry], [], [entry.tls_options], middlewares, routing, is_secure=is_secure)
         # Other stacks take an entry point with a usual name for a public one.
@@ -175,6 +177,7 @@ def entry_point_protections(project: Project, routing: Routing) -> list[EntryPoi
 
 
 def _enabled_labels(project: Project, proxy: Proxy) -> Named:
+    """Return the Traefik labels of the services that Traefik exposes, by service."""
     default = next((v for key, v in proxy.options.items() if key.endswith(".exposedbydefault")), "true")
     labels = {name: labels_of(service) for name, service in project.services.items()}
     return {name: own for name, own in labels.items() if own and is_true(own.get("enable", default))}
@@ -226,6 +229,7 @@ def _effects(
 
 def _add_protections(keys: Keys, effects: Effects, entry_points: Sequence[str], routing: Routing) -> None:
     """Let a router have the protection of another stack's entry points, or close it."""
+    # A stack with a Traefik of its own uses that one's entry points.
     if routing.own.names:
         return
     waived = items(routing.options.harmless_middlewares)
@@ -343,7 +347,11 @@ def _read_rule(router: Router, rule: str, *, is_public: bool) -> None:
 
 
 def _connect(router: Router, name: str, service: Model, balancer: Mapping[str, str]) -> None:
-    """Set the backend. Traefik takes the lowest port that the container exposes, if no label names one."""
+    """Set the router's backend to the Compose service `name`.
+
+    `balancer` has the `loadbalancer` options of its Traefik service. If they name no port, Traefik takes the
+    lowest one that the container exposes.
+    """
     exposed = [f"{p['target']}/{p.get('protocol') or 'tcp'}" for p in service.get("ports", ())]
     numbers = (
         re.fullmatch(r"([0-9]{1,5})(-[0-9]+)?(/tcp)?", p) for p in (*exposed, *service.get("expose", ()))

@@ -51,7 +51,7 @@ def parse_rule(text: str) -> list[Match]:
     return matches
 
 
-def _took(tokens: deque[str], token: str) -> bool:
+def _take_if(tokens: deque[str], token: str) -> bool:
     """Remove the next token if it is this one, and return whether it was."""
     return bool(tokens and tokens[0] == token and tokens.popleft())
 
@@ -61,11 +61,11 @@ def _any_of(tokens: deque[str], depth: int) -> list[Match]:
     found: list[Match] = []
     while True:
         matches = _operand(tokens, depth)
-        while _took(tokens, "&&"):
+        while _take_if(tokens, "&&"):
             others = _operand(tokens, depth)
             matches = _limited([both for a in matches for b in others if (both := _both(a, b))])
         found = _limited(found + matches)
-        if not _took(tokens, "||"):
+        if not _take_if(tokens, "||"):
             return found
 
 
@@ -78,12 +78,13 @@ def _limited(matches: list[Match]) -> list[Match]:
 def _operand(tokens: deque[str], depth: int) -> list[Match]:
     if depth > _MAX_NESTING:
         raise ValueError("its rule is nested too deeply")
-    if _took(tokens, "!"):
+    if _take_if(tokens, "!"):
+        # An Ingress cannot negate, so the operand is parsed only to get past it.
         _operand(tokens, depth + 1)
         return [Match(lacks="a negation")]
-    if _took(tokens, "("):
+    if _take_if(tokens, "("):
         matches = _any_of(tokens, depth + 1)
-        if _took(tokens, ")"):
+        if _take_if(tokens, ")"):
             return matches
     elif tokens and tokens[0][0].isalpha():
         name, _, rest = tokens.popleft().partition("(")
