@@ -64,13 +64,13 @@ def read_managers(entries: Iterable[meta_pb2.ManagedFieldsEntry], live: Values) 
             paths = decode_fields(stored.fields_v1.raw)
         except ValueError:
             return {}
-        # An apply that is stored without paths must stay stored, although it owns nothing.
-        entry = Entry(
-            stored.api_version, stored.time.seconds, keep_empty=stored.operation == APPLY and not paths
-        )
-        managers.setdefault(
-            Manager(stored.manager, stored.operation, stored.subresource), entry
-        ).paths |= paths
+        manager = Manager(stored.manager, stored.operation, stored.subresource)
+        if manager not in managers:
+            # An apply that is stored without paths must stay stored, although it owns nothing.
+            keep_empty = stored.operation == APPLY and not paths
+            managers[manager] = Entry(stored.api_version, stored.time.seconds, keep_empty=keep_empty)
+        # A manager that is listed several times owns the paths of all its entries.
+        managers[manager].paths |= paths
     # Expand the wildcards that `_abbreviate_large_maps` has written.
     for parent in _LARGE_MAPS:
         wildcard = (*parent, _OTHER_KEYS)
