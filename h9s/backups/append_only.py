@@ -21,6 +21,8 @@ _TAGS = (f"{UID_TAG}append-only-test",)
 
 def is_untried(spec: BackupTargetSpec, status: BackupTargetStatus) -> bool:
     """Return whether an append-only target is new, was changed, or has failed the last attempt."""
+    # An empty phase means that the target is new or was changed. Released versions recorded a failed test
+    # only as a warning.
     has_failed = status.append_only_unproven or any(map(old_formats.warns_of_failed_test, status.warnings))
     return spec.append_only and (not status.phase or has_failed)
 

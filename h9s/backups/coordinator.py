@@ -41,6 +41,7 @@ if TYPE_CHECKING:
 #: Longer than the scheduler's, because a backup starts again if the Lease is lost. The interval is a multiple
 #: of the scheduler's, so that their renewals share a write.
 TIMINGS = LeaseTimings(duration=20.0, renew_deadline=16.0, renew_interval=4.0, longest_duration=40.0)
+#: How long `_advise` waits before it looks for lost volumes.
 _ADVICE_SECONDS = 15.0
 
 
@@ -98,7 +99,7 @@ class Coordinator:
                 await is_set_within(self._has_work, DAY)
 
     def _work(self, owner: str) -> dict[str, Callable[[], Awaitable[object]]]:
-        """Return what has to run now, by the uid of its object."""
+        """Return what has to run now, by the uid of its object, and update `_keepers` for that."""
         from h9s.backups.keeper import Keeper
         from h9s.backups.restore import Restoration
         from h9s.backups.target import Target
@@ -127,6 +128,7 @@ class Coordinator:
                 restore.status.phase == backups.PLANNED and restore.spec.confirmed
             ):
                 work[restore.metadata.uid] = Restoration(self._client, restore, targets).run
+            # A restore that has ended, or was never confirmed, is deleted a week after its creation.
             elif age > 7 * DAY:
                 work[restore.metadata.uid] = partial(self._client.commit, [operations.delete(restore)])
         return work | {"advice": self._advise}
@@ -144,6 +146,7 @@ class Coordinator:
         """
         status = await self._client.cluster_status()
         namespace, revision = await self._client.look_up(Namespace, backups.NAMESPACE)
+        # A restored cluster continues its revisions REVISION_GAP higher, so it gets another quotient.
         mark = f"{status.cluster_id} {namespace and namespace.metadata.uid} {revision // REVISION_GAP}"
         return f"h9s-{hashlib.sha256(mark.encode()).hexdigest()[:12]}"
 
@@ -151,6 +154,7 @@ class Coordinator:
         """Delete or fail a backup whose target has been deleted. Only the ClusterBackup is deleted, and its
         data stays on the target."""
         name = backup.spec.target_name
+        # The informer may only not have seen a new target yet, so ask the apiserver.
         if (await self._client.look_up(BackupTarget, name))[0] is not None:
             return
         if backup.status.owner:
@@ -168,6 +172,7 @@ class Coordinator:
             return
         client = self._client
         nodes = (await client.list(Node)).items
+        # These nodes are ready, or have not been away for long enough to give up their data.
         expected = ready_names(nodes) | {
             node.metadata.name for node in nodes if client.clock.wall() < give_up_time(node)
         }

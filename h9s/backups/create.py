@@ -74,6 +74,7 @@ class Creation:
         status = backup.status
         status.phase, status.owner, status.message = backups.RUNNING, target.status.owner, ""
         status.version, status.feature_level = __version__, ALL_KINDS_LEVEL
+        # Backups are sorted by revision. This value serves until `_make` knows that of the saved state.
         status.revision = int(backup.metadata.resource_version)
         status.attempts += 1
         status.start_time.CopyFrom(now_timestamp(self._client.clock))
@@ -85,6 +86,7 @@ class Creation:
                 raise RefusedError(target.status.message)
             if status.attempts > 1:
                 status.warnings.append("it was begun again, because the server that was making it was lost")
+            # Meanwhile, the backup's message shows the progress.
             async with records.showing(self._client, backup, self._progress):
                 await self._make()
         except (H9sError, OSError) as error:
@@ -133,6 +135,8 @@ class Creation:
         status.snapshot = await self._store(state)
 
     async def _upload(self, number: int, group: Group, repository: Repository) -> None:
+        """Have the group's node upload its parts, and write the outcome into each part. A failed job is not
+        raised, but becomes the `problem` of the parts. `number` is the group's index."""
         arrived: dict[str, BackupPart] = {}
 
         def on_news(news: BackupJobResponse) -> None:
@@ -166,6 +170,7 @@ class Creation:
             # Take only the outcome from the node's answer. A node must not be able to change what the part
             # is.
             result = arrived.get(part.name) or BackupPart(problem=problem)
+            # `part.files` is still the count of the last backup. The folder itself counts as one file.
             if part.files > 1 and result.files == 1:
                 self._backup.status.warnings.append(f"{backups.part_name(part)} is empty, but was not before")
             for name in (
@@ -180,6 +185,7 @@ class Creation:
                 setattr(part, name, getattr(result, name))
 
     async def _store(self, state: SavedState) -> str:
+        """Store the description and the archive of the state on the target, and return the snapshot's id."""
         # The archive contains the cluster's keys. Write it beside the keys themselves, so that a crash leaves
         # them in no new place.
         folder = self._apiserver_config.absolute().with_name(f"backup-{self._target.record.metadata.name}")

@@ -71,6 +71,7 @@ class Delivery:
             or claim.metadata.namespace != part.namespace
         ):
             return False
+        # The part is either a folder within the claim's folder on the same machine, or the claim's own.
         is_inside = self.path.is_relative_to(folder) and part.node_name == host_folders.node_of(claim)
         return is_inside or part.name == claim.metadata.name
 
@@ -78,7 +79,7 @@ class Delivery:
 def queues_of(deliveries: Iterable[Delivery]) -> list[list[Delivery]]:
     """Return a queue of deliveries for each node and each NFS server.
 
-    A folder comes before those inside it, which would make it look filled.
+    Only an empty folder is filled, so a folder comes before those inside it.
     """
     queues: dict[str, list[Delivery]] = {}
     for each in sorted(deliveries, key=lambda each: len(each.path.parts)):
@@ -107,6 +108,7 @@ class Placement:
     ) -> None:
         self._spec, self._state, self._present = spec, state, present
         self._deliveries = deliveries
+        #: The node of each claim's present volume, by the saved claim's namespace and name.
         self._places = present.nodes_of_claims(spec)
         #: The node that gets the data of each node of the backup.
         self._homes: dict[str, str] = {}
@@ -138,7 +140,8 @@ class Placement:
             return []
         old_node = group.parts[0].node_name
 
-        # An earlier attempt has placed them. Their ClaimRestores know what a lost node means for them.
+        # A delivery has a node already only if an earlier attempt has created its ClaimRestore. The group
+        # stays on that node, even if it is lost: the ClaimRestore then fails.
         earlier = next((each.node for each in deliveries if each.node), "")
         if earlier:
             self._homes[old_node] = earlier
@@ -269,6 +272,8 @@ class Placement:
         owner = controller_of(pod)
         if owner is not None and owner.kind == "DaemonSet":
             old_node = pod.spec.node_name
+            # Each pod of a DaemonSet has its own local files, so they go only to its node or that node's
+            # successor.
             is_local = not all(part.source.HasField("nfs") for part in group.parts)
             if is_local and node.metadata.name != self._successors.get(old_node, old_node):
                 return f"a DaemonSet's files need a node named {old_node}, or as many nodes as before"
@@ -320,6 +325,7 @@ class Placement:
         default = storage.default_class(self._present.classes.values()) or StorageClass()
         offer = replication.offer_of(self._present.nodes.get(node, Node()))
         saved = claim_restore.status.backup
+        # This is a reason if the node or the claim cannot have a replicated volume.
         lacks_drbd = offer.refusal or replication.refusal(saved.claim, size_bytes=saved.needed_bytes)
         for name in (claim_restore.spec.storage_class_name, default.metadata.name):
             provisioner = self._present.built_in_provisioner(name)

@@ -46,7 +46,8 @@ def revision_of(record: Record) -> str:
 
 
 def changed_releases(saved: Iterable[ApiObject], current: Iterable[ApiObject]) -> list[ChangedRelease]:
-    """Compare the releases that both the backup and the cluster have. Other objects are ignored."""
+    """Return the releases of the backup for which the cluster has a record that the backup lacks, or has with
+    other data. Objects that are not Helm's records are ignored."""
     in_cluster = _by_release(current)
     changed = []
     for name, records in _by_release(saved).items():

@@ -70,6 +70,7 @@ def is_provisioned(volume: PersistentVolume) -> bool:
 def is_awaited(part: BackupPart) -> bool:
     """Return whether the part is a folder that the pods of a new cluster must wait for. An NFS export that
     the backup lacks is not: its server may have survived."""
+    # `source` is empty for volumes that h9s has made, for images and for emptyDirs.
     return bool(part.source.ByteSize() and (part.snapshot or not part.source.HasField("nfs")))
 
 
@@ -90,6 +91,8 @@ def uses(pod: Pod, part: BackupPart) -> bool:
         return part.name in storage.claim_names(pod) or (
             is_near and part.name in host_folders.possible_claims(pod)
         )
+    # The part is named after one pod, but others use it too if they mount the same export, or the same path
+    # on the same node.
     is_near = part.source.HasField("nfs") or pod.spec.node_name == part.node_name
     is_shared = bool(part.source.ByteSize()) and is_near and part.source in map(_source_of, pod.spec.volumes)
     return is_shared or pod.metadata.name == owner
@@ -113,6 +116,7 @@ def groups_of(parts: Iterable[BackupPart], all_pods: Sequence[Pod]) -> list[Grou
         place = part.node_name, part.namespace
         group = Group([part], [pod for pod in pods_by_place.get(place, ()) if uses(pod, part)])
         others = by_place.setdefault(place, [])
+        # Merge into the new group each earlier one that has a pod which also uses this part.
         for other in list(others):
             if part.type == backups.IMAGE or any(uses(pod, part) for pod in other.pods):
                 others.remove(other)
@@ -145,12 +149,14 @@ class Inventory:
         self._estimate_files()
         for part in self.parts:
             part.problem = part.problem or node_problem(self._nodes.get(part.node_name), part.node_name)
+        #: The parts that can be taken, grouped by the pods that use them together.
         self.groups = groups_of((part for part in self.parts if not part.problem), active)
         self._warn_of_unused_hooks(active)
 
     def _estimate_files(self) -> None:
         """Give each part the number of files that it had in the last backup that took it."""
         files = {}
+        # The oldest comes first, so that newer counts overwrite older ones.
         for backup in reversed(backups.newest_first(self._state.of(ClusterBackup))):
             for part in backup.status.parts:
                 if part.snapshot:
@@ -172,6 +178,8 @@ class Inventory:
         for pod in active:
             for each in pod.spec.volumes:
                 name = each.persistent_volume_claim.claim_name
+                # A stack's pod uses the claim of a host folder through its hostPath volume. If the pod also
+                # lists that claim as a volume, that second entry is skipped.
                 if each.HasField("host_path") and STACK_LABEL in pod.metadata.labels:
                     name = host_folders.claim_name(host_folders.plain(each.host_path.path))
                 elif name in host_folders.possible_claims(pod):
@@ -249,6 +257,8 @@ class Inventory:
             for name, node in self._nodes.items()
             if terms is None or matches_any(terms, name, node.metadata.labels)
         ]
+        # Any node can read an NFS export, and one that can run a job is preferred. Other volumes have
+        # different files on each node, so there must be only one candidate.
         if nodes and (volume.spec.HasField("nfs") or len(nodes) == 1):
             return max(nodes, key=lambda name: name in self._able), ""
         return "", "it is not clear which node has its files: give its volume a nodeAffinity"
@@ -292,7 +302,8 @@ class Inventory:
         return self._claim_of(metadata.namespace, metadata.labels, volume.host_path.path, pod.spec.node_name)
 
     def _claim_of(self, namespace: str, labels: Mapping[str, str], path: str, node: str = "") -> str:
-        """Return the claim that speaks for a stack's host path on this node; "" if none does."""
+        """Return the name of the claim that stands for a stack's folder which contains `path`, or "" if there
+        is none. `labels` are those of the pod or workload. Without `node`, the folder may be on any node."""
         if not path:
             return ""
         for claim in self._folder_claims:
@@ -329,6 +340,7 @@ class Inventory:
                     yield f"volume {each.name} of {title}, while it has no pod: {_place(_source_of(each))}"
 
     def _images(self) -> None:
+        """Add one part for each archive of loaded images. Several images may share an archive."""
         for image in {each.spec.archive: each for each in self._state.of(LoadedImage)}.values():
             holder = min(set(loaded_images.holders(image)).intersection(self._able), default="")
             problem = "" if holder else f"no ready node of this version has {image.spec.image}"
@@ -369,13 +381,15 @@ def _listed(pod: Pod, *annotations: str) -> set[str]:
 
 
 def _words(pod: Pod, *annotations: str) -> set[str]:
+    """Return the entries of these annotations, which are lists with commas. Paths are normalized."""
     texts = (pod.metadata.annotations.get(each, "") for each in annotations)
     words = {word.strip() for text in texts for word in text.split(",")} - {""}
     return {host_folders.plain(word) if word.startswith("/") else word for word in words}
 
 
 def _spellings(pod: Pod, volume: Volume) -> list[str]:
-    """Return how an annotation can name it: by its path on the host, its paths in containers, or its name."""
+    """Return the words by which an annotation can name the volume: its path on the host, its paths in
+    containers, and its name."""
     mounts = (mount for each in pods.all_containers(pod) for mount in each.volume_mounts)
     inside = [mount.mount_path for mount in mounts if mount.name == volume.name]
     return [*map(host_folders.plain, filter(None, (volume.host_path.path, *inside))), volume.name]
@@ -403,6 +417,7 @@ def _doubts(pod: Pod) -> Iterator[str]:
 
 
 def _source_of(volume: Volume) -> PersistentVolumeSpec:
+    """Return the NFS export or host path of a pod's volume. The result is empty for any other volume."""
     source = PersistentVolumeSpec()
     if volume.HasField("nfs"):
         source.nfs.server, source.nfs.path = volume.nfs.server, volume.nfs.path

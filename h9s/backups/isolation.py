@@ -34,6 +34,8 @@ from h9s.errors import RefusedError
 from h9s.stacks.members import plain_name, stack_of
 
 _NAMESPACE_LABEL = "kubernetes.io/metadata.name"
+#: Host paths that may have sockets: /run and /var/run, except for disks in /run/media, and files named
+#: *.sock.
 _SOCKETS = re.compile(r"/(?:var/)?run(?!/media(?:/|$))(?:/|$)|.*\.sock$")
 #: These fields are not searched for the original's namespace. In them, its name is no address, or is only
 #: repeated from elsewhere in the object.
@@ -69,10 +71,12 @@ def policy_of(spec: BackupRestoreSpec, api: Endpoints) -> NetworkPolicy:
     policy.metadata.name, policy.metadata.namespace = policy_name(spec), spec.copy_to
     policy.metadata.annotations[backups.GUARD_MACHINE] = "true"
     policy.spec.policy_types.append("Egress")
+    # SetInParent makes a selector present although it is empty, and an empty one selects all pods.
     policy.spec.pod_selector.SetInParent()
     policy.spec.pod_selector.match_labels.update({STACK_LABEL: spec.stack} if spec.stack else {})
     peers = policy.spec.egress.add().to
     peers.add().pod_selector.SetInParent()
+    # Each entry of `--reach` is an address, a range of addresses or the name of a namespace.
     for each in spec.reach:
         if block := backups.address_block(each):
             peers.add().ip_block.cidr = block
@@ -92,6 +96,9 @@ def narrow(policy: NetworkPolicy) -> bool:
     changed for that."""
     if not _leads_out(policy):
         return False
+    # Drop the peers that are addresses, and the namespace selectors of the others. A rule without peers
+    # allows everything. So it gets one peer for all pods of the namespace, and a rule that loses all its
+    # peers is removed.
     for rule in list(policy.spec.egress):
         inside = [
             NetworkPolicyPeer(pod_selector=each.pod_selector)
@@ -123,6 +130,7 @@ def socket_of(spec: PodSpec) -> str:
 
 def require_no_strangers(spec: BackupRestoreSpec, chosen: Sequence[ApiObject], found: Iterable[Pod]) -> None:
     """Raise RefusedError if a new policy would cut off pods that do not come from the copied objects."""
+    # A pod counts as the copy's own if it is named like one of the objects, with or without a suffix.
     own = tuple(f"{each.metadata.name}-" for each in chosen if each.metadata.namespace)
     strangers = [
         pod.metadata.name
@@ -188,6 +196,7 @@ def _shared_files(volume: Volume) -> str:
 
 
 def _content(new: ApiObject) -> dict[str, Any]:
+    """Return the object as a dict in which the base64 values of a Secret or ConfigMap are decoded."""
     content = to_dict(new)
     if kind_of(new).is_custom:
         return content

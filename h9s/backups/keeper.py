@@ -69,9 +69,10 @@ class Keeper:
         self._owner, self._server = owner, server
         self._apiserver_config = apiserver_config
         self._is_rebuilding = is_rebuilding
+        #: Setting this starts the next round at once.
         self.woken = asyncio.Event()
-        #: The name of the task that makes a backup.
-        self._last_created = ""
+        #: The name of the task that makes a backup, or "" if none does.
+        self._creating_task = ""
         #: When the target is checked next, on the monotonic clock.
         self._next_check = 0.0
         #: Each successful check allows one more attempt at a cleanup that has failed.
@@ -101,9 +102,9 @@ class Keeper:
         target, clock = self.target, self._client.clock
         # This is read before the objects, or a task that ends meanwhile would be started again.
         busy = tasks.running()
-        if self._last_created not in busy:
-            self._last_created = ""
-        is_creating = bool(self._last_created)
+        if self._creating_task not in busy:
+            self._creating_task = ""
+        is_creating = bool(self._creating_task)
 
         # Stop the work on backups that were deleted, or are to be removed.
         await target.refresh()
@@ -124,12 +125,12 @@ class Keeper:
             return
         if waiting := _waiting(all_backups):
             first = min(waiting, key=lambda each: int(each.metadata.resource_version))
-            self._last_created = first.metadata.uid
+            self._creating_task = first.metadata.uid
             tasks.start(first.metadata.uid, Creation(target, first, self._apiserver_config).run)
             return
 
-        # Remove old backups and start a trial. Both come before the next scheduled backup, which is always
-        # due if each takes longer than the schedule allows.
+        # Remove old backups and start a trial, if no backup or trial runs. Both come before the next
+        # scheduled backup, which is always due if each takes longer than the schedule allows.
         if busy == {_HOLDERS}:
             if await self._clean_up(all_backups, own):
                 self.woken.set()
@@ -141,7 +142,11 @@ class Keeper:
             await self._schedule()
 
     async def _is_check_due(self, all_backups: Sequence[ClusterBackup], *, is_creating: bool) -> bool:
-        """Return whether the target has to be opened and compared with its objects now."""
+        """Return whether the target has to be opened and compared with its objects now.
+
+        If a node that had failed has changed, this also resets `_next_check`, so that the check follows once
+        no backup is being made.
+        """
         phase = self.target.record.status.phase
         if await self._has_failed_node_changed():
             self._next_check = 0.0
@@ -162,6 +167,7 @@ class Keeper:
         self, tasks: Tasks, all_backups: Sequence[ClusterBackup], own: Sequence[ClusterBackup]
     ) -> None:
         """Start the trial restore that a person has asked for, or else the one that is due, if any."""
+        # A person asks for a trial by raising `spec.trial`, and the trial stores the number that it was for.
         asked = [each for each in _finished(all_backups) if each.spec.trial != each.status.trial.number]
         now = self._client.clock.wall()
         backup = asked[0] if asked else schedule.backup_to_try(self.target.record, own, now)
@@ -208,6 +214,7 @@ class Keeper:
             now = now_timestamp(clock)
             await self._note(owner=self._owner, owner_time=now, last_schedule_time=now)
         try:
+            # `server` is set once the target has been opened. From then on, a missing repository is an error.
             await target.open(may_create=not before.server)
             await self._mirror()
             volumes = await target.for_nodes(backups.volumes_repository(target.record), may_create=True)
@@ -228,7 +235,8 @@ class Keeper:
                 append_only_unproven=bool(failed_test),
                 server=self._server,
             )
-            # A node that is away is tried when it returns, but nothing tells when a ready one is repaired.
+            # A failed node has the `node_problem` "" if it was ready. A node that is away is tried when it
+            # returns, but nothing tells when a ready one is repaired, so the check is then repeated sooner.
             pause = _CHECK_SECONDS if all(self._failed_nodes.values()) else _RETRY_SECONDS
             self._next_check, self._may_clean_again = clock.monotonic() + pause, True
 
@@ -263,6 +271,7 @@ class Keeper:
         """Let a node open the repository, and return why it could not, or ""."""
         name = node.metadata.name
         try:
+            # An empty job only reads the repository's locks.
             await self.target.run_job(name, BackupJobRequest(), lambda _: None, repository)
         except H9sError as error:
             self._failed_nodes[name] = node_problem(node, name)
@@ -285,6 +294,7 @@ class Keeper:
                     await records.note(self._client, backup, phase=backups.FAILED, message=gone, snapshot="")
                 else:
                     await self._client.commit([operations.delete(backup)])
+        # What is left in `stored` is on the target, but no object names its snapshot.
         unrecorded = {each.metadata.uid: each for each in all_backups if not each.status.snapshot}
         for snapshot in stored.values():
             await self._add(snapshot, unrecorded.pop(snapshot.tag(UID_TAG), None))
@@ -353,6 +363,7 @@ class Keeper:
         if target.record.spec.append_only:
             await self._give_up_removing(asked)
             return False
+        # `unswept` names the repositories that may still have data which no backup needs.
         has_work = doomed or status.unswept
         awaits_next_check = status.cleanup_problem and not self._may_clean_again
         if not has_work or target.readers or awaits_next_check:
@@ -406,6 +417,8 @@ class Keeper:
         await target.locked(cluster, lambda it: it.forget([each.status.snapshot for each in doomed]))
         for backup in doomed:
             await self._client.commit([operations.delete(backup)])
+        # These are the uids of the remaining backups. "" keeps the snapshots without that tag, which h9s has
+        # not made. A snapshot's `host` is the cluster that made it, so those of other clusters stay too.
         needed = {"", *(each.tag(UID_TAG) for each in await cluster.snapshots(all_or_none=True))}
         while unswept:
             name = unswept.pop()
@@ -414,7 +427,9 @@ class Keeper:
             unneeded = [it for it in stored if it.host == self._owner and it.tag(UID_TAG) not in needed]
             garbage = garbage_among(stored, unneeded)
             await target.locked(repository, partial(Repository.forget, snapshots=garbage))
-            # restic refuses to prune a damaged repository while a snapshot needs what is missing.
+            # restic refuses to prune a damaged repository while a snapshot needs what is missing. So a
+            # repository of volumes that was given up is pruned only once it has no snapshot left. For
+            # CLUSTER, both lists are empty, so it is always pruned.
             if name == backups.volumes_repository(target.record) or len(garbage) == len(stored):
                 await target.locked(repository, Repository.prune)
             await self._note(unswept=unswept)

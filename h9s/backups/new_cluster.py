@@ -50,12 +50,16 @@ from h9s.store.keyspace import KeyspaceEditor
 from h9s.store.model import KeyValue
 from h9s.store.snapshot import StateSnapshot
 
+#: How many backups of each cluster an error lists.
 _LISTED = 10
 
 
 async def choose_backup(repository_at: Callable[[str], Repository], name: str) -> ClusterBackup:
-    """Return the backup of this name or snapshot id, or else the newest. It does not guess between clusters,
-    nor between a partial or damaged backup and an older one. Raises H9sError."""
+    """Return the backup with this name or snapshot id, or the newest one if `name` is "". Raises H9sError.
+
+    The user has to name one if several clusters have matching backups, or if the newest is partial or
+    damaged.
+    """
     repository = repository_at(CLUSTER)
     stored = [each for each in await repository.snapshots() if each.tag(UID_TAG)]
     # Sort by the cluster's revision first, since a clock may have been wrong.
@@ -65,6 +69,7 @@ async def choose_backup(repository_at: Callable[[str], Repository], name: str) -
     named = [each for each in stored if name in ("", each.id, each.tag(NAME_TAG))]
     if not named:
         raise _undecided(f"the target has no backup {name!r}", stored)
+    # A snapshot's `host` is the cluster that made it.
     if len({each.host for each in named}) > 1:
         raise _undecided("the target has backups of several clusters", named)
     backup = await read_description(repository, named[0].id)
@@ -119,6 +124,7 @@ def without_machines(
     restore.metadata.creation_timestamp.seconds = backup.metadata.creation_timestamp.seconds = int(now)
     restore.spec.backup_name, restore.spec.nodes, restore.spec.confirmed = backup.metadata.name, nodes, True
     transaction = Transaction()
+    # A mutation without a value deletes its key.
     for obj in _gone(state):
         transaction.mutations.add(key=_key(obj))
     for obj in (*_changed(state, backup), target, secret, backup, restore):

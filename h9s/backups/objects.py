@@ -38,9 +38,10 @@ from h9s.errors import RefusedError
 from h9s.stacks.members import service_of, stack_of
 from h9s.stacks.ports import published_ports
 
+#: Objects of these kinds are never restored.
 _TRANSIENT = frozenset({"Event", "Lease", "ClaimSnapshot", "ClaimRestore"})
 _HELM_NAMESPACE = "meta.helm.sh/release-namespace"
-#: These annotations tie a claim to a volume that is not restored as it was.
+#: These annotations bind a claim to its old volume. A restored claim loses them.
 BINDING = (
     *(storage.BIND_COMPLETED, storage.BOUND_BY_CONTROLLER, storage.SELECTED_NODE),
     *(storage.RESTORED_VOLUME, storage.MOVED_TO_CLASS),
@@ -129,6 +130,7 @@ def _external_claims(members: Sequence[ApiObject]) -> list[str]:
 def _with_copied_folders(obj: ApiObject, claims: Sequence[volumes_pb2.PersistentVolumeClaim]) -> ApiObject:
     """Return a stack's workload with the copy's volumes in place of the original's host folders."""
     for claim in (each for each in claims if host_folders.is_for(each, obj.metadata.labels)):
+        # A service that is "apart" uses the same path on another node, so the claim's files are not its own.
         if host_folders.is_adopted(claim) or service_of(obj) not in host_folders.services_apart(claim):
             obj = copy.deepcopy(obj)
             for spec in _pod_specs(obj):
@@ -255,6 +257,7 @@ def _is_needed(
         return False
     if isinstance(obj, CustomResourceDefinition) and (obj.spec.group, obj.spec.names.kind) in kinds:
         return True
+    # The restore of a whole namespace also brings back its Helm releases' objects that have no namespace.
     is_whole = not (spec.copy_to or spec.stack or spec.claim_name)
     is_of_release = is_whole and obj.metadata.annotations.get(_HELM_NAMESPACE) == spec.namespace
     return is_of_release or (kind_of(obj).built_in_name, obj.metadata.name) in names
@@ -269,6 +272,7 @@ def _creation_key(obj: ApiObject) -> tuple[object, ...]:
     """
     kind = kind_of(obj)
     is_last = kind.group == ADMISSION_GROUP or kind.built_in_name in ("ResourceQuota", "APIService")
+    # Within those groups, objects that run pods follow those that do not.
     return is_last, kind.is_custom, any(_pod_specs(obj)), creation_order(obj), kind.kind != "ServiceAccount"
 
 
@@ -287,6 +291,7 @@ def renewed(saved: M, spec: BackupRestoreSpec, remarks: list[RestoreStep]) -> M:
     elif isinstance(new, ImagePin):
         new.spec.restored = True
     elif isinstance(new, batch_pb2.Job) and not new.spec.manual_selector:
+        # A generated selector and its labels name the uid of the old Job.
         new.spec.ClearField("selector")
         for label in JOB_UID_LABELS:
             new.metadata.labels.pop(label, "")

@@ -1,7 +1,8 @@
 """Removes whole backups from a target without asking any cluster. All functions raise H9sError and OSError.
 
-Whoever has broken into a cluster can add backups that push the real ones out of retention. So nothing that is
-newer than a cutoff goes unless it is named.
+An attacker in a cluster can add so many backups that retention no longer keeps the real ones. So retention
+removes only backups that are older than `cutoff`, a time in seconds since 1970. A newer backup is removed
+only if the user names it.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ async def read_contents(repository: Callable[[str], Repository]) -> Contents:
         with suppress(DamagedError):
             described.append(await read_description(repository(CLUSTER), snapshot.id))
     for name in {"volumes", *(each.status.repository for each in described)}:
+        # The name comes from a description that a cluster has written, and becomes part of a URL.
         if re.fullmatch(r"volumes(-\d+)?", name):
             with suppress(NotFoundError):
                 parts[name] = await repository(name).snapshots()
@@ -74,12 +76,16 @@ def named(contents: Contents, name: str) -> Snapshot:
 
 def unneeded_parts(contents: Contents, doomed: Sequence[Snapshot], cutoff: float) -> dict[str, list[str]]:
     """Return, by repository, the parts of these backups and what failed backups left before the cutoff."""
+    # These are the uids of the backups that stay. "" keeps snapshots without that tag, which h9s has not
+    # made.
     needed = {"", *(each.tag(UID_TAG) for each in contents.listed if each not in doomed)}
     removed = {each.tag(UID_TAG) for each in doomed}
+    # This is the time of each cluster's newest backup. A snapshot's `host` is the cluster that made it.
     newest = {each.host: each.time for each in sorted(contents.listed, key=lambda each: each.time)}
 
     def is_unneeded(part: Snapshot) -> bool:
-        # A backup that is being made has no description yet, but then its cluster has no later one either.
+        # The parts of a backup that is still being made have no description yet, like those of a failed one.
+        # They are told apart by time: only a failed backup is followed by a later one of the same cluster.
         is_old = part.time < min(cutoff, newest.get(part.host, 0))
         return part.tag(UID_TAG) not in needed and (is_old or part.tag(UID_TAG) in removed)
 

@@ -70,6 +70,7 @@ class Restoration:
             target = self._targets.get(backup.spec.target_name)
             if target is None:
                 raise RefusedError(f"there is no target {backup.spec.target_name!r}")
+            # This cluster removes no backup from the target meanwhile.
             async with target.reading():
                 await self._plan_and_act(status, target, backup)
             phase = backups.SUCCEEDED if restore.spec.confirmed else backups.PLANNED
@@ -98,9 +99,10 @@ class Restoration:
         chosen = await _choose_objects(status, backup, state)
         present = await restore_reads.read_present(client, status.restore, chosen)
         plan = await asyncio.to_thread(RestorePlan, status.restore, backup, state, chosen, present)
+        # The plan's steps go before those that `_choose_objects` has added.
         status.steps[:0] = plan.steps
 
-        # Check the plan.
+        # Check the plan. It is refused if the status has no room to list all that it would destroy.
         restore_steps.require_room(status.steps)
         if spec.namespace:
             await check_namespace_plan(client, spec, plan)
@@ -143,7 +145,7 @@ class Restoration:
     async def _take_back(self, restore: BackupRestore) -> None:
         """Remove what a failed restore has prepared: its ClaimRestores, and a namespace that is still
         empty."""
-        # Nodes remove the volumes of deleted ClaimRestores, and closed volumes open again.
+        # When a ClaimRestore is deleted, its node removes the new volume, and pods may use the old one again.
         for claim_restore in (await restore_reads.claim_restores_of(self._client, restore)).values():
             await self._client.commit([operations.delete(claim_restore)])
         if not restore.status.made_namespace or restore.status.has_changed:

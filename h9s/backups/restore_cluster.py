@@ -89,6 +89,7 @@ class ClusterRestore:
             if group[0].node != node or not into_volumes:
                 continue
             if not await self._attempt(self._restore_claims(into_volumes)):
+                # The whole group counts as unfilled, so that its gated pods stay gated.
                 self._unfilled += [each.part for each in group]
 
     async def _restore_claims(self, deliveries: Sequence[Delivery]) -> None:

@@ -61,6 +61,7 @@ class PartWriter:
 
     async def load_images(self, digest: str, images: Sequence[LoadedImage]) -> None:
         """Give one node the archive of these images. The other nodes fetch it from there."""
+        # The part of an image archive has no namespace, and its digest as its name.
         part = backups.find_part(self._backup, "", digest)
         assert part is not None
         await download_anywhere(self._target, self._backup, BackupJobRequest.Download(part=part))

@@ -82,6 +82,7 @@ class RestorePlan:
         self.writes: list[list[Operation]] = []
         #: The images to load, by the digest of their archive.
         self.images: dict[str, list[LoadedImage]] = {}
+        #: Where the data of each part goes, by the part's namespace and name.
         self._deliveries: dict[tuple[str, str], Delivery] = {}
         #: The claims of host folders that are created, once it is known where their files go.
         self._ties: list[PersistentVolumeClaim] = []
@@ -92,6 +93,7 @@ class RestorePlan:
         self._named_pods: list[tuple[Pod, list[Operation]]] = []
         #: The claims that get no volume from the restore, and have none, by name.
         self._unbound: dict[str, PersistentVolumeClaim] = {}
+        #: The deletions of Helm's surplus records.
         self._deletions: list[list[Operation]] = []
         require_class(self._spec, present)
 
@@ -179,6 +181,7 @@ class RestorePlan:
         policy = isolation.policy_of(spec, present.api)
         current = next((it for it in present.policies if it.metadata.name == policy.metadata.name), None)
         self.steps.append(isolation.summary(spec))
+        # A copy that may reach everything gets no policy, and that of an earlier copy is deleted.
         if not isolation.is_isolated(spec):
             if current is not None:
                 self.writes.append([operations.delete(current)])
@@ -321,6 +324,7 @@ class RestorePlan:
     def _replace(self, new: ApiObject, current: ApiObject) -> None:
         """Give an object that exists its saved content, if that differs and may be replaced. It keeps its
         addresses and its revision."""
+        # A pin is up to date if it names the same images, whatever its other fields say.
         if isinstance(new, ImagePin) and new.spec.images == cast("ImagePin", current).spec.images:
             return
         if isinstance(new, Pod | Job) or (isinstance(new, Secret) and new.type == tokens.SECRET_TYPE):
@@ -358,6 +362,7 @@ class RestorePlan:
         """Load an image that no node has. Another image of the same name is never replaced."""
         name = f"image {new.spec.image}"
         if current is not None and current.spec.archive != new.spec.archive:
+            # Another archive may hold the very same image, and then there is nothing to tell.
             if current.spec.platforms != new.spec.platforms:
                 self._say(KEEP, f"keep {name}: it differs from the backup's, but all namespaces share it")
         elif current is None or not self._present.nodes.keys() & loaded_images.holders(current):
@@ -471,6 +476,8 @@ class RestorePlan:
         made.spec.claim_name, made.spec.backup_restore_uid = saved.metadata.name, self._restore.metadata.uid
         backup = made.status.backup
         backup.claim.CopyFrom(new)
+        # A replicated volume needs the size that it had. Any other needs room for its files, and at least
+        # what the claim requests.
         record = self._state.find(ReplicatedVolume, "", saved.spec.volume_name)
         if record is not None:
             backup.needed_bytes = record.spec.size_bytes
@@ -494,6 +501,7 @@ class RestorePlan:
         It is created empty only if the backup never covered it. A database must not start on an empty volume
         because its part has not arrived.
         """
+        # The claim is lost if it is gone, or is bound to a volume that is gone.
         is_lost = current is None or (bool(current.spec.volume_name) and not has_volume)
         if self._spec.claim_name or (part is not None and is_lost):
             namespace = part.namespace if part else self._spec.namespace
@@ -531,7 +539,8 @@ class RestorePlan:
                 self._add_folder_of_pod(part)
 
     def _add_folder_of_pod(self, part: BackupPart) -> None:
-        """Fill a pod's host path or NFS export. An emptyDir has no place to go, and neither has a copy."""
+        """Fill a pod's host path or NFS export. An emptyDir is left out, because it ends with its pod. A copy
+        leaves out all such folders, because they are the original's."""
         is_copy = bool(self._spec.copy_to)
         has_place = part.source.ByteSize() > 0
         if part.snapshot and has_place and not is_copy:

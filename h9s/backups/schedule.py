@@ -81,8 +81,8 @@ def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float
 def is_new(target: BackupTarget, own: Sequence[ClusterBackup]) -> bool:
     """Return whether the target has got no scheduled backup since it was added.
 
-    Until then retention waits: the target may have been added again, and has forgotten how many backups it
-    kept.
+    Until then retention waits. The target may have been deleted and added again, without the earlier settings
+    for how many backups to keep.
     """
     added = target.status.owner_time.seconds
     return not any(each.spec.scheduled and each.status.start_time.seconds > added for each in own)
@@ -143,6 +143,7 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
     Others can then tell what is overdue without a coordinator.
     """
     status = target.status
+    # Leave out the backups with a start in the future, and those in a repository that was given up.
     believed = [
         each
         for each in own
@@ -150,6 +151,7 @@ def sum_up(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> No
     ]
     complete = next((each for each in believed if each.status.phase == backups.COMPLETE), None)
     proven = next((each for each in believed if backups.is_proven(each)), None)
+    # `owner_time` is when this cluster began to use the target. It must not be in the future.
     status.owner_time.seconds = min(status.owner_time.seconds, int(now))
     last_complete = complete.status.start_time.seconds if complete else 0
     times: dict[str, float] = {

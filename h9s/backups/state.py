@@ -68,7 +68,7 @@ class SavedState:
         return [cast("M", cls.FromString(each.value)) for each in self._stored.scan(kind_of(cls).key_prefix)]
 
     def objects(self, *namespaces: str) -> Iterator[ApiObject]:
-        """Yield all objects, or those of some namespaces, where "" stands for the cluster's own."""
+        """Yield all objects, or those of some namespaces, where "" stands for objects without one."""
         for each in self._stored.scan("/"):
             kind, namespace, _ = parse_key(each.key)
             if not namespaces or namespace in namespaces:
@@ -113,8 +113,10 @@ async def read_description(repository: Repository, snapshot: str) -> ClusterBack
 
 
 def damage_of(backup: ClusterBackup, stored: Sequence[Snapshot]) -> str:
-    """Return the damage of a backup that the snapshots in the repository of its parts show, or "". A trial
-    that has passed since counts for more than a mark, because the repository may have been repaired."""
+    """Return how a backup is damaged, or "" if `stored`, the snapshots in the repository of its parts, show
+    no damage. A mark of damage is ignored if a trial has passed since, because the repository may have been
+    repaired."""
+    # A part that never arrived has the snapshot "". That makes a backup partial, and not damaged.
     there = {"", *(each.id for each in stored)}
     for part in backup.status.parts:
         if part.snapshot not in there:
@@ -125,8 +127,8 @@ def damage_of(backup: ClusterBackup, stored: Sequence[Snapshot]) -> str:
 
 
 def garbage_among(stored: Sequence[Snapshot], unneeded: Sequence[Snapshot]) -> list[str]:
-    """Return the ids of the unneeded snapshots that may go. A mark of damage warns of the whole repository,
-    so it goes last."""
+    """Return the ids of the unneeded snapshots that may be removed. A mark of damage warns of the whole
+    repository, so it is removed only when no snapshot in `stored` is needed any more."""
     return [it.id for it in unneeded if len(unneeded) == len(stored) or not it.tag(DAMAGED_TAG)]
 
 

@@ -65,12 +65,16 @@ class Target:
 
     def __init__(self, client: Client, record: BackupTarget) -> None:
         self.client, self.record = client, record
+        #: The data of the target's Secret: its password and keys.
         self._data: dict[str, bytes] = {}
+        #: This is "" until `open` has derived it.
         self._nodes_password = ""
+        #: The cache of `state_of`, by snapshot id. It has one entry at most.
         self._states: dict[str, SavedState] = {}
         #: The id of the nodes' key in each repository, by the repository's name.
         self._key_ids: dict[str, str] = {}
-        #: The processes that may have left a lock, and when their jobs ended on the monotonic clock.
+        #: The *holders*: this cluster's restic processes that may have left a lock, as HOST/PID. Each has the
+        #: time at which its job ended, on the monotonic clock, or infinity while it runs.
         self._holders = dict.fromkeys(record.status.lock_holders, client.clock.monotonic())
         self._holders_changed = asyncio.Event()
         #: By the URL of a repository and the id of a lock: its holder, and when it was first seen.
@@ -88,7 +92,11 @@ class Target:
         self._data = dict(secret.data) if secret else {}
 
     async def open(self, *, may_create: bool) -> None:
-        """Try the password. Only a new target is created: a folder may be empty because it is not mounted."""
+        """Open the repository of the cluster with the user's password, and derive the nodes' password.
+
+        A missing repository is created only with `may_create`. That is meant for a new target: the folder of
+        an older one may be empty only because it is not mounted.
+        """
         cluster = self.repository()
         try:
             key = await cluster.master_key()
@@ -108,7 +116,8 @@ class Target:
         return Repository(access_to(self.record.spec, self._data, name))
 
     async def for_nodes(self, name: str, *, may_create: bool = False) -> Repository:
-        """Return a repository of volumes, with the nodes' password."""
+        """Return a repository of volumes, with the nodes' password. With `may_create`, the repository is
+        created, or that password is added to it, if needed."""
         if not self._nodes_password:
             await self.open(may_create=False)
         as_user = self.repository(name)
@@ -163,7 +172,7 @@ class Target:
                 deadline = deadline or clock.monotonic() + timeout
                 # Poll the locks rather than repeat the work, which may freeze pods. A conflict after the
                 # deadline fails at once, even if the repository looks unlocked.
-                while is_late or not await self._is_unlocked(repository):
+                while is_late or not await self._try_to_unlock(repository):
                     if clock.monotonic() >= deadline:
                         raise RefusedError(
                             f"{error.message}. If that process has ended, run "
@@ -189,9 +198,9 @@ class Target:
         finally:
             self._holders |= dict.fromkeys(started & self._holders.keys(), self.client.clock.monotonic())
 
-    async def _is_unlocked(self, repository: Repository) -> bool:
-        """Return whether the repository is free of locks, after removing them if all are known to be dead. No
-        wall clock is asked."""
+    async def _try_to_unlock(self, repository: Repository) -> bool:
+        """Remove the repository's locks if all of their holders are dead, and return whether it has no locks
+        now. Ages are measured on this process's monotonic clock, and not by the times in the locks."""
         locks = await repository.locks()
         now = self.client.clock.monotonic()
         before = self._locks.get(repository.access.url, {})
@@ -210,6 +219,7 @@ class Target:
             if may_still_run and not is_abandoned:
                 return False
         if locks:
+            # restic can only remove all locks at once, so make sure that no new one has come.
             if await repository.locks() != locks:
                 return False
             logger.warning("removing the locks of dead jobs from %s", repository.access.url)

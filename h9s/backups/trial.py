@@ -31,6 +31,7 @@ from h9s.errors import DamagedError, H9sError, RefusedError
 
 logger = logging.getLogger(__name__)
 
+#: On how many nodes `download_anywhere` tries at most.
 _NODES_TRIED = 3
 
 
@@ -38,6 +39,7 @@ async def give_up_repository(target: Target, name: str) -> None:
     """Give up a damaged repository of parts, so that the next backup begins a new one."""
 
     def count(record: BackupTarget) -> None:
+        # The count gives the current repository its name. An earlier one has been given up already.
         if backups.volumes_repository(record) == name:
             record.status.damaged_repositories += 1
 

@@ -87,7 +87,7 @@ async def _run(arguments: Arguments) -> None:
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
     with _exclusive(arguments.data_dir):
         config = await _client_config(arguments)
-        cluster = _label(config, arguments)
+        cluster = _cluster_label(config, arguments)
         if arguments.cleanup and not arguments.remove_pods:
             await _clean_up(arguments, cluster)
             return
@@ -164,10 +164,11 @@ async def _serve(
             howbelet.context.recorder.record(howbelet.context.node, "Warning", "MetricsPortTaken", warning)
         reports = NodeReports(howbelet.context, chosen.info, howbelet.known_pods, howbelet.usage)
         server = await _start_server(howbelet, reports)
+        # `on_change` makes sure that the cluster keeps its label when a CA is replaced.
         renewal = CertificateRenewal(
             arguments.client_config or config_path(arguments.data_dir),
             client,
-            on_change=partial(_label, arguments=arguments),
+            on_change=partial(_cluster_label, arguments=arguments),
         )
         try:
             async with asyncio.TaskGroup() as group:
@@ -175,6 +176,7 @@ async def _serve(
                     group.create_task(renewal.run(), name="certificate"),
                     group.create_task(howbelet.run(chosen.info), name="howbelet"),
                 ]
+                # Without a CA, the cluster has no TLS, and then no scrapes are served.
                 if config.ca:
                     tasks.append(
                         group.create_task(ScrapeServer(client, reports.gzipped).run(scrapes), name="scrapes")
@@ -182,6 +184,8 @@ async def _serve(
                 # A server that a restore has replaced keeps its pods and volumes, and does not follow the
                 # restore: another machine may have its name by now.
                 if config.ca and SERVER_LABEL not in settings.node_labels:
+                    # The transport sets `met_stranger` when a server turns out to be of another cluster or
+                    # generation. That starts the search for a restored cluster.
                     following = follow_restores(client, renewal, suspicion=transport.met_stranger)
                     tasks.append(group.create_task(following, name="restores"))
                 await machine_shuts_down.wait()
@@ -235,7 +239,8 @@ def _remove_logs(arguments: Arguments) -> None:
         logger.warning("cannot delete the saved logs of removed containers, or the links to logs: %s", error)
 
 
-def _label(config: ClientConfig, arguments: Arguments) -> str:
+def _cluster_label(config: ClientConfig, arguments: Arguments) -> str:
+    """Return the label that marks this cluster's containers, and store the current CAs with it."""
     return cluster_label(arguments.cluster_label, ca=config.ca, data_dir=arguments.data_dir)
 
 

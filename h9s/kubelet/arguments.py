@@ -279,6 +279,7 @@ class Arguments:
 
     def settings(self, address: str, *, has_docker: bool) -> HowbeletSettings:
         """Return the settings of the node with this address. Raises UsageError."""
+        # DRBD's handler needs a client configuration. A node without one takes no replicated volumes.
         fence_config = None
         if self.replicated_volumes:
             fence_config = self.client_config or config_path(self.data_dir)

@@ -117,6 +117,7 @@ class Howbelet:
         self._runtime, self._clock, self._settings = runtime, clock, settings
         #: This is set once workers may run.
         self._loaded = asyncio.Event()
+        #: Whether the runtime has listed all pods at least once.
         self._has_compared = False
 
         self._recorder = EventRecorder(
@@ -287,6 +288,7 @@ class Howbelet:
         """Build the parts for the volumes of the built-in provisioner, and for their snapshots."""
         client, node_name = self.context.client, self._settings.node_name
         self.claim_users = ClaimUsers(self.context, self._workers.values)
+        # These four stay None if the settings name no directory. The command line always names one.
         self._local_paths: LocalPathProvisioner | None = None
         self._snapshots: VolumeSnapshotManager | None = None
         self.captures: Captures | None = None
@@ -399,6 +401,7 @@ class Howbelet:
         """Return the machine's size as last measured. It can change if the machine is a container."""
         levels = self._evictions.reading.levels if self._evictions is not None else {}
         sizes = {signal: level.capacity for signal, level in levels.items()}
+        # The disk's size is rounded down to whole MiB, and is 0 if it is not measured.
         disk = sizes.get(Signal.NODE_BYTES, 0) // MI * MI
         return Allocatable(info.cpu_millis, sizes.get(Signal.MEMORY, info.memory_bytes), disk)
 
@@ -516,6 +519,8 @@ class Howbelet:
             else:
                 self._engine.list_problem = ""
                 self._compare(everything)
+                # Remove the files that pods have left behind, but only once the node's pods are known for
+                # sure.
                 if self.desired.complete:
                     wanted = self._workers.keys() | everything.keys() | self.desired.uids()
                     sweep_messages(self._pods.message_folder, wanted)

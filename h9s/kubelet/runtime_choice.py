@@ -67,6 +67,8 @@ async def open_runtime(
     Docker, if an engine answers. `pod_network` says who connects the pods, as `--pod-network` does.
     `allow_cached_images` is passed to `Images`. `engine_timeout_seconds` is how long to wait for an engine
     that has pods of this node; with 0, it has to answer at once.
+
+    With `bounds_pods`, all containers get one parent cgroup, which limits them together.
     """
     address = engine_address or os.environ.get("DOCKER_HOST") or DEFAULT_ENGINE
     choice_file = data_dir / "runtime"

@@ -23,8 +23,10 @@ class ObservedPod(NamedTuple):
 
     requirements: PodRequirements
     info: PodInfo
+    #: The uid of the controller with whose other pods it is spread, or "" for none.
     owner: str = ""
     priority: int = 0
+    #: This is None if the pod has no claims.
     claims: PodClaims | None = None
 
 
@@ -54,6 +56,7 @@ class Cluster:
         self.revision = 0
         #: By node: the `revision` of its last change. The node that has changed last comes last.
         self.revisions = OrderedDict[str, int]()
+        #: A cache of `node`: the nodes with their pods added.
         self._nodes: dict[str, ObservedNode] = {}
         self._pods: dict[str, dict[Key, ObservedPod]] = {}
 
@@ -69,7 +72,7 @@ class Cluster:
         return self._pods.get(name, {})
 
     def changed_since(self, revision: int) -> Iterator[str]:
-        """Yield the nodes whose pods have changed."""
+        """Yield the nodes that were stored, or whose pods have changed, after this `revision`."""
         for name in reversed(self.revisions):
             if self.revisions[name] <= revision:
                 return

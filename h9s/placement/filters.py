@@ -214,7 +214,7 @@ def rejections(requirements: PodRequirements, node: ObservedNode) -> tuple[Reaso
 
 
 def passes_static_filters(requirements: PodRequirements, node: ObservedNode) -> bool:
-    """Return whether the node could take the pod if it had no other pods."""
+    """Return whether the node passes `STATIC_FILTERS`. Its resources and ports are not checked."""
     return not any(check(requirements, node) for check in STATIC_FILTERS)
 
 

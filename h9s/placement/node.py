@@ -137,6 +137,8 @@ def _not_ready(node: core_pb2.Node) -> tuple[str, tuple[Taint, ...]]:
             return f"its pods have no network: {network.message}", (
                 Taint(NETWORK_UNAVAILABLE, "", NO_SCHEDULE),
             )
+        # A node whose container runtime is down counts as not ready too. That condition is missing on a node
+        # whose runtime has never had a problem.
         ready = conditions.get(node.status.conditions, RUNTIME_READY)
         if ready is None or ready.status != "False":
             return "", ()

@@ -28,6 +28,7 @@ _Rule: TypeAlias = tuple[str, PodAffinityTerm, DomainCounts]
 def pre_filter(pod: PodInfo, pods: PodCounts) -> PodAffinityState | None:
     """Return the plugin's state for a pod, or None if the pod has no term and no other pod has one about
     it."""
+    # Each term comes with its weight, which is None for required anti-affinity.
     terms_of_others = pods.terms_about(pod)
     if not (terms_of_others or pod.has_affinity):
         return None

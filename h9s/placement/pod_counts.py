@@ -51,8 +51,9 @@ class DomainCounts:
         return self._counts.get(node.labels.get(self.topology.key), 0)
 
     def signature(self, node_name: str) -> Hashable:
-        """Return a value that is equal only for nodes with equal counts. It changes only with the node's own
-        pods."""
+        """Return a value that is equal only for nodes with equal counts, and that changes only when the
+        node's own pods do. It is the count if each node is a domain of its own, and otherwise the domain's
+        name."""
         domain = self._domain_of.get(node_name)
         return self._counts.get(domain, 0) if self._is_per_node and domain is not None else domain
 
@@ -64,6 +65,7 @@ class DomainCounts:
         self.total += step
         self._histogram[after - step] -= 1
         self._histogram[after] += 1
+        # A count changes by one. So if no domain has the old minimum any more, this one has the new.
         if after < self.least or not self._histogram[self.least]:
             self.least = after
 
@@ -110,13 +112,15 @@ class PodCounts:
         #: By the identity of their PodInfo.
         self._replicas: dict[int, _Replicas] = {}
         self._replicas_by_label = _LabelIndex[_Replicas]()
+        #: The `terms_for_others` of all pods, by a label that their selector requires.
         self._terms = _LabelIndex[tuple[int | None, PodAffinityTerm]]()
         self._topologies: dict[Hashable, Topology] = {}
         self._counts: dict[Hashable, DomainCounts] = {}
         self._counts_by_label = _LabelIndex[DomainCounts]()
 
     def forget(self, *, only_if_many: bool = False) -> None:
-        """Drop all counts: those that were handed out no longer follow the pods."""
+        """Drop all cached counts, or with `only_if_many` only if there are more than `_MAX_COUNTS`. Counts
+        that were returned earlier are then no longer updated."""
         if len(self._counts) > (_MAX_COUNTS if only_if_many else 0):
             self._topologies.clear()
             self._counts.clear()

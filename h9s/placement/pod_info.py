@@ -94,6 +94,7 @@ class PodInfo(NamedTuple):
 def read_pod_info(pod: core_pb2.Pod) -> PodInfo:
     """Return the pod as plain values, which replicas share. Never fails: a selector that is not valid matches
     nothing."""
+    # The arguments of `_read` are the key of its cache, so the terms are passed as bytes.
     metadata, spec, terms = pod.metadata, pod.spec, b""
     if spec.HasField("affinity") or spec.topology_spread_constraints:
         part = core_pb2.PodSpec(

@@ -162,6 +162,7 @@ def _extended_resources(spec: core_pb2.PodSpec) -> tuple[tuple[str, int], ...]:
     init_peak = Counter[str]()
     for container in spec.init_containers:
         during = sidecars + _own_extended_resources(container)
+        # For Counters, `|` takes the maximum of each resource.
         init_peak |= during
         if container.restart_policy == "Always":
             sidecars = during

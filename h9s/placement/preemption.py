@@ -37,7 +37,7 @@ from h9s.placement.pod_requirements import EPHEMERAL_STORAGE, PodRequirements
 _ENOUGH_CANDIDATES = 100
 #: A pod that ends within this time is waited for, whatever its priority: a victim would take as long.
 _USUAL_GRACE_SECONDS = 30
-#: The highest priority among no victims at all. It is better than that of any victim.
+#: The `highest_priority` of an empty set of victims. It is lower, and so better, than that of any victim.
 _NO_PRIORITY = -math.inf
 _NO_PODS: Mapping[str, int] = {}
 #: Returns how many disruptions a budget allows, given its namespace and name.
@@ -141,7 +141,7 @@ class Preemption:
         """
         nodes = [self._cluster.node(name) for name in node_names]
         self.work += len(nodes)
-        # Nobody would end the victims on a lost node.
+        # Nodes that are not ready are skipped, because no howbelet would end the victims there.
         estimates = [self._least_harm(pod, node) for node in nodes if not node.not_ready]
 
         allowed = functools.cache(self._allowed_disruptions)

@@ -1,7 +1,8 @@
 """Finds pods for which the scheduler has a clearly better node than the one that they have.
 
-**Why nothing swings back.** For `REST_SECONDS` after a move, its pod stays, and no pod of its workload moves
-to the node that it left. Only the return of a node ends that sooner, and only for moves to that node.
+Pods must not move back and forth. So for `REST_SECONDS` after a move, the moved pod stays where it is, and no
+pod of its workload moves to the node that it left. Neither rule holds for a move to a node that has become
+ready since.
 """
 
 from __future__ import annotations
@@ -56,9 +57,11 @@ class Rebalancer:
         """Look for moves only among the pods of `namespace`, or of all namespaces if that is ""."""
         self._setting, self._now, self._namespace = setting, now, namespace
         self._state = state.SchedulingState()
+        #: All objects that were added, by their class and key.
         self._objects: defaultdict[type[Any], dict[Key, Any]] = defaultdict(dict)
+        #: The Deployments, ReplicaSets and ReplicationControllers, by uid.
         self._workloads: dict[str, Any] = {}
-        #: The active pods, by the uid of their controller.
+        #: The active pods, by the uid of their controller, or under "" if they have none.
         self._replicas: defaultdict[str, list[core_pb2.Pod]] = defaultdict(list)
 
     def add(self, obj: Any) -> None:
@@ -121,6 +124,7 @@ class Rebalancer:
         if workload is None or replicas[0].spec.scheduler_name not in state.SCHEDULER_NAMES:
             return "of no Deployment or ReplicaSet, or of another scheduler"
         owner, spec = controller_of(workload), replicas[0].spec
+        # `top` is the Deployment of a ReplicaSet, or else the workload itself.
         top = workload if owner is None else self._workloads.get(owner.uid, workload)
         if workload.spec.template.spec.node_name:
             return "with a nodeName"
@@ -153,6 +157,7 @@ class Rebalancer:
             if namespace == pod.metadata.namespace and each.spec.HasField("selector")
             if Selector.from_label_selector(each.spec.selector).matches(pod.metadata.labels)
         ]
+        # The apiserver refuses to evict a pod that several budgets select.
         return len(found) <= 1 and all(each.current_healthy >= each.desired_healthy for each in found)
 
     def _destination(self, pod: core_pb2.Pod, replicas: list[core_pb2.Pod]) -> str:
@@ -160,6 +165,7 @@ class Rebalancer:
         name = self._state.try_pod(_replacement(pod))
         if not isinstance(name, str) or (since := self._ready_since(name)) == math.inf:
             return ""
+        # The node must have been ready for `after` seconds.
         if self._setting.after and since + self._setting.after > self._now:
             return ""
         left = (each for each in replicas if each.metadata.annotations.get(MOVED_FROM) == name)
@@ -180,6 +186,7 @@ class Rebalancer:
         self._state.observe(None, pod)
         if destination not in costs:
             return None
+        # The gain is infinite if the pod would not fit on its present node any more.
         gain = costs.get(source, math.inf) - costs[destination]
         on_source, on_destination = (
             sum(each.spec.node_name == name for each in replicas) for name in (source, destination)
@@ -211,6 +218,8 @@ def _arrival(pod: core_pb2.Pod) -> tuple[int, str]:
 
 
 def _replacement(pod: core_pb2.Pod) -> core_pb2.Pod:
+    """Return a pod like the one that would replace this one: without a node, and with a name that no real pod
+    can have."""
     new = core_pb2.Pod(metadata=pod.metadata, spec=pod.spec)
     new.metadata.name += "/next"
     new.spec.node_name = ""

@@ -87,6 +87,9 @@ class _Ranking:
 
     So only the first of each group can be the best node. A node's score and group change only with its own
     pods: no pod has to look at all nodes.
+
+    `owner` is "" for a ranking that pods of any owner share. Otherwise, the nodes of a group also have
+    equally many pods of that owner.
     """
 
     def __init__(self, requirements: PodRequirements, counts: Sequence[DomainCounts], owner: str) -> None:
@@ -94,6 +97,7 @@ class _Ranking:
         self._requirements, self._counts, self._owner = requirements, counts, owner
         #: By node: the key of its group, and its score.
         self._places: dict[str, tuple[Hashable, Score]] = {}
+        #: The cluster's revision at the last `update`, or 0 before the first.
         self._revision = 0
 
     def update(self, cluster: Cluster, suitable: Collection[str]) -> int:
@@ -123,13 +127,16 @@ class NodeChooser:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._generation = cluster.generation
+        #: The cache of `suitable`, by the static part of the requirements.
         self._suitable: dict[Hashable, Collection[str]] = {}
+        #: The cached rankings. The one that was used last comes last.
         self._rankings = OrderedDict[Hashable, _Ranking]()
         #: How many nodes it has looked at, ever.
         self.work = 0
 
     def pre_filter(self, pod: ObservedPod, volumes: CycleState | None = None) -> list[CycleState]:
-        """Begin a pod's turn. Returns the states of the plugins that have a say."""
+        """Begin a pod's turn, and return the states of the plugins that apply to it. `volumes` is the state
+        of the plugin for volumes, which the caller keeps."""
         counts = self._cluster.counts
         counts.forget(only_if_many=True)
         affinity = pod_affinity.pre_filter(pod.info, counts)
@@ -154,6 +161,7 @@ class NodeChooser:
 
     def best(self, pod: ObservedPod, states: Sequence[CycleState]) -> str | None:
         """Return the node for the pod; None if it fits nowhere."""
+        # A ranking works only if all plugins decide by pod counts alone. Otherwise, every node is scored.
         if any(state.counts is None for state in states):
             scores = self.scores(pod, states, self.suitable(pod.requirements))
         else:

@@ -74,6 +74,7 @@ class _PendingPod:
     sequence: int
     #: What its status is to say while it fits nowhere.
     nominated_node: str
+    #: Why it last fitted nowhere, or "" if that has not happened.
     message: str = ""
 
     @property
@@ -108,8 +109,8 @@ class SchedulingState:
         self._images = ImageLocality()
         #: Unschedulable pods for which it matters where other pods are.
         self._dependent: set[Key] = set()
-        #: Whether the last round was spent on pods that failed again. Then retries are put off, or the pods
-        #: behind them might never have their turn.
+        #: Whether the last round has left pods waiting, and has only tried pods that failed again. Retries
+        #: are then put off, or the pods behind them in the queue might never have their turn.
         self._is_stuck = False
         #: Whether a retry of the unschedulable pods was put off for that reason.
         self._owes_retry = False
@@ -244,13 +245,15 @@ class SchedulingState:
                 cycle.bindings.append(Binding(pending.pod, self._nodes[name], volumes.claim_bindings(key)))
             else:
                 why = self._set_aside(key, pending, states, explained)
-                # Another write of its status would make the preemption fail that is on its way.
+                # The deletion of its victims is still being committed, and would fail if the pod's status
+                # were written meanwhile. So the pod keeps its room, and is not reported.
                 if held_node and key in preempting:
                     self._hold_nominated(key, pending)
                     continue
                 cycle.unschedulable.append((pending.pod, why))
                 if nomination := self._preempt(key, pending, states):
                     nominations[key] = nomination
+            # This holds if it had a nominated node, and has neither got that node nor been nominated again.
             has_freed |= held_node not in ("", name or pending.nominated_node)
         self._is_stuck = bool(self._waiting) and not has_advanced
         if has_freed or self._owes_retry:
@@ -353,6 +356,7 @@ class SchedulingState:
             or best in self._cluster.pods_per_owner.get(observed.owner, ())
         ):
             return best
+        # The nodes that keep the images are tried first, and then those that may still have them.
         for names in filter(None, (keeping, recent)):
             suitable = self._chooser.suitable(observed.requirements)
             scores = self._chooser.scores(observed, states, [best, *(it for it in names if it in suitable)])
@@ -376,6 +380,8 @@ class SchedulingState:
     ) -> Unschedulable:
         """Let the pod wait for a change. Replicas share the round's first explanation."""
         pod = pending.observed
+        # Pods with equal values here get the same explanation. Replicas share one `info`, which matters only
+        # to plugins.
         sort = pod.requirements, id(pod.info) if states else None, pod.claims
         why = explained[sort] = explained.get(sort) or self._chooser.explain(pod, states)
         pending.message = why.summary()
@@ -404,6 +410,7 @@ class SchedulingState:
         # The pod keeps its nominated node if the pods that are leaving it still make enough room.
         if held in suitable and self._preemption.nominate(pod, states, [held]) == Nomination(held):
             return Nomination(held)
+        # There can be no victims unless some pod in the cluster has a lower priority.
         if min(self._cluster.priorities, default=pod.priority) >= pod.priority:
             return None
         return self._preemption.nominate(pod, states, suitable)
@@ -466,6 +473,7 @@ class SchedulingState:
             self._waiting[key] = self._unschedulable.pop(key)
 
     def _retry_unschedulable(self) -> None:
+        """Queue all unschedulable pods again, or, while `_is_stuck`, note that this is still to be done."""
         self._owes_retry = self._is_stuck
         if not self._is_stuck:
             self._waiting.update(self._unschedulable)

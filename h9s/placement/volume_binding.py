@@ -18,6 +18,7 @@ from h9s.placement.filters import Reason
 from h9s.placement.node import ObservedNode
 from h9s.placement.node_affinity import matches_any
 
+#: The key by which the caller knows a pod.
 K = TypeVar("K")
 #: (namespace, name).
 ClaimKey: TypeAlias = tuple[str, str]
@@ -112,6 +113,7 @@ class VolumeBinding(Generic[K]):
         #: Volumes reserved here, and nodes on which a claim's volume will be provisioned.
         self._reserved_volumes: dict[str, ClaimKey] = {}
         self._provisioning_nodes: dict[ClaimKey, str] = {}
+        #: For each claim of a pod that was placed in this round: that pod's node.
         self._used_claims: dict[ClaimKey, tuple[str]] = {}
         self._claim_bindings: dict[K, tuple[ClaimBinding, ...]] = {}
         for node_name, binding in assumed:
@@ -176,6 +178,7 @@ class VolumeBinding(Generic[K]):
             default = storage.default_class(self._objects.classes.values())
             claim = storage.with_class(claim, default) if default is not None else claim
         candidates = self._objects.volumes_for(claim)
+        # A volume may name this very claim already, although the claim does not name the volume yet.
         if candidates and candidates[0].spec.claim_ref.uid == claim.metadata.uid:
             return _ClaimState(claim, bound_volume=candidates[0])
         storage_class = self._objects.classes.get(storage.class_of(claim) or "")
@@ -221,6 +224,7 @@ class _VolumeBindingState:
 
     def __init__(self, *, rejection: str = "", claims: Sequence[_ClaimState] = ()) -> None:
         self.rejection = rejection
+        # None says that the answers do not follow from pod counts; see `CycleState.counts`.
         self.counts = None
         self._claims = claims
 

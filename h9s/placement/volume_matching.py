@@ -29,6 +29,7 @@ def is_candidate(volume: volumes_pb2.PersistentVolume, claim: volumes_pb2.Persis
     """Return whether the volume is free and the claim can be bound to it."""
     return (
         not volume.spec.HasField("claim_ref")
+        # The claim of a stack's host folder takes no free volume.
         and host_folders.FOLDER not in claim.metadata.annotations
         and not volume.metadata.HasField("deletion_timestamp")
         and storage.class_of(volume) == (storage.class_of(claim) or "")

@@ -68,7 +68,8 @@ def read_files(options: dict[str, Any]) -> dict[str, bytes]:
 
 
 def ask_for_missing(url: str, data: dict[str, bytes], *, is_new: bool) -> None:
-    """Add what the target cannot do without, from a terminal. Raises UsageError if there is none."""
+    """Ask on the terminal for the password and the S3 keys that `data` lacks, and add them to it. With
+    `is_new`, the password is asked for twice. Raises UsageError if there is no terminal."""
     for key in (PASSWORD, *(S3_KEYS if url.startswith("s3:") else ())):
         while not data.get(key):
             if not sys.stdin.isatty():

@@ -33,6 +33,7 @@ def _end_with_input(child: "subprocess.Popen[bytes]") -> None:
         pass
     child.send_signal(signal.SIGINT)
     threading.Event().wait(CLEANUP_SECONDS)
+    # 0 is this process's own group, which includes the command and its children.
     os.killpg(0, signal.SIGKILL)
 
 

@@ -23,6 +23,7 @@ from h9s.programs.runner import start_program
 from h9s.restic import dead_mans_switch, failures
 
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
+#: How often the dead man's switch gets a byte, and restic's progress is checked.
 _BEAT_SECONDS = 0.5
 #: restic counts as hung if, during a whole timeout, it reads no more than `_IDLE_BYTES` and uses the
 #: processor for no more than `_IDLE_SHARE` of the time.
@@ -57,6 +58,7 @@ class Run:
 
     repository: ResticRepository
     arguments: Sequence[str]
+    #: restic's working directory.
     folder: Path = Path("/")
     nice: int = 0
     #: Gets the output as it is. Without it, `on_line` gets each line.
@@ -67,8 +69,10 @@ class Run:
     #: Gets the bytes that it has written so far.
     on_written: Callable[[int], None] = lambda _: None
 
+    #: restic's own process id, or 0 until the dead man's switch has reported it.
     pid: int = 0
     code: int = 0
+    #: What restic has written to standard error, line by line.
     complaints: list[str] = field(default_factory=list)
     #: Why a backup could not read files, by their paths. They are kept apart from `complaints`, so that words
     #: in a file's name are not mistaken for the cause of a failure.
@@ -80,7 +84,8 @@ class Run:
         return f"{socket.gethostname()}/{self.pid}"
 
     async def finish(self) -> int:
-        """Run restic, and return its exit code. Raises H9sError if it hangs, or retries without hope."""
+        """Run restic, and return its exit code. Raises H9sError if it is not installed, hangs, keeps retrying
+        one operation, or cannot read very many files."""
         with ExitStack() as files:
             command = (require_program(), *_options(self.repository, files), *self.arguments)
             process = await start_program(
@@ -141,12 +146,14 @@ class Run:
         assert process.stderr is not None
         retries: dict[str, list[float]] = {}
         async for line in process.stderr:
+            # The dead man's switch writes restic's process id as a line of its own.
             if not self.pid and line.strip().isdigit():
                 self.pid = int(line)
                 self.on_start(self.holder)
                 continue
             complaint, item = failures.complaint_of(line)
             operation = "" if item else failures.retried_operation(complaint)
+            # A broken connection that restic retries is not kept, or it would later be taken for damage.
             if item and "backup" in self.arguments:
                 self.unread[item] = complaint
             elif complaint and not (operation and failures.CUT_OFF in complaint):
@@ -160,6 +167,8 @@ class Run:
             if operation:
                 times = retries.setdefault(operation, [])
                 times.append(asyncio.get_running_loop().time())
+                # The third failure is final if it is about the repository's config file or has a known cause.
+                # Other operations get the repository's timeout.
                 is_hopeless = len(times) > 2 and ("<config" in operation or failures.known_cause([complaint]))
                 if is_hopeless or (len(times) > 2 and times[-1] - times[0] > self.repository.timeout_seconds):
                     # Some servers have no other answer for a full disk than for any fault.
@@ -171,6 +180,7 @@ def _usage(pid: int) -> tuple[int, int, float]:
     """Return the bytes that a process has read and written, also on sockets, and its seconds of processor
     time."""
     try:
+        # These two fields are the processor time in user mode and in the kernel.
         ticks = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[11:13]
         counts = Path(f"/proc/{pid}/io").read_bytes().split()
     except OSError:

@@ -40,7 +40,8 @@ class Snapshot(NamedTuple):
 
 
 class Stored(NamedTuple):
-    """A new snapshot, and the total size of its files."""
+    """A new snapshot. `size_bytes` is the total size of its files, `files` counts folders too, and
+    `added_bytes` is how much the repository did not have yet."""
 
     id: str
     size_bytes: int
@@ -69,7 +70,8 @@ class Repository:
         return str(json.loads(await self._read("cat", "masterkey"))["encrypt"])
 
     async def key_id(self) -> str:
-        """Return the key file that the password opens. Without it, restic tries each, for half a second."""
+        """Return the id of the key that the password opens. If restic is not given this id, it tries one key
+        after the other, which takes half a second for each."""
         keys = json.loads(await self._read("key", "list"))
         return next(str(key["id"]) for key in keys if key["current"])
 
@@ -147,8 +149,11 @@ class Repository:
         is_trial: bool = False,
         on_progress: Callable[[int], None] = lambda _: None,
     ) -> None:
-        """Write a snapshot's entries into a folder. Each piece is checked against its checksum as it arrives;
-        in a trial, the files are then read and checked again."""
+        """Write a snapshot's entries into a folder, or with `only` just the entry of that name.
+
+        Each piece is checked against its checksum as it arrives. In a trial, the files are then read and
+        checked again.
+        """
         options = [f"--target={folder}"]
         if is_trial:
             options.append("--verify")

@@ -22,7 +22,10 @@ _LONGEST_OUTPUT = 300
 
 
 class Hook(NamedTuple):
-    """One command that runs before or after a backup. `annotation` names the annotation that asks for it."""
+    """One command that runs before or after a backup. `annotation` names the annotation that asks for it.
+
+    `seconds` is its timeout. With `may_fail`, a failure is only a warning.
+    """
 
     annotation: str
     command: list[str]

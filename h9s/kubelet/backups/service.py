@@ -95,6 +95,7 @@ class BackupJobsServer(cluster_backups_pb2_grpc.BackupJobsServicer):
         elif job.HasField("download"):
             await transfers.download(job.download)
         else:
+            # An empty job only tests whether this node can open the repository.
             await repository.locks()
 
 

@@ -58,6 +58,7 @@ class NodeStorage:
     jobs: Jobs
     #: This is set once the node knows which pods it would have to freeze.
     is_started: asyncio.Event = field(default_factory=asyncio.Event)
+    #: One lock for each place in which `Transfers._scratch` creates folders.
     scratch_locks: WeakValueDictionary[Path, asyncio.Lock] = field(default_factory=WeakValueDictionary)
 
     async def start(self) -> None:
@@ -111,6 +112,7 @@ class Transfers:
                 hooks = None
             if captured:
                 volumes = [await self._volume(part) for part in captured]
+                # A capture is a view of these volumes as they were at one instant. It may freeze their pods.
                 taking = self._node.captures.taken(
                     volumes, freeze_seconds=job.freeze_seconds, keep=True, hooks=hooks
                 )
@@ -152,6 +154,7 @@ class Transfers:
             return False
         if part.type == backups.CLAIM:
             return True
+        # Of all folders, only a stack's host folder has a `volume_name`.
         if not part.volume_name:
             return False
         async with self._opened(part) as folder:
@@ -197,6 +200,7 @@ class Transfers:
         )
         for part, path in zip(parts, paths, strict=True):
             part.snapshot, part.path = stored.id, path.name
+        # restic reports only the totals of a snapshot, so the first part gets them.
         first.size_bytes, first.files, first.added_bytes = stored.size_bytes, stored.files, stored.added_bytes
 
     async def download(self, job: BackupJobRequest.Download) -> None:
@@ -204,6 +208,7 @@ class Transfers:
         part, images = job.part, self._node.images
         if part.path in ("", ".", "..") or "/" in part.path:
             raise RefusedError(f"{part.path!r} is not the name of a file")
+        # With `restore_uid`, the part becomes the new volume of that ClaimRestore.
         if job.restore_uid:
             await self._node.jobs.deliveries.deliver(job.restore_uid, partial(self._make, part))
         elif job.trial:
@@ -319,6 +324,8 @@ class Transfers:
         if volume is None or volume.metadata.HasField("deletion_timestamp"):
             raise RefusedError(f"the volume of {backups.part_name(part)} was deleted in the meantime")
         path = volume.spec.local.path
+        # `part.files` is the count of the last backup, in which the folder itself is one file. So a missing
+        # folder is an error here only if it had files then.
         if part.files > 1 and storage.is_local_path(volume) and not await in_thread(os.path.isdir, path):
             raise RefusedError(f"{path} is gone: is its disk mounted?")
         return volume
@@ -382,6 +389,8 @@ def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:
 
 
 def _has_data(path: Path) -> bool:
+    """Return whether the path is a file, or a folder with entries other than a download and lost+found.
+    Raises RefusedError if a restore into it was interrupted."""
     if (path / _UNFINISHED).exists():
         raise RefusedError(f"an earlier restore was interrupted, and has left {_UNFINISHED} in it: empty it")
     if not path.is_dir():

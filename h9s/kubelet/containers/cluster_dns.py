@@ -76,6 +76,8 @@ class ClusterNamesWatch:
         self._mark = mark
         self._timeout_seconds = timeout_seconds
         self._probe = probe
+        #: This is set once pods need not wait for the DNS any longer: it has answered, the time is up, or the
+        #: apiservers have answered without a DNS address.
         self._settled = asyncio.Event()
         self._has_answered = mark.exists()
 

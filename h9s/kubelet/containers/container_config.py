@@ -64,6 +64,7 @@ def size_of(resources: core_pb2.ResourceRequirements) -> Size:
 
 
 def _pod_size(pod: core_pb2.Pod) -> Size | None:
+    """Return the size of the pod as a whole, or None if only its containers have resources."""
     if not pods.has_own_resources(pod.spec):
         return None
     request = pods.cpu_and_memory_requests(pod).cpu_millis
@@ -125,7 +126,11 @@ def container_config(
     domain: str = etc_files.NO_NAMES.domain,
 ) -> ContainerConfig:
     """Return the container's configuration. `env` and `mounts` are complete. Raises ContainerConfigError for
-    an invalid quantity or annotation, or if the container would run as root although it must not."""
+    an invalid quantity or annotation, or if the container would run as root although it must not.
+
+    `image_user` is the user that the image names. `target_id` is the container whose PID namespace this one
+    joins, or "" for none.
+    """
     security = security_of(pod, container)
     image_user = security.named_user or image_user
     if problem := non_root_problem(security, image_user):

@@ -49,6 +49,8 @@ def matching(image: str, logins: Iterable[Login]) -> list[Login]:
 
 
 def _matches(pattern: str, host: str, path: str) -> bool:
+    """Return whether a login for `pattern`, such as `*.example.com:5000/team`, applies to an image. A
+    wildcard matches within one part of the host name, and the pattern's path is a prefix."""
     wanted_host, _, wanted_path = pattern.partition("/")
     wanted_name, _, wanted_port = wanted_host.partition(":")
     name, _, port = host.partition(":")

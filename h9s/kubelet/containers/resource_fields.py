@@ -40,6 +40,7 @@ def resource_value(
             f"resource {selector.resource!r} is unknown: use limits or requests of {RESOURCES}"
         )
     declared = owner.resources.limits if which == "limits" else owner.resources.requests
+    # A missing request is the container's limit. A missing limit is the pod's, or else the node's.
     if resource in declared:
         amount = quantity.parse(declared[resource])
     elif which == "requests":

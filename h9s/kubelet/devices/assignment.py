@@ -52,6 +52,8 @@ def assign(
     """
     if count > len(held) + len(present):
         return None
+    # Positions that this container does not need keep their devices, even unplugged ones. Each needed
+    # position keeps its device if that is present. Free devices then fill the empty positions.
     kept = {position: device for position, device in enumerate(held) if position not in needed}
     taken = {*busy, *(device.identity for device in kept.values())}
     names = {device.name for device in kept.values()}

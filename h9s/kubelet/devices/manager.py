@@ -64,6 +64,7 @@ class DeviceManager:
         self._present: Devices = {}
         #: `_known` has all resources that this node has ever offered, and `_held` the devices of pods by uid.
         self._known, self._held = self._file.load() or (set(), {})
+        #: The uids of the pods that could not get their devices.
         self._waiting: set[str] = set()
         self._warned_messages: set[str] = set()
         self._lock = asyncio.Lock()
@@ -104,6 +105,7 @@ class DeviceManager:
         }
         # A privileged container has all devices of the machine in any case.
         is_limited = gpus or (self._has_driver and not container.security_context.privileged)
+        # "void" is NVIDIA's value for no GPU at all.
         enforced = {_VISIBLE_GPUS: ",".join(gpus) or "void"} if is_limited else {}
         return Grant(ContainerDevices(files, gpus), variables, enforced)
 
@@ -226,7 +228,8 @@ class DeviceManager:
                 self._wake_waiting()
 
     def _announce(self, resource: str, before: Sequence[Device] | None, now: Sequence[Device]) -> None:
-        """Record one event for each change. At the start, record only what pods have lost meanwhile."""
+        """Record an event for each device that has come or gone. `before` is None at the first look, and then
+        only the missing devices that pods hold are recorded."""
         holders = {one.name: uid for uid, held in self._held.items() for one in held.get(resource, ())}
         old = set(holders) if before is None else {one.name for one in before}
         new = {one.name for one in now}

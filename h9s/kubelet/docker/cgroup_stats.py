@@ -33,10 +33,12 @@ def container_stats(
         sample = reader.sample(container_id, process_id)
         if folders and sample is not None:
             stats = ContainerStats(sample.cpu_nanos, sample.memory_bytes)
+            # Only version 1 has this controller. The single folder of version 2 has the key "".
             if "cpuacct" in folders:
                 stats = _version_1(stats, folders, devices)
             else:
                 stats = _version_2(stats, folders[""], devices)
+            # The figures of throttling are left out for a container without a CPU limit.
             if stats.cpu_quota is None:
                 stats = replace(
                     stats, cpu_period=None, periods=None, throttled_periods=None, throttled_seconds=None

@@ -155,6 +155,7 @@ class DockerClient:
         self._reads = asyncio.Semaphore(_MAX_READS)
         self._stats = asyncio.Semaphore(_MAX_STATS)
         self._idle: list[_Connection] = []
+        #: The requests of `call` that are in progress, including those whose callers were cancelled.
         self._exchanges: set[asyncio.Task[Any]] = set()
 
     async def connect(self) -> str:

@@ -96,6 +96,7 @@ class ContainerCache:
         self._remove = remove
         self._oom_events = oom_events
         self._network = network
+        #: The cached inspections, by container id.
         self._known: dict[str, InspectedContainer] = {}
         #: The last verdict of each health check, with its message.
         self._health: dict[str, tuple[str, str]] = {}
@@ -225,7 +226,7 @@ class ContainerCache:
         if (
             isinstance(found, ObservedContainer)
             and self._begins_to_time_out(found)
-            and await self._is_held_up()
+            and await self._probe_containerd_delay()
         ):
             return await self.inspect(container_id)
         inspection = self._known[container_id] = InspectedContainer(
@@ -251,7 +252,7 @@ class ContainerCache:
         is_excused = self._clock.wall() < self._held_up_until
         return health.TIMED_OUT in run.health_message and not was_unhealthy and not is_excused
 
-    async def _is_held_up(self) -> bool:
+    async def _probe_containerd_delay(self) -> bool:
         """Return whether containerd, which runs the health checks, is unreachable or slow, and if so move
         `_held_up_until`. If containerd is frozen, the call waits for it."""
         began = self._clock.monotonic()

@@ -34,6 +34,7 @@ class ContainerCreator:
         self._control_groups = control_groups
         #: The engine's last answer to `/info`.
         self.info: Mapping[str, Any] = {}
+        #: The GPUs that the CDI specifications described when they were last read.
         self._cdi_gpus: set[str] = set()
         self._drops_log_lines = False
 

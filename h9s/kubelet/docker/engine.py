@@ -75,6 +75,7 @@ class DockerEngine:
         #: The stop signals of running containers, by id. They are copied here, because the cache may have
         #: dropped the inspections by the time that the engine fails.
         self._stop_signals: dict[str, str] = {}
+        #: The containers to which `stop` has already sent their stop signal.
         self._told_to_stop: set[str] = set()
         #: All pods ask at about the same time, and share one walk through the machine's processes.
         self._ends = RequestCoalescer(_ended, name="ended containers")
@@ -111,6 +112,7 @@ class DockerEngine:
         self.has_answered = True
 
     async def ended(self, container_ids: Collection[str]) -> set[str] | None:
+        # None says that it cannot be seen from here.
         if not self.sees_processes:
             return None
         return await self._ends.get(frozenset(container_ids))

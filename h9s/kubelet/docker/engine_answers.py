@@ -136,6 +136,7 @@ def _exposed_ports(inspected: Mapping[str, Any]) -> tuple[str, ...]:
 def _state(state: Mapping[str, Any]) -> State:
     if state["Status"] in ("running", "paused", "restarting"):
         return State.RUNNING
+    # A container whose start has failed stays "created", with an error. It counts as exited.
     if state["Status"] == "created" and not state["Error"] and not state["ExitCode"]:
         return State.CREATED
     return State.EXITED

@@ -198,6 +198,7 @@ def _add_extras(host_config: dict[str, Any], extras: Extras) -> None:
     if extras.tmpfs:
         host_config["Tmpfs"] = {each.path: each.options for each in extras.tmpfs}
     for device in extras.devices:
+        # A device without a target is the name of a CDI device, and not a file.
         if device.target:
             file = {"PathOnHost": device.source, "PathInContainer": device.target}
             host_config.setdefault("Devices", []).append(file | {"CgroupPermissions": device.permissions})

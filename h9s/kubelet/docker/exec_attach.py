@@ -49,6 +49,7 @@ class HijackedSession(ABC):
         self._tty = tty
         self._connection = connection
         self._response = response
+        #: The last piece of output. If a command cannot start, the engine sends the reason as its output.
         self._last_output = b""
 
     @abstractmethod
@@ -157,6 +158,7 @@ class DockerExec(HijackedSession):
         self._id = exec_id
         #: The pid on the engine's machine, once it is known; the engine forgets it when the process ends.
         self._process_id = 0
+        #: Whether the process has ended, but the engine has not noticed that in time.
         self._is_exit_missed = False
 
     @classmethod

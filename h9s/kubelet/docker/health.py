@@ -39,7 +39,10 @@ def is_engine_failure(message: str) -> bool:
 
 
 def request(settings: Mapping[str, int] | None) -> dict[str, Any]:
-    """Return the `Healthcheck` of a new container. The engine takes from the image what is left out or 0."""
+    """Return the `Healthcheck` of a new container. The engine takes from the image what is left out or 0.
+
+    If `settings` is None, the image's check is turned off.
+    """
     if settings is None:
         return {"Test": ["NONE"]}
     durations = {field: settings.get(name, 0) * 10**9 for name, field in _DURATIONS.items()}

@@ -103,6 +103,7 @@ class Images:
         self._clock = clock
         self._allow_cached = allow_cached
         self._pulls: dict[_PullKey, asyncio.Task[None]] = {}
+        #: By registry: until when it is avoided, on the monotonic clock, and the error that caused this.
         self._avoided_until: dict[str, float] = {}
         self._failures: dict[str, str] = {}
         self._lookups: RequestCoalescer[str, Image | None] = RequestCoalescer(
@@ -180,6 +181,7 @@ class Images:
         found = await self._lookups.get(image)
         if found is None:
             raise ImagePullError("ErrImagePull", f"image {image} was pulled but is not there")
+        # The last argument is the id that had this name before the pull. None would mean no pull.
         self.on_use(image, found.id, before.id if before else "")
         return replace(found, pulled=True)
 
@@ -187,6 +189,8 @@ class Images:
         return dict(zip(images, await asyncio.gather(*map(self._inspect, images)), strict=True))
 
     async def _inspect(self, image: str) -> Image | Exception | None:
+        """Return the image, or None if it is not here. An error is returned and not raised, so that it does
+        not fail the other lookups of its batch."""
         try:
             inspected = await self._engine.call("inspect_image", "GET", f"/images/{image}/json")
         except GoneError:
@@ -269,6 +273,8 @@ class Images:
     async def _pull_now(self, image: str, headers: dict[str, str], timeout: float) -> None:
         registry, repository, tag = parse_reference(image)
         query = {"fromImage": repository, "tag": tag}
+        # `timeout` limits the wait for the first progress, and `stall` each later wait. Only a pull with a
+        # fallback has the urgent timeout.
         stall = _URGENT_STALL_SECONDS if timeout == _URGENT_SECONDS else _STALL_SECONDS
         #: The last progress of each layer. With containerd's image store, the engine repeats its lines while
         #: nothing comes.

@@ -37,6 +37,7 @@ async def read_log(
 
         async def has_ended() -> bool:
             known = cache.get(container_id)
+            # While its process exists, the container has not ended, and the engine need not be asked.
             if (known is None or known.is_running) and await asyncio.to_thread(program.exists):
                 return False
             # The engine reports a container as ended only when its whole output is in the log.

@@ -98,7 +98,8 @@ class DockerRuntime:
         cgroup, if this process can set its limits. `memory_file` keeps what `prepare_from` needs.
         """
         self._bounds_pods = bounds_pods
-        #: These are known after `prepare`.
+        #: `pods_cgroup` is the one cgroup around all pods, and `_pod_cgroups` manages those of single pods.
+        #: `prepare` sets each if this node uses it.
         self.pods_cgroup: PodsCgroup | None = None
         self._pod_cgroups: PodCgroups | None = None
         #: Why a pod's last container was created without the pod's own cgroup, by pod uid.
@@ -130,8 +131,10 @@ class DockerRuntime:
             memory_file=memory_file,
             connects_pods=network is not None,
         )
+        #: Whether the sandbox image exists and the sandboxes of the last run have been taken over.
         self._is_open = False
         self._node_memory_bytes = 0
+        #: Whether the engine may give containers a negative OOM score.
         self._may_protect = False
 
     async def prepare(self) -> RuntimeInfo:

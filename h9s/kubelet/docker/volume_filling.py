@@ -51,6 +51,7 @@ class VolumeFiller:
 
 
 async def _holds_nothing(mount: Mount) -> bool:
+    # `is_directory` is set only for a volume on a file server.
     if mount.is_directory is None:
         return await asyncio.to_thread(_is_empty, mount.host_path)
     # The volume is on a file server. If that hangs, a thread would block forever, so a separate program with

@@ -70,6 +70,7 @@ class DockerApi:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        #: The entries of each part of the view, by its digest. `_entries` has all of them merged.
         self._parts: dict[str, Entries] = {}
         self._entries = no_entries()
         self._events: deque[_Event] = deque(maxlen=_MAX_EVENTS)
@@ -77,6 +78,7 @@ class DockerApi:
         #: When containers were last listed, by the number of events until then.
         self._listings: dict[int, float] = {}
         self._changed = asyncio.Event()
+        #: The error with which all calls are answered, or None while there is a view.
         self._refusal: tuple[HTTPStatus, str] | None = (
             HTTPStatus.SERVICE_UNAVAILABLE,
             "no apiserver has answered yet",
@@ -131,6 +133,7 @@ class DockerApi:
             case ["events"]:
                 since = _seconds(query, "since", 0.0)
                 until = _seconds(query, "until", math.inf)
+                # Without `since`, the stream begins as `_LISTING_SECONDS` says, or else with the next event.
                 after = 0 if query.get("since") else min(self._recent_listings(), default=self._event_count)
                 return self._follow(_selector("events", _filters(query)), after, since, until)
         raise CallError(

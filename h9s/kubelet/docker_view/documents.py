@@ -50,6 +50,7 @@ def changes(before: Mapping[str, Entry], after: Mapping[str, Entry]) -> Iterator
     """Yield the actions of Docker's events that lead from the containers `before` to those `after`, each with
     its container."""
     for key in {**after, **before}:
+        # The state is empty on the side on which the container does not exist.
         old = before[key].inspection["State"] if key in before else {}
         new = after[key].inspection["State"] if key in after else {}
         is_same_run = old.get("Running") and new.get("Running") and _run(before[key]) == _run(after[key])

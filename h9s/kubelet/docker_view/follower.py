@@ -74,6 +74,7 @@ class ViewFollower:
             await asyncio.to_thread(self._checkpoint.path.unlink, missing_ok=True)
             raise
         if [each.digest for each in answer.parts] != list(known):
+            # For a part that was known, the answer has only the digest.
             view = DockerView(parts=[known.get(each.digest, each) for each in answer.parts])
             self.api.show(view)
             self._view = view

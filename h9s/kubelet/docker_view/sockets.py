@@ -80,7 +80,7 @@ class DockerSockets:
         )
 
     async def release(self, uid: str, container: str = "") -> None:
-        """Stop serving a pod, or one of its containers."""
+        """Stop serving one container of a pod, or all of them if `container` is ""."""
         for key in [each for each in self._tasks if each[0] == uid and container in ("", each[1])]:
             await cancel_and_wait(self._tasks.pop(key))
 

@@ -27,6 +27,7 @@ SIGNALS = {
 }
 ON_IMAGE_DISK = (Signal.IMAGE_BYTES, Signal.IMAGE_INODES)
 _INODES = (Signal.NODE_INODES, Signal.IMAGE_INODES)
+#: The names of resources in messages. The signals that are missing here measure ephemeral storage.
 _RESOURCES = {Signal.MEMORY: "memory", Signal.PIDS: "pids", **dict.fromkeys(_INODES, "inodes")}
 #: The usual and the shortest pause between two measurements, in seconds.
 _LONGEST_PAUSE = 1.0
@@ -153,6 +154,7 @@ def _excess(use: Use, signal: Signal) -> int:
 
 
 def _request(pod: core_pb2.Pod, signal: Signal) -> int:
+    """Return how much the pod requests of the signal's resource. Pids and inodes cannot be requested."""
     requirements = requirements_of(pod)
     if signal is Signal.MEMORY:
         return requirements.requests.memory_bytes

@@ -51,6 +51,7 @@ class Gauges:
         images = counters.file_system(self._info.container_folder) if self._info.container_folder else None
         levels.update(self._disk(node, Signal.NODE_BYTES, Signal.NODE_INODES))
         levels.update(self._disk(images, Signal.IMAGE_BYTES, Signal.IMAGE_INODES))
+        # The folder is "" if the containers are not on this machine.
         folder = self._info.container_folder
         is_one_disk = False
         if node is not None and images is not None:

@@ -95,6 +95,7 @@ class EvictionManager:
         self._on_change = on_change
         #: The last measurement.
         self.reading = Reading({})
+        #: For the task of each condition: an event that is set after each round of `_watch`.
         self._has_read = {condition: asyncio.Event() for condition in SIGNALS}
         #: For each condition that holds: what was short at its start, and when something was last short.
         self._pressure: dict[str, tuple[str, float]] = {}
@@ -107,6 +108,7 @@ class EvictionManager:
         self._baselines: dict[Signal, dict[str, int]] = {}
         self._admitted: set[str] = self._file.load() or set()
         self._saved = set(self._admitted)
+        #: The uids of the pods that exceed a disk limit, but only got a warning. They are not checked again.
         self._warned: set[str] = set()
 
     def conditions(self) -> list[meta_pb2.Condition]:
@@ -125,12 +127,15 @@ class EvictionManager:
         """Return what a new pod has to wait for, or None if it may start. A pod that may start is subject to
         all limits from now on.
 
-        A pod that has `waited` long enough is evicted, so that its owner can try another node.
+        A pod that has `waited` long enough is evicted, so that its owner can try another node. The pod of a
+        DaemonSet, or one without an owner, goes on waiting.
         """
         uid, owner = pod.metadata.uid, controller_of(pod)
         for condition, (message, _) in self._pressure.items():
             losses = self._losses[condition][owner.uid] if owner is not None else 0
             taint = taints.untolerated(requirements_of(pod).tolerations, [taints.PRESSURE_TAINTS[condition]])
+            # A critical pod always starts. Another one does if it tolerates the condition's taint, unless its
+            # owner has lost a pod to this condition.
             if pods.is_critical(pod) or not (taint or losses):
                 continue
             why = Waiting(condition, f"The node had condition: [{condition}]. {message}.")
@@ -207,6 +212,7 @@ class EvictionManager:
                 # they had.
                 if not memory.is_short or self._empty_dirs.room is None:
                     known = filter(None, map(self._context.desired.get, self._workers))
+                    # A tmpfs may grow until half of the threshold is left.
                     room = max(memory.available, memory.threshold) - memory.threshold // 2
                     await self._empty_dirs.fit(known, room=room)
                 problem = ""
@@ -221,6 +227,8 @@ class EvictionManager:
             await asyncio.sleep(until_beat(seconds, now=measured_at))
 
     async def _until(self, condition: str, holds: Callable[[], object], seconds: float | None) -> None:
+        """Wait until `holds` returns true, which is checked after each measurement, but at most `seconds`
+        unless that is None."""
         with suppress(TimeoutError):
             async with time_limit(seconds):
                 while not holds():
@@ -333,6 +341,8 @@ class EvictionManager:
         ]
 
     def _evict(self, worker: PodWorker, pod: core_pb2.Pod, eviction: Eviction, condition: str = "") -> None:
+        """Evict the pod. `condition` is the node's condition that causes it, or "" if the pod has exceeded
+        its own limit."""
         if worker.is_evicted:
             return
         logger.warning("evicting pod %s/%s: %s", pod.metadata.namespace, pod.metadata.name, eviction.message)

@@ -169,6 +169,7 @@ class _Contents:
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
         self._members = _members(file)
+        #: How many OCI manifests and indexes have been read.
         self._manifests = 0
 
     def images(self) -> Iterator[ArchivedImage]:

@@ -84,6 +84,8 @@ class EngineImages:
                 or await self._loader.find(fallback_tag(name)) == engine_id
             )
             is_our_name = old is not None and (old.tag, old.engine_id) == (name, id_with_name)
+            # The name becomes the tag if it is free, or if this node has set it. Otherwise the name is left
+            # alone: an image that this node has loaded gets the fallback tag, and somebody else's gets none.
             if id_with_name is None or is_our_name:
                 tag = name
             elif is_ours:

@@ -52,8 +52,12 @@ class Fetcher:
         self._download = download
 
     async def fetch(self, spec: images_pb2.LoadedImageSpec, holders: Callable[[], Sequence[str]]) -> None:
-        """Return when the store has the archive. `holders` returns the other nodes that have it now. Raises
-        UnavailableError if none of them delivers it, DiskFullError and OSError."""
+        """Return when the store has the archive. `holders` returns the other nodes that have it now.
+
+        Raises UnavailableError if none of them delivers it, and DamagedError if all of them have contributed
+        to an archive that does not match the digest. This node's own disk may cause DiskFullError and
+        OSError.
+        """
         # The holders that have contributed to an archive with a wrong digest. They are not asked again.
         suspects: set[str] = set()
         while True:

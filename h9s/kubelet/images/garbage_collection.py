@@ -98,6 +98,8 @@ class ImageGarbageCollector:
         self._saved = dict(self._records)
         #: This is true from the high threshold until the low one is reached, or nothing more can go.
         self._is_collecting = False
+        #: When the images were last listed, and when a disk that stays full was last reported, on the
+        #: monotonic clock. `_warned_at` is None again once the disk is below the high threshold.
         self._listed_at: float | None = None
         self._warned_at: float | None = None
         self._problem = ""
@@ -131,6 +133,7 @@ class ImageGarbageCollector:
             usage, refusals = await self._collect(
                 lambda found: found.above(self._policy.low_percent), self._policy.high_percent
             )
+            # None means that enough was freed. A list, even an empty one, means that nothing more can go.
             if refusals is not None:
                 self._is_collecting = False
                 self._report_shortfall(usage, refusals)
@@ -180,6 +183,8 @@ class ImageGarbageCollector:
         self._on_use(image_id, image_id, "")
 
     def _on_use(self, image: str, image_id: str, replaced: str | None) -> None:
+        """Note that a pod has got an image. `replaced` is None if the image was not pulled. Otherwise it is
+        the id that had this name before, or "" if the name was free."""
         name = usual_name(image)
         now = self._clock.wall()
         record = replace(self._records.get(image_id) or ImageRecord(now), last_used=now)

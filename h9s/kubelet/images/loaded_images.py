@@ -105,7 +105,8 @@ class LoadedImages:
         return frozenset(each.engine_id for each in self._engine.records.values())
 
     def platforms(self, reference: str, engine_id: str) -> Sequence[PlatformImage]:
-        """Return the images of the LoadedImage with this name, if the engine has it under this id."""
+        """Return the ids by platform of the LoadedImage with this name, or nothing unless `engine_id` is this
+        node's image for its present spec."""
         name = short_name(reference)
         image = self._informer.get("", loaded_images.object_name(name))
         record = self._engine.records.get(name) if self._engine else None
@@ -126,6 +127,7 @@ class LoadedImages:
             return None
         await self._known.wait()
         name = short_name(reference)
+        # Until the apiservers have answered, the records of the last run decide.
         if not self._informer.has_synced:
             record = self._engine.records.get(name)
             return None if record is None else record.engine_id
@@ -139,6 +141,7 @@ class LoadedImages:
                 # Let the worker try again. If the report says Loaded, somebody has removed the image from the
                 # engine.
                 worker.wakeup.set()
+            # KEPT means that the node has the archive, but cannot run the image.
             if report is not None and report.state in (KEPT, FAILED):
                 message = f"the loaded image {name} is not on this node: {report.message}"
                 raise ImagePullError("ErrImagePull", message)

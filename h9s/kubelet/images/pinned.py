@@ -64,6 +64,7 @@ class PinnedImages:
     async def loaded(self, name: str) -> Image | None:
         """Return the LoadedImage of this name, if there is one. Waits while the node fetches it."""
         found = await self._loaded.resolve(name)
+        # With the policy Never, `ensure` only looks the image up, and notes that it is used.
         return None if found is None else replace(await self.puller.ensure(found, NEVER), by_id=True)
 
     def describe(self, container: Container, image: Image) -> PinnedImage:

@@ -97,9 +97,11 @@ class ImagePins:
         """Return the image for a start of the container. `last` is the container's previous run. Raises
         RuntimeFailureError."""
         name, policy, state = container.image, container.image_pull_policy, self._state(pod)
+        # An ephemeral container is in no pin, so its image name alone decides.
         if container not in image_pins.containers(pod):
             return await self._images.loaded(name) or await self._puller.ensure(name, policy, logins)
         previous_image = await self._image_of(last, container)
+        # A pod that keeps its version first starts with the pinned image, and restarts with the one it ran.
         if state.revision and image_pins.keeps_version(pod) and policy != ALWAYS:
             return replace(previous_image or await self._pinned(pod, container, logins), by_id=True)
         image = await self._images.loaded(name)
@@ -112,6 +114,7 @@ class ImagePins:
                 # The image may be here without its tag, as it is on a standby node.
                 image = previous_image or await self._last_run_here(pod, container)
             return image or await self._puller.ensure(name, policy, logins)
+        # An image with a warning is a substitute, and not what the tag stands for now.
         if policy == ALWAYS and not image.warning:
             state.fresh[container.name] = image.id
         return image
@@ -215,6 +218,8 @@ class ImagePins:
         if loaded := await self._images.loaded(name):
             return loaded
         entry = entry_of(before, container) if before else None
+        # Only an image that the previous revision ran, or that a deploy has found changed (NEW_IMAGE), is
+        # compared with its registry. For any other, the pull policy decides.
         if policy == NEVER or (entry is None and NEW_IMAGE not in pod.metadata.annotations):
             return await self._puller.ensure(name, policy, logins)
         since = before.metadata.creation_timestamp.seconds if before else 0
@@ -340,6 +345,7 @@ class ImagePins:
             return
         own_entry = self._images.describe(container, image)
         is_fresh = state.fresh.get(run.name) == image.id
+        # `any_build` tells standby nodes that the pods take whichever image has this name on their node.
         own_entry.any_build = not (
             image_pins.keeps_version(pod) or own_entry.loaded or own_entry.pull_policy == ALWAYS
         )
@@ -404,6 +410,8 @@ def _put(pin: ImagePin, container: Container, own: PinnedImage) -> PinnedImage:
     if entry is None:
         pin.spec.images.append(own)
         return own
+    # With the policy Always, this image replaces the entry, unless the entry is only for other platforms and
+    # this image cannot stand for them. In all other cases, this node's platform is added.
     is_for_all_platforms = bool(own.digest) or own.loaded
     if entry.pull_policy == ALWAYS and (is_for_all_platforms or covers(entry, own.platforms[0].platform)):
         entry.CopyFrom(own)

@@ -74,7 +74,7 @@ class PartialArchive:
 
 
 class ArchiveStore:
-    """The archives in one folder. Methods raise OSError; those that are no coroutines block."""
+    """The archives in one folder. Methods raise OSError, and all but the coroutines block."""
 
     def __init__(
         self, folder: Path, *, clock: Clock, free_bytes: Callable[[Path], int] = _free_bytes

@@ -44,6 +44,7 @@ def container_score(qos_class: str, *, request_bytes: int, node_bytes: int, may_
     """
     if qos_class == "Guaranteed":
         return _GUARANTEED if may_protect else 0
+    # `node_bytes` is 0 if the node's memory is not known, so that no share of it can be computed.
     if qos_class == "BestEffort" or not node_bytes:
         return _BEST_EFFORT
     return max(_LOWEST_BURSTABLE, min(1000 - 1000 * request_bytes // node_bytes, _HIGHEST_BURSTABLE))

@@ -28,6 +28,7 @@ def gateway(pods: IPv4Network) -> IPv4Interface:
 def choose(pods: IPv4Network, used: Collection[IPv4Address], *, after: IPv4Address) -> IPv4Address | None:
     """Return the next free address after `after`, wrapping around at the end of the range, or None if all are
     in use. So an address that has just become free is used last."""
+    # Skip the network's own address and the gateway.
     first = int(pods.network_address) + 2
     last = int(pods.broadcast_address) - 1
     count = last - first + 1

@@ -28,6 +28,7 @@ from h9s.network.table_replacement import removal, replace_table
 
 logger = logging.getLogger(__name__)
 
+#: A change of these tables of Docker also triggers a check.
 _TABLES_OF_THE_ENGINE = {"filter"}
 
 
@@ -71,11 +72,13 @@ class _Applied:
     ports: set[HostPort] = field(default_factory=set)
     mtu: int = 1500
     gateways: set[IPv4Interface] = field(default_factory=set)
+    #: The nodes to whose pods there is no route. They are kept so that only a change is logged.
     unreachable: tuple[str, ...] = ()
     #: Why the forwarding rules could not be checked.
     refusal: str = ""
     #: The pod ranges that the bridge's table protects, and its chain as the kernel lists it.
     filtered: tuple[set[IPv4Network], str] | None = None
+    #: The last handshake with each peer of the tunnel, by its public key.
     heard: dict[str, tunnel_peers.Heard] = field(default_factory=dict)
 
 
@@ -92,6 +95,7 @@ class HostNetwork:
         self._devices_by_thread: dict[int, HostDevices] = {}
         self._nftables: Nftables | None = None
         self._applied = _Applied()
+        #: The gateways that an earlier run may have left on the bridge.
         self._former: set[IPv4Interface] = set()
         #: The kernel events that trigger a check.
         self.watch_filter = WatchFilter(ROUTE_PROTOCOL, tables={self._table, *_TABLES_OF_THE_ENGINE})
@@ -105,6 +109,7 @@ class HostNetwork:
         the sandbox has ended."""
         host_devices = self._devices()
         gateways = {addresses.gateway(sandbox.address.network)}
+        # The bridge is only looked up if it is known to have this gateway. 0 means that it must be set up.
         bridge = host_devices.bridge() if gateways <= self._applied.gateways else 0
         bridge = bridge or host_devices.ensure_bridge(gateways, mtu=self._applied.mtu)
         return host_devices.connect_sandbox(

@@ -110,7 +110,11 @@ def _drop_outsiders(
 ) -> str:
     """Return the rules that drop what outsiders send to pods and cluster IPs. They come before any address is
     translated, so they do not affect packets to published ports or answers to pods, which are still addressed
-    to the machine at that point."""
+    to the machine at that point.
+
+    `inside` names the overlay and the tunnel, whose packets come from other nodes. While `peers` is None, the
+    senders of overlay packets are not checked.
+    """
     pods, is_direct = own.ranges.pods, own.transport == DIRECT
     # A server that holds the virtual address may send from that one.
     nodes: set[IPv4Address] = set()

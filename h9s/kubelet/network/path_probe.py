@@ -34,6 +34,7 @@ from h9s.network.route_table import MainRoute, main_routes
 
 logger = logging.getLogger(__name__)
 
+#: The condition's reason on a node whose probe cannot be set up. Other nodes do not probe such a node.
 _NO_PROBE = "NoProbe"
 _SMALL_BYTES = 64
 _DNS_PORT = 53
@@ -130,6 +131,7 @@ class PathProbe:
         node = self._nodes.get("", self._node_name)
         if node is None:
             return self._timing.retry
+        # Other nodes begin to probe this one when they see a condition with another reason than `_NO_PROBE`.
         if not _has_probe(node) and (self._condition is None or self._condition.reason == _NO_PROBE):
             self._set_condition(undecided("Probing", "the paths of pods are being tried"))
         began = self._clock.monotonic()
@@ -185,6 +187,7 @@ class PathProbe:
         if route is None:
             return PathProblem(Cause.NO_ROUTE)
         full_size = await endpoint.full_size(address)
+        # A packet that finds no probe has reached the other node all the same, so the path works.
         if await endpoint.echo(address, full_size, seconds=seconds) in (
             Outcome.ANSWERED,
             Outcome.NOBODY_THERE,

@@ -74,6 +74,7 @@ class PodNetwork:
         self._own: NodeRange | None = None
         #: This is None until the other nodes are known, and no routes are removed until then.
         self._peers: tuple[Peer, ...] | None = None
+        #: The connected sandboxes, by id.
         self._connected: dict[str, ConnectedSandbox] = {}
         #: When the reservation of each address ends.
         self._reserved: dict[IPv4Address, float] = {}
@@ -81,6 +82,7 @@ class PodNetwork:
         self._host_ports = HostPorts()
         self._connecting = asyncio.Lock()
         self._wake = asyncio.Event()
+        #: This is set by the first check that succeeds, and stays set.
         self._ready = asyncio.Event()
         self._is_held = False
         #: Why pods cannot be connected now; "" when they can. `on_problem` is called when it changes.
@@ -150,7 +152,10 @@ class PodNetwork:
         self, sandbox_id: str, process_id: int, address: IPv4Interface, ports: tuple[HostPort, ...] = ()
     ) -> None:
         """Connect a running sandbox, if it is not connected yet. It does nothing if it has ended meanwhile.
-        Raises PodNetworkError for new sandboxes only; older ones are retried with the next check."""
+
+        Raises PodNetworkError if another pod has the address. Other failures are raised for new sandboxes
+        only; older ones are retried with the next check.
+        """
         async with self._connecting:
             known = self._connected.get(sandbox_id)
             if known is None or known.process_id != process_id:
@@ -301,6 +306,7 @@ class PodNetwork:
             del self._reserved[address]
 
     def _wanted(self) -> DesiredNetwork | None:
+        """Return the desired state, or None while the node has no range or the network is on `hold`."""
         if self._own is None or self._is_held:
             return None
         return DesiredNetwork(self._own, self._peers, tuple(self._connected.values()))

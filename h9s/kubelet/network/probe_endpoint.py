@@ -114,6 +114,8 @@ class ProbeEndpoint:
                     kind, code, sender = _ERROR.unpack_from(error)
                     if kind != _UNREACHABLE:
                         continue
+                    # The packet has reached the other node if the error comes from the address itself, or if
+                    # a machine other than this one reports that no host has the address.
                     if sender == address.packed or (code == _NO_HOST and sender != self._gateway.packed):
                         return Outcome.NOBODY_THERE
                     if code in _REJECTIONS:

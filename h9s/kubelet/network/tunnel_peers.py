@@ -36,6 +36,7 @@ def update_heard(
     handshake's own time is not used, since the wall clock may jump."""
     updated = {}
     for key in keys:
+        # 0 means that there has been no handshake, and such a peer counts as silent at once.
         handshake = present[key].handshake if key in present else 0
         if key in before and before[key].handshake == handshake:
             updated[key] = before[key]
@@ -79,6 +80,7 @@ def _endpoint(
     The endpoint that the device knows is kept until the peer has been silent for `_ATTEMPT_SECONDS`. After
     that, the peer's internal and external addresses are tried in turn.
     """
+    # This is negative while the peer is not silent.
     attempt = int((now - heard[peer.key].silent_from) // _ATTEMPT_SECONDS)
     # A node with a new key is found by its pod range, and keeps the endpoint that it had with the old key.
     known = present.get(peer.key) or next(

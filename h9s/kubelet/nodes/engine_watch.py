@@ -73,6 +73,7 @@ class EngineWatch:
     async def run(self) -> NoReturn:
         """Run until cancelled."""
         engine = self._context.runtime.engine
+        # By pod uid: the task that looks after the pod in place of its worker, which waits for the runtime.
         tending: dict[str, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             group.create_task(self._ping(engine))

@@ -57,6 +57,8 @@ class Heartbeats:
         backoff = Backoff(DEFAULT_POLICY, self._client.rng)
         while True:
             await self._wait_until_healthy()
+            # Once the stream is accepted, this timer resets the count of failures, unless the stream fails
+            # first.
             success: asyncio.TimerHandle | None = None
 
             def on_accepted() -> None:
@@ -98,8 +100,8 @@ class Heartbeats:
         self._failures = 0
 
     def _failed(self, error: H9sError, *, is_new: bool) -> None:
-        """Handle a failure. `is_new` says that the connection had not worked before it. Raises the error if a
-        retry cannot fix it."""
+        """Handle a failure. `is_new` says that the stream was never accepted, and only such failures count
+        towards `are_failing`. Raises the error if a retry cannot fix it."""
         if isinstance(error, NotFoundError):
             logger.warning("node %s was deleted; registering it again", self._node_name)
             self._on_missing()

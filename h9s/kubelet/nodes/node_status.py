@@ -165,6 +165,7 @@ class NodeStatusManager:
             is_healthy=is_healthy,
             on_missing=self._must_register.set,
         )
+        #: This returns whether the node's heartbeats reach no leader.
         self.is_cut_off = self._heartbeats.are_failing
         self._registered = asyncio.Event()
         self._shutting_down = asyncio.Event()

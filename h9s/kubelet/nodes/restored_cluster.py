@@ -35,6 +35,7 @@ async def follow_restores(
     while True:
         await suspicion.wait()
         suspicion.clear()
+        # Without a generation, this transport also accepts the servers of a restored cluster.
         transport = GrpcTransport(replace(client.config, generation=None), changed_options=UNHURRIED_OPTIONS)
         try:
             # There is no way back, so look twice: the original cluster may only be electing a leader.

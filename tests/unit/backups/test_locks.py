@@ -17,8 +17,8 @@ async def test_locks_that_have_gone_are_forgotten_while_one_in_another_repositor
     stuck.locks.return_value = ["abandoned"]
     for number in range(3):
         busy.locks.return_value = [f"lock-{number}"]
-        assert not await target._is_unlocked(busy)
-        assert not await target._is_unlocked(stuck)
+        assert not await target._try_to_unlock(busy)
+        assert not await target._try_to_unlock(stuck)
         await asyncio.sleep(11 * 60)
-    assert await target._is_unlocked(stuck)
+    assert await target._try_to_unlock(stuck)
     assert list(target._locks["busy"]) == ["lock-2"]
