@@ -12,8 +12,8 @@ import asyncio
 import fcntl
 import logging
 import signal
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -88,42 +88,62 @@ async def _run(arguments: Arguments) -> None:
     with _exclusive(arguments.data_dir):
         config = await _client_config(arguments)
         cluster = _cluster_label(config, arguments)
-        if arguments.cleanup and not arguments.remove_pods:
-            await _clean_up(arguments, cluster)
+        if not (arguments.remove_pods or arguments.cleanup):
+            await _run_pods(arguments, config, cluster, machine_shuts_down)
             return
-        address = "" if arguments.remove_pods else arguments.effective_address(config)
-        chosen = await open_runtime(
-            arguments.runtime,
-            node_name=arguments.node_name,
-            cluster=cluster,
-            data_dir=arguments.data_dir,
-            engine_address=arguments.docker_host,
-            clock=SystemClock(),
-            allow_cached_images=arguments.allow_cached_images,
-            engine_timeout_seconds=0.0 if arguments.remove_pods else _ENGINE_TIMEOUT_SECONDS,
-            pod_network=arguments.pod_network,
-            bounds_pods=not arguments.remove_pods and arguments.eviction(address).bounds_pods,
-        )
-        logger.info("runtime %s (%s): %s", chosen.runtime.name, chosen.info.version, chosen.reason)
-        try:
-            if arguments.remove_pods:
-                grace = arguments.longest_grace
-                count = await remove_all_pods(chosen.runtime, clock=SystemClock(), longest_grace=grace)
-                nfs = NfsMounts(
-                    arguments.data_dir / linux_mounts.NFS_FOLDER, timeout_seconds=_UNMOUNT_SECONDS
-                )
-                await remove_all_volumes(
-                    VolumeManager(arguments.data_dir, may_mount=linux_mounts.may_mount(), nfs=nfs)
-                )
-                _remove_logs(arguments)
-                logger.info("removed %d pods", count)
-            else:
-                settings = arguments.settings(address, has_docker=chosen.runtime.name == "docker")
-                await _serve(arguments, settings, config, chosen, machine_shuts_down)
-        finally:
-            await chosen.runtime.close()
+        if arguments.remove_pods:
+            await _remove_pods(arguments, cluster)
         if arguments.cleanup:
             await _clean_up(arguments, cluster)
+
+
+async def _run_pods(
+    arguments: Arguments, config: ClientConfig, cluster: str, machine_shuts_down: asyncio.Event
+) -> None:
+    """Run the node's pods until cancelled, or until the machine shuts down."""
+    address = arguments.effective_address(config)
+    bounds_pods = arguments.eviction(address).bounds_pods
+    async with _opened_runtime(
+        arguments, cluster, engine_timeout_seconds=_ENGINE_TIMEOUT_SECONDS, bounds_pods=bounds_pods
+    ) as chosen:
+        settings = arguments.settings(address, has_docker=chosen.runtime.name == "docker")
+        await _serve(arguments, settings, config, chosen, machine_shuts_down)
+
+
+async def _remove_pods(arguments: Arguments, cluster: str) -> None:
+    """Stop and remove all pods of the node, with their directories and logs."""
+    async with _opened_runtime(arguments, cluster, engine_timeout_seconds=0.0, bounds_pods=False) as chosen:
+        grace = arguments.longest_grace
+        count = await remove_all_pods(chosen.runtime, clock=SystemClock(), longest_grace=grace)
+        nfs = NfsMounts(arguments.data_dir / linux_mounts.NFS_FOLDER, timeout_seconds=_UNMOUNT_SECONDS)
+        volumes = VolumeManager(arguments.data_dir, may_mount=linux_mounts.may_mount(), nfs=nfs)
+        await remove_all_volumes(volumes)
+        _remove_logs(arguments)
+        logger.info("removed %d pods", count)
+
+
+@asynccontextmanager
+async def _opened_runtime(
+    arguments: Arguments, cluster: str, *, engine_timeout_seconds: float, bounds_pods: bool
+) -> AsyncIterator[ChosenRuntime]:
+    """Yield the node's runtime, and close it afterwards. The options are those of `open_runtime`."""
+    chosen = await open_runtime(
+        arguments.runtime,
+        node_name=arguments.node_name,
+        cluster=cluster,
+        data_dir=arguments.data_dir,
+        engine_address=arguments.docker_host,
+        clock=SystemClock(),
+        allow_cached_images=arguments.allow_cached_images,
+        engine_timeout_seconds=engine_timeout_seconds,
+        pod_network=arguments.pod_network,
+        bounds_pods=bounds_pods,
+    )
+    logger.info("runtime %s (%s): %s", chosen.runtime.name, chosen.info.version, chosen.reason)
+    try:
+        yield chosen
+    finally:
+        await chosen.runtime.close()
 
 
 async def _clean_up(arguments: Arguments, cluster: str) -> None:
@@ -203,6 +223,8 @@ async def _start_server(howbelet: Howbelet, reports: NodeReports) -> grpc.aio.Se
     client = context.client
     settings = context.settings
     is_secure = bool(context.client.config.ca)
+    # The settings from the command line always name a directory for volumes, so the node has storage.
+    assert howbelet.storage is not None
     pods = PodsServer(
         context.desired,
         context.runtime,
@@ -210,12 +232,11 @@ async def _start_server(howbelet: Howbelet, reports: NodeReports) -> grpc.aio.Se
         is_secure=is_secure,
         reports=reports,
         claim_users=howbelet.claim_users,
-        pushes=howbelet.storage.jobs.pushes if howbelet.storage else None,
+        pushes=howbelet.storage.jobs.pushes,
         image_id=howbelet.image_id,
         saved_logs=howbelet.saved_logs,
     )
     store = VolumeSnapshotStore(Path(settings.local_path_directory))
-    assert howbelet.storage is not None
     others = (
         BackupJobsServer(howbelet.storage, is_secure=is_secure),
         ImagesServer(images.store, on_upload=images.uploaded, is_secure=is_secure),
