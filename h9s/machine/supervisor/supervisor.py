@@ -365,9 +365,14 @@ def _kill(process: _Process) -> None:
 
 
 def _how(code: int | None) -> str:
-    if code is not None and code < 0:
+    """Describe an exit status. A negative one is the number of the signal that ended the process."""
+    if code is None or code >= 0:
+        return f"with code {code}"
+    try:
         return f"by {signal.Signals(-code).name}"
-    return f"with code {code}"
+    except ValueError:
+        # Most real-time signals have no name.
+        return f"by signal {-code}"
 
 
 def stop_with(parent: int) -> None:

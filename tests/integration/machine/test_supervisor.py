@@ -72,17 +72,18 @@ def test_everything_stops_in_order_and_the_apiserver_last(start):
     assert "SIGTERM: stopping" in log
 
 
-def test_what_is_killed_runs_again(start):
+@pytest.mark.parametrize(("number", "name"), [(signal.SIGKILL, "SIGKILL"), (50, "signal 50")])
+def test_what_is_killed_runs_again(start, number, name):
     supervised = start(proxy=0)
     before = block_until(lambda: supervised.notes("proxy") and supervised.component("proxy"))
-    os.kill(before.pid, signal.SIGKILL)
+    os.kill(before.pid, number)
     # The new process may run before the supervisor has written its state.
     block_until(lambda: supervised.notes("proxy") == ["runs", "runs"] and supervised.component("proxy").pid)
     after = supervised.component("proxy")
-    assert (after.restarts, after.last_exit) == (1, -signal.SIGKILL)
+    assert (after.restarts, after.last_exit) == (1, -number)
     assert after.pid != before.pid
     _, log = supervised.end(signal.SIGTERM)
-    assert "proxy exited by SIGKILL" in log
+    assert f"proxy exited by {name}" in log
 
 
 def test_what_fails_starts_again_less_and_less_often(start):
