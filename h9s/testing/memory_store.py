@@ -31,7 +31,9 @@ class MemoryStore:
     def __init__(self, *, clock: Clock, replica_id: str = "r1", api_address: str = "") -> None:
         self._clock = clock
         self._machine = StateMachine()
-        #: The feature level that entries record for the state machine.
+        #: The feature level that entries record for the state machine. It is separate from `cluster_level`,
+        #: which tells the apiserver what it may offer. A test raises it if it needs the state machine to
+        #: behave as at a later level.
         self.logged_level = 1
         #: The revisions that are not in memory any more.
         self.archive: MemoryArchive | None = None
@@ -108,7 +110,7 @@ class MemoryStore:
                 "this replica does not lead", leader_address=self._leadership.leader_api_address
             )
         if not self._pending:
-            asyncio.get_running_loop().call_soon(self._flush)
+            asyncio.get_running_loop().call_soon(self._apply_pending)
         self._pending.append((transaction, on_outcome))
 
     def flush(self) -> None:
@@ -121,7 +123,7 @@ class MemoryStore:
     def release(self) -> None:
         """Apply the held proposals."""
         self._held = False
-        self._flush()
+        self._apply_pending()
 
     def fail_pending(self, error: H9sError) -> None:
         """Fail the held proposals, as a leader does that loses its leadership."""
@@ -134,7 +136,7 @@ class MemoryStore:
         (outcome,) = self._apply([transaction], compact_revision=compact_revision)
         return outcome
 
-    def _flush(self) -> None:
+    def _apply_pending(self) -> None:
         if self._held or not self._pending:
             return
         pending, self._pending = self._pending, []

@@ -48,10 +48,12 @@ class Patience(NamedTuple):
     can_move: bool
 
 
-#: The leader waits 20 s for the heartbeats of a node that it can reach. The quiet time is a little longer
-#: than that between two bookmarks, so that a howbelet asks nothing while its watches work.
+#: The leader waits 20 s for the heartbeats of a node that it can reach. Both times together are far below
+#: that, so a howbelet moves to another server in time. The quiet time is a little longer than that between
+#: two bookmarks, so that a howbelet asks nothing while its watches work.
 HEARTBEATS = Patience(quiet=2.5, answer=2.0, can_move=True)
-#: For watches, reports and slow requests. The leader waits 10 s for the reports of a proxy.
+#: For watches, reports and slow requests. Both times together stay below the 10 s that the leader waits for
+#: the reports of a proxy.
 MOVABLE = Patience(quiet=4.5, answer=2.5, can_move=True)
 #: For logs, commands and forwarded ports. They cannot be resumed, so they wait out a server that is busy.
 PINNED = Patience(quiet=4.5, answer=15.0, can_move=False)
@@ -221,7 +223,8 @@ def _comes_from_event_loop(error: H9sError) -> bool:
     """Return whether the error is an answer of the server's event loop.
 
     A refusal, such as that of an unknown method, is one. A connection that fails is not, and neither is
-    RESOURCE_EXHAUSTED, which gRPC's threads may send when too many calls wait.
+    RESOURCE_EXHAUSTED, which gRPC's threads may send when too many calls wait. The client turns that code
+    into TooLargeError.
     """
     return not is_retriable(error) and not isinstance(error, TooLargeError)
 

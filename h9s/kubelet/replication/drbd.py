@@ -15,7 +15,7 @@ from subprocess import PIPE
 from typing import NoReturn
 
 from h9s.errors import H9sError
-from h9s.kubelet.replication.observed import RESYNCING, Device
+from h9s.kubelet.replication.observed import SETS_PACE, Device
 from h9s.programs.runner import run_program, running
 
 logger = logging.getLogger(__name__)
@@ -79,7 +79,7 @@ def _device(text: str) -> Device:
         # "Unconfigured" is a secondary with neither disk nor peer.
         return Device()
     connection, role, disk, peer_disk, flow, pause, kibibytes = state.groups()
-    progress = _PROGRESS.search(text) if connection in RESYNCING else None
+    progress = _PROGRESS.search(text) if connection in SETS_PACE else None
     percent, hours, minutes, seconds = map(int, progress.groups()) if progress else (0, 0, 0, 0)
     seconds_left = hours * 3600 + minutes * 60 + seconds
     is_primary = role == "Primary"

@@ -32,7 +32,7 @@ from h9s.kubelet.replication.drbd import StepError
 from h9s.kubelet.replication.files import DATA
 from h9s.kubelet.replication.filling_watch import FillingWatch
 from h9s.kubelet.replication.host import ReplicationHost
-from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Commit, Device, Observed, Step
+from h9s.kubelet.replication.observed import FOLLOWS_PACE, SETS_PACE, Commit, Device, Observed, Step
 from h9s.kubelet.replication.snapshot import BlockSnapshot
 from h9s.kubelet.replication.steps import JOB
 from h9s.kubelet.replication.strain import Strain
@@ -290,7 +290,7 @@ class ReplicationManager:
     def _observe(self) -> None:
         devices = self._host.devices() if self._workers else {}
         waiting = self._waiting_for_turn(devices)
-        is_copying = any(each.connection in (*RESYNCING, *FEEDING) for each in devices.values())
+        is_copying = any(each.connection in (*SETS_PACE, *FOLLOWS_PACE) for each in devices.values())
         slowdown = self._strain.slowdown() if is_copying else 0
         for name in self._host.fences.waiting_volumes() & self._workers.keys():
             self._workers[name].keep_waiting()
@@ -312,7 +312,7 @@ class ReplicationManager:
         now = int(self._context.clock.wall())
         own = filter(None, (self._records.get("", name) for name in self._workers))
         # Most rounds need not read all records of the cluster.
-        if any(each.connection in RESYNCING for each in devices.values()) or any(
+        if any(each.connection in SETS_PACE for each in devices.values()) or any(
             turns.is_comparison_due(each, now) for each in own
         ):
             return turns.waiting(self._records.items(), self._node, devices, now)

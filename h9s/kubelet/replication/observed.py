@@ -29,9 +29,9 @@ from h9s.api.volumes.replication import CONNECTED, ESTABLISHED, UP_TO_DATE
 
 STAND_ALONE = "StandAlone"
 #: The states of the connection on the side that sets the pace of a resync or a comparison.
-RESYNCING = ("SyncTarget", "PausedSyncT", "VerifyS")
+SETS_PACE = ("SyncTarget", "PausedSyncT", "VerifyS")
 #: The states of the connection on the other side of a resync or a comparison.
-FEEDING = ("SyncSource", "PausedSyncS", "VerifyT")
+FOLLOWS_PACE = ("SyncSource", "PausedSyncS", "VerifyT")
 #: The states of the connection on the side that receives a resync.
 RECEIVING = ("SyncTarget", "PausedSyncT")
 #: DRBD's states of a disk that it has dropped.

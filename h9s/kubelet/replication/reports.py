@@ -14,7 +14,7 @@ from h9s.api.volumes.replication import (
 )
 from h9s.kubelet.replication.decide import damage_of, may_remove
 from h9s.kubelet.replication.observed import (
-    FEEDING,
+    FOLLOWS_PACE,
     NO_DISK,
     RECEIVING,
     Commit,
@@ -64,5 +64,5 @@ def _describe_copy(new_report: CopyReport, seen: Observed, full_at_bytes: int) -
     if device.connection in RECEIVING:
         # It is rounded down to mebibytes, so that it seldom changes during a pause.
         new_report.bytes_left = device.out_of_sync_bytes // _MEBIBYTE * _MEBIBYTE
-    elif device.connection in FEEDING and device.connection != "PausedSyncS":
+    elif device.connection in FOLLOWS_PACE and device.connection != "PausedSyncS":
         new_report.slowdown = seen.slowdown

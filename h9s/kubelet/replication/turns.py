@@ -1,9 +1,14 @@
 """Says which resyncs and comparisons have to wait, so that each node takes part in one at a time.
 
-All nodes put them into the same order, from the reports in the records, and each goes ahead unless an earlier
-one occupies either of its nodes. Only the node that sets the pace holds one back: the target of a resync, or
-the primary that compares. Nothing is granted or held, so nothing can deadlock. While two nodes see different
-reports, two may run at once, or none.
+There is no coordinator and no lock, so nothing can deadlock. Each node decides for itself:
+
+1. It reads from the records of all volumes which resyncs and comparisons run or want to run.
+2. It sorts them. All nodes read the same records, so they get the same order.
+3. It goes through that order. An entry may run unless an earlier one that runs uses either of its two nodes.
+4. Of the entries that may not run, it holds back those whose pace it sets. The target sets the pace of a
+   resync, and the primary that of a comparison.
+
+While two nodes see different reports, two entries may run at once, or none.
 
 Resyncs come before comparisons, and then the one with the least left comes first. For a part of each minute
 the order is a lottery instead. So none starves, not even behind one whose howbelet is gone.
@@ -19,7 +24,7 @@ from typing import NamedTuple
 
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeCopy
 from h9s.api.volumes.replication import COPY_COUNT, copy_on, current_nodes
-from h9s.kubelet.replication.observed import FEEDING, RESYNCING, Device
+from h9s.kubelet.replication.observed import FOLLOWS_PACE, SETS_PACE, Device
 
 #: A resync with so little left is not worth a pause, and the next one begins while it ends.
 _TRIFLE_BYTES = 4 << 20
@@ -80,10 +85,12 @@ def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device],
     """Return the resync or comparison that a volume runs or waits for, as `node` sees it."""
     status = record.status
     primary = copy_on(record, status.primary)
+    # A record that was restored from a backup says nothing reliable until its copies have reported again.
     if primary is None or len(status.copies) < COPY_COUNT or status.restored:
         return None
-    # A node trusts its own device. Both ends of other nodes' work must agree, since the last report of a lost
-    # node stays.
+    # If this node has a copy, its own device says what the volume does. Otherwise, it takes the states that
+    # both copies report, and the work counts only if they fit together. One report is not enough, because a
+    # node that died in the middle of a resync would report that resync for ever.
     if copy_on(record, node) is not None:
         device = devices.get(record.spec.port, Device())
         states = {device.connection}
@@ -91,7 +98,7 @@ def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device],
         device = None
         states = {each.report.connection for each in status.copies}
     name, nodes = record.metadata.name, frozenset(each.node_name for each in status.copies)
-    sets_pace = device is not None and device.connection in RESYNCING
+    sets_pace = device is not None and device.connection in SETS_PACE
 
     # DRBD's "Connected" means that neither a resync nor a comparison runs.
     if states == {"Connected"}:
@@ -101,7 +108,8 @@ def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device],
     if states <= {"VerifyS", "VerifyT"}:
         left = record.spec.size_bytes * (100 - primary.report.percent_done) // 100
         return _Work(_COMPARISON, left, name, nodes, sets_pace)
-    if states <= {*RESYNCING, *FEEDING}:
+    # These groups include the states of a comparison, but that case has returned above.
+    if states <= {*SETS_PACE, *FOLLOWS_PACE}:
         left = _left_to_resync(record, device)
         return _Work(_RESYNC, left, name, nodes, sets_pace) if left else None
     return None
@@ -121,7 +129,9 @@ def _awaited_comparison(
 
 def _left_to_resync(record: ReplicatedVolume, device: Device | None) -> int:
     """Return how many bytes a resync has left, or 0 if they are too few to wait for."""
+    # A node with a copy knows from its device how much is left. Any other knows only the volume's size.
     at_most = record.spec.size_bytes if device is None else device.out_of_sync_bytes
     # All nodes prefer the report, so that they agree on the order. It may be missing.
     left = max(each.report.bytes_left for each in record.status.copies) or at_most
+    # The report may be out of date, so the resync also counts as almost done if the device says so.
     return left if min(left, at_most) > _TRIFLE_BYTES else 0

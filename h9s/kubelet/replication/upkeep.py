@@ -20,7 +20,7 @@ from h9s.api.volumes.replication import (
 from h9s.kubelet.replication import turns
 from h9s.kubelet.replication.observed import (
     RECEIVING,
-    RESYNCING,
+    SETS_PACE,
     Attachment,
     Commit,
     Device,
@@ -133,7 +133,7 @@ def resync_rate(seen: Observed, record: ReplicatedVolume) -> int:
     DRBD passes a rate on to the peer, so each resync or comparison sets it anew, and takes it back at its
     end.
     """
-    if seen.device.connection not in RESYNCING:
+    if seen.device.connection not in SETS_PACE:
         return 0
     if seen.must_wait:
         # DRBD cannot pause a comparison, so it gets the lowest rate. `drbd.rate_option` raises 1 to that.

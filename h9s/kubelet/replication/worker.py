@@ -11,9 +11,9 @@ from h9s.api.volumes.replication import INCONSISTENT
 from h9s.clock import Clock, now_timestamp
 from h9s.kubelet.replication import decide, reports
 from h9s.kubelet.replication.observed import (
-    FEEDING,
+    FOLLOWS_PACE,
     MAY_HANG,
-    RESYNCING,
+    SETS_PACE,
     STAND_ALONE,
     Commit,
     Device,
@@ -73,7 +73,7 @@ class VolumeWorker:
         seen = self.seen
         is_new = seen.record is not None and not seen.record.status.formatted
         is_paused = bool(self._not_before or self._failed)
-        takes_turns = seen.must_wait or seen.device.connection in (*RESYNCING, *FEEDING)
+        takes_turns = seen.must_wait or seen.device.connection in (*SETS_PACE, *FOLLOWS_PACE)
         return is_paused or is_new or seen.device.is_frozen or takes_turns
 
     @property
@@ -130,7 +130,7 @@ class VolumeWorker:
         # Each change of the progress costs a commit, so the old figures are kept for `_PACE_SECONDS`.
         if device.connection == before.connection and now - self._progress_at < _PACE_SECONDS:
             device = device._replace(percent_done=before.percent_done, seconds_left=before.seconds_left)
-            if device.connection in RESYNCING:
+            if device.connection in SETS_PACE:
                 device = device._replace(out_of_sync_bytes=before.out_of_sync_bytes)
         else:
             self._progress_at = now

@@ -27,7 +27,8 @@ class File:
     user: int | None = None
 
 
-#: The files of a volume, by their paths below it. No path leads through another.
+#: The files of a volume, by their paths below it. A file is never also a folder, so `a` and `a/b` cannot both
+#: occur.
 Payload: TypeAlias = Mapping[str, File]
 
 _KeySource: TypeAlias = (
@@ -39,7 +40,7 @@ _KeySource: TypeAlias = (
 
 
 @dataclass(frozen=True)
-class _Owner:
+class _FileDefaults:
     """The default mode and owner of a volume's files."""
 
     mode: int
@@ -52,7 +53,7 @@ class _Owner:
         | volumes_pb2.SecretVolumeSource
         | volumes_pb2.DownwardAPIVolumeSource
         | volumes_pb2.ProjectedVolumeSource,
-    ) -> _Owner:
+    ) -> _FileDefaults:
         """Return the volume's defaults."""
         mode = source.default_mode if source.HasField("default_mode") else _DEFAULT_MODE
         return cls(mode, source.default_user if source.HasField("default_user") else None)
@@ -69,8 +70,8 @@ class _Owner:
         return File(content, mode, entry.user if entry.HasField("user") else self.user)
 
 
-def shows_objects(volume: volumes_pb2.Volume) -> bool:
-    """Return whether the howbelet writes the volume's files."""
+def has_payload(volume: volumes_pb2.Volume) -> bool:
+    """Return whether the howbelet writes the volume's files, which it makes from objects of the cluster."""
     return any(volume.HasField(name) for name in ("config_map", "secret", "downward_api", "projected"))
 
 
@@ -107,22 +108,25 @@ def payload(
     try:
         if volume.HasField("config_map"):
             source = volume.config_map
-            return _of_config_map(source, source.name, referenced, _Owner.of(source))
+            return _of_config_map(source, source.name, referenced, _FileDefaults.of(source))
         if volume.HasField("secret"):
             secret = volume.secret
-            return _of_secret(secret, secret.secret_name, referenced, _Owner.of(secret))
+            return _of_secret(secret, secret.secret_name, referenced, _FileDefaults.of(secret))
         if volume.HasField("downward_api"):
             fields = volume.downward_api
-            return _of_pod(fields.items, pod, allocatable, _Owner.of(fields))
+            return _of_pod(fields.items, pod, allocatable, _FileDefaults.of(fields))
         found: dict[str, File] = {}
-        owner = _Owner.of(volume.projected)
+        defaults = _FileDefaults.of(volume.projected)
         for part in volume.projected.sources:
             if not part.HasField("service_account_token"):
-                found |= _of_projection(part, pod, referenced, allocatable, owner)
+                found |= _of_projection(part, pod, referenced, allocatable, defaults)
             else:
                 token = part.service_account_token
                 if content := referenced.tokens.get(_spec_of(token)):
-                    file = _token_file(content, token, pod, owner) if may_chown else File(content, owner.mode)
+                    if may_chown:
+                        file = _token_file(content, token, pod, defaults)
+                    else:
+                        file = File(content, defaults.mode)
                     found[_checked(token.path)] = file
         return found
     except (InvalidError, VolumeError) as error:
@@ -134,13 +138,16 @@ def _spec_of(token: volumes_pb2.ServiceAccountTokenProjection) -> TokenSpec:
 
 
 def _token_file(
-    content: bytes, token: volumes_pb2.ServiceAccountTokenProjection, pod: core_pb2.Pod, owner: _Owner
+    content: bytes,
+    token: volumes_pb2.ServiceAccountTokenProjection,
+    pod: core_pb2.Pod,
+    defaults: _FileDefaults,
 ) -> File:
     """Return the file of a token. Only the pod's user or fsGroup may read it, if the pod has one."""
-    named = token.user if token.HasField("user") else owner.user
+    named = token.user if token.HasField("user") else defaults.user
     user = _common_user(pod) if named is None else named
     is_private = user is not None or pod.spec.security_context.HasField("fs_group")
-    return File(content, _PRIVATE_MODE if is_private else owner.mode, user)
+    return File(content, _PRIVATE_MODE if is_private else defaults.mode, user)
 
 
 def _common_user(pod: core_pb2.Pod) -> int | None:
@@ -157,51 +164,51 @@ def _of_projection(
     pod: core_pb2.Pod,
     referenced: Referenced,
     allocatable: Allocatable,
-    owner: _Owner,
+    defaults: _FileDefaults,
 ) -> Payload:
     if part.HasField("config_map"):
-        return _of_config_map(part.config_map, part.config_map.name, referenced, owner)
+        return _of_config_map(part.config_map, part.config_map.name, referenced, defaults)
     if part.HasField("secret"):
-        return _of_secret(part.secret, part.secret.name, referenced, owner)
-    return _of_pod(part.downward_api.items, pod, allocatable, owner)
+        return _of_secret(part.secret, part.secret.name, referenced, defaults)
+    return _of_pod(part.downward_api.items, pod, allocatable, defaults)
 
 
 def _of_config_map(
     source: volumes_pb2.ConfigMapVolumeSource | volumes_pb2.ConfigMapProjection,
     name: str,
     referenced: Referenced,
-    owner: _Owner,
+    defaults: _FileDefaults,
 ) -> Payload:
     config_map = referenced.config_maps.get(name)
     held: dict[str, bytes] | None = None
     if config_map is not None:
         held = {key: text.encode() for key, text in config_map.data.items()} | dict(config_map.binary_data)
-    return _of_keys("configmap", name, source, held, owner)
+    return _of_keys("configmap", name, source, held, defaults)
 
 
 def _of_secret(
     source: volumes_pb2.SecretVolumeSource | volumes_pb2.SecretProjection,
     name: str,
     referenced: Referenced,
-    owner: _Owner,
+    defaults: _FileDefaults,
 ) -> Payload:
     secret = referenced.secrets.get(name)
-    return _of_keys("secret", name, source, None if secret is None else secret.data, owner)
+    return _of_keys("secret", name, source, None if secret is None else secret.data, defaults)
 
 
 def _of_keys(
-    kind: str, name: str, source: _KeySource, held: Mapping[str, bytes] | None, owner: _Owner
+    kind: str, name: str, source: _KeySource, held: Mapping[str, bytes] | None, defaults: _FileDefaults
 ) -> Payload:
     if held is None and not source.optional:
         raise missing_reference(VolumeError, kind, name)
     held = held or {}
     if not source.items:
-        return {_checked(key): owner.file(content) for key, content in held.items()}
+        return {_checked(key): defaults.file(content) for key, content in held.items()}
     missing = [item.key for item in source.items if item.key not in held]
     if missing and not source.optional:
         raise missing_reference(VolumeError, kind, name, missing[0])
     return {
-        _checked(item.path): owner.file(held[item.key], item) for item in source.items if item.key in held
+        _checked(item.path): defaults.file(held[item.key], item) for item in source.items if item.key in held
     }
 
 
@@ -209,9 +216,11 @@ def _of_pod(
     items: Sequence[volumes_pb2.DownwardAPIVolumeFile],
     pod: core_pb2.Pod,
     allocatable: Allocatable,
-    owner: _Owner,
+    defaults: _FileDefaults,
 ) -> Payload:
-    return {_checked(item.path): owner.file(_shown(item, pod, allocatable).encode(), item) for item in items}
+    return {
+        _checked(item.path): defaults.file(_shown(item, pod, allocatable).encode(), item) for item in items
+    }
 
 
 def _shown(item: volumes_pb2.DownwardAPIVolumeFile, pod: core_pb2.Pod, allocatable: Allocatable) -> str:

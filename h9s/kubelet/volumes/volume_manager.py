@@ -118,7 +118,7 @@ class VolumeManager:
             elif volume.HasField("csi"):
                 export = smb_export(volume, referenced.secrets)
                 volume_paths[volume.name] = self._nfs_path(pod, volume, export)
-            elif payload.shows_objects(volume):
+            elif payload.has_payload(volume):
                 volume_paths[volume.name] = await self._show(
                     pod, volume, self._payload(pod, volume, referenced, allocatable)
                 )
@@ -136,7 +136,7 @@ class VolumeManager:
         """Update those of the volumes that show API objects. Return the errors; a volume with an error stays
         unchanged."""
         problems = []
-        for volume in filter(payload.shows_objects, volumes):
+        for volume in filter(payload.has_payload, volumes):
             try:
                 files = self._payload(pod, volume, referenced, allocatable)
                 if files != self._written.get(pod.metadata.uid, {}).get(volume.name):
@@ -243,7 +243,7 @@ class VolumeManager:
             if volume.HasField("host_path"):
                 ensure_host_path(volume.host_path.path, volume.host_path.type)
                 return VolumePath(Path(volume.host_path.path))
-            if payload.shows_objects(volume):
+            if payload.has_payload(volume):
                 path = self._payload_path(pod.metadata.uid, volume)
                 # Without root, setting the fsGroup may fail. It is skipped for the token volume that
                 # admission adds, so that only pods which have asked for a volume fail for that.

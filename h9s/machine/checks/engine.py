@@ -71,7 +71,8 @@ async def ask_engine(address: str, *, clock: Clock, timeout: float = _TIMEOUT_SE
     try:
         async with time_limit(timeout):
             await client.connect()
-            # Unlike a call, a stream ends with the time limit.
+            # `client.call` would let the request continue after the time limit has cancelled its caller.
+            # A stream closes its connection instead.
             async with client.stream("GET", "/info") as response:
                 info = json.loads(await response.read())
     except TimeoutError:

@@ -1,4 +1,7 @@
-"""How an archive stores revisions: packed into blocks of columns of numbers, keys and values. Pure.
+"""How an archive stores revisions: packed into blocks, each of which is one row of an SQLite table. Pure.
+
+A block has four parts: a header, the names of the authors, nine numbers for each change, and then the key,
+the value and the previous value of each change.
 
 Blocks are cheap to write, because every replica writes every revision, and can be read in part. A revision of
 256 bytes to 1 KiB takes 6 to 9 µs, and 0.6 to 2 KiB on disk, because the previous value is stored too.
@@ -21,7 +24,7 @@ from h9s.store.model import Change, KeyValue, RevisionRecord
 _HEADER = struct.Struct("<IIB")
 #: For each change: revision, time, author, create_revision (0: deleted), the previous value's
 #: create_revision and mod_revision (0: none), and the sizes of the key and the two values.
-_COLUMNS = 9
+_NUMBERS_PER_CHANGE = 9
 _NUMBER_BYTES = 8
 #: What is stored in place of a value that does not exist. Its revisions of 0 say so.
 _NONE = KeyValue("", b"", 0, 0)
@@ -44,20 +47,24 @@ def encode(records: Sequence[RevisionRecord], *, compress: bool) -> bytes:
             pieces += (name, value, before)
     names = "\n".join(authors).encode()
     body = b"".join((names, _little_endian(array("q", numbers)).tobytes(), *pieces))
-    header = _HEADER.pack(len(numbers) // _COLUMNS, len(names), compress)
+    header = _HEADER.pack(len(numbers) // _NUMBERS_PER_CHANGE, len(names), compress)
     return header + (zlib.compress(body, 1) if compress else body)
 
 
 def decode(block: bytes, *, revisions: Container[int] | None = None) -> Iterator[RevisionRecord]:
     """Yield the revisions in a block, ascending; only `revisions` if given. Raises ValueError if it is
     damaged."""
-    for (revision, time_ms, author), changes in groupby(
-        _rows(block, revisions), key=lambda row: (row[0].revision, row[1], row[2])
-    ):
+    for (revision, time_ms, author), changes in groupby(_changes_in(block, revisions), key=_revision_of):
         yield RevisionRecord(revision, time_ms, tuple(change for change, _, _ in changes), author)
 
 
-def _rows(block: bytes, revisions: Container[int] | None) -> Iterator[tuple[Change, int, str]]:
+def _revision_of(decoded: tuple[Change, int, str]) -> tuple[int, int, str]:
+    """Return the number, the time and the author of the revision of an item of `_changes_in`."""
+    change, time_ms, author = decoded
+    return change.revision, time_ms, author
+
+
+def _changes_in(block: bytes, revisions: Container[int] | None) -> Iterator[tuple[Change, int, str]]:
     """Yield each change in a block, with the time and the author of its revision."""
     try:
         count, names_bytes, is_compressed = _HEADER.unpack_from(block)
@@ -67,12 +74,13 @@ def _rows(block: bytes, revisions: Container[int] | None) -> Iterator[tuple[Chan
     except (struct.error, zlib.error) as error:
         raise ValueError(f"the block is damaged: {error}") from error
     authors = body[:names_bytes].decode().split("\n")
-    offset = names_bytes + count * _COLUMNS * _NUMBER_BYTES
+    offset = names_bytes + count * _NUMBERS_PER_CHANGE * _NUMBER_BYTES
     numbers = array("q")
     numbers.frombytes(body[names_bytes:offset])
     _little_endian(numbers)
-    for row in range(0, count * _COLUMNS, _COLUMNS):
-        revision, time_ms, who, created, old_created, old_revision, *sizes = numbers[row : row + _COLUMNS]
+    for first in range(0, count * _NUMBERS_PER_CHANGE, _NUMBERS_PER_CHANGE):
+        of_change = numbers[first : first + _NUMBERS_PER_CHANGE]
+        revision, time_ms, who, created, old_created, old_revision, *sizes = of_change
         start, offset = offset, offset + sum(sizes)
         if revisions is not None and revision not in revisions:
             continue
@@ -93,7 +101,8 @@ def _little_endian(numbers: array[int]) -> array[int]:
     return numbers
 
 
-#: The columns of the table: first, last, time_ms (the earliest in the block), checksum, data.
+#: A row of the SQLite table: the first and last revision of a block, its earliest time in milliseconds, its
+#: checksum, and the block itself.
 Row = tuple[int, int, int, int, bytes]
 
 _BLOCK_BYTES = 128 << 10

@@ -1,5 +1,6 @@
 """Keeps a confined namespace off the shared networks that are not listed for it. Pure.
 
+The *list* is an annotation of the namespace, with the names of the networks that its pods may join.
 `api/stacks/shared_networks.py` has the rule.
 """
 
@@ -25,7 +26,7 @@ _NETWORK_NAME = re.compile(r"[\w.-]{1,255}", re.ASCII)
 _MAX_NAMED = 20
 
 
-def list_errors(namespace: ObjectMeta) -> Iterator[FieldError]:
+def annotation_errors(namespace: ObjectMeta) -> Iterator[FieldError]:
     """Yield an error for the first entry of the list that cannot be the name of a network."""
     for name in listed_networks(namespace):
         if not _NETWORK_NAME.fullmatch(name):
@@ -41,7 +42,10 @@ def keep_list(new: ObjectMeta, old: ObjectMeta) -> str:
 
     A manifest or a revision from before the upgrade has no list, and must not cut off running pods. Return a
     warning if networks stay listed, and otherwise ""."""
-    if not lacks_list(new) or lacks_list(old):
+    if not lacks_list(new):
+        return ""
+    if lacks_list(old):
+        # The previous release has confined this namespace. An empty list would cut off its pods.
         return ""
     new.annotations[SHARED_NETWORKS] = old.annotations.get(SHARED_NETWORKS, "")
     if not listed_networks(new):
@@ -56,7 +60,7 @@ def stored_networks(keys: ReadWriteSet, namespace: str) -> list[str]:
     """Return the shared networks that the stored pods and workloads of a namespace use."""
     mark = SHARED_NETWORK.encode()
     return networks_in_use(
-        decode(kind, value, 0)
+        decode(kind, value, mod_revision=0)
         for kind in JOINING_KINDS
         for _, value in keys.scan_unguarded(kind, namespace)
         if mark in value

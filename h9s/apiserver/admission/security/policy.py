@@ -97,7 +97,7 @@ def policy_errors(namespace: meta_pb2.ObjectMeta) -> Iterator[FieldError]:
         if message := dns_subdomain_problem(host.removeprefix("*.")):
             yield FieldError(f"metadata.annotations[{INGRESS_HOSTS}]", message)
             break
-    yield from networks.list_errors(namespace)
+    yield from networks.annotation_errors(namespace)
 
 
 def overridden_labels(namespace: meta_pb2.ObjectMeta) -> list[str]:

@@ -3,6 +3,11 @@
 The stream lists each resource at one revision, sends a SYNCED line, and then follows one gRPC watch of all of
 them. The apiservers leave out what the user may not see. A gateway keeps no state about a client, so the
 client can resume at any gateway. `options` has the parameters, and `lines` the format.
+
+Two parameters each leave out one half of the stream:
+
+- With `after`, a client resumes. It has the objects already, and gets only the changes after that revision.
+- With `at`, a client looks at the past. It gets the objects as they were at that revision, and no changes.
 """
 
 from __future__ import annotations
@@ -110,9 +115,13 @@ class _Stream:
         Raises H9sError, StatusError and ConnectionError."""
         await self._find_problem()
         await self._send_lists()
-        if not self._options.at:
+        if self._options.at:
+            await self._end_past_view()
+        else:
             await self._follow()
-        # `_follow` never returns, so the rest is only for a request with `at`.
+
+    async def _end_past_view(self) -> None:
+        """Send the last lines for a request with `at`. Raises StatusError if all resources are forbidden."""
         if len(self._forbidden) == len(self._options.resources):
             message = (
                 f"revision {self._revision} needs `list` and `watch` on a resource, and `get` on history"
@@ -128,6 +137,8 @@ class _Stream:
         which resources are forbidden."""
         options = self._options
         first, *others = options.resources.values()
+        # `pages` has one task for each resource, which reads its next page. The first page of the first
+        # resource fixes the revision, and the others are then read at once.
         pages = [asyncio.create_task(self._page(first, options.at))]
         try:
             revision = options.at or (await pages[0]).revision
@@ -136,7 +147,9 @@ class _Stream:
                 page = await pages[index]
                 if page.forbidden:
                     self._forbidden.append(name)
-                while self._needs_lists:
+                if not self._needs_lists:
+                    continue
+                while True:
                     if page.continue_token:
                         # The apiserver builds the next page while this one is sent.
                         pages[index] = asyncio.create_task(

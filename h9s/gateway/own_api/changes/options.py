@@ -22,11 +22,13 @@ _EXAMPLE = "kubectl get --raw '/apis/h9s.io/v1/changes?resources=pods,deployment
 
 @dataclass(frozen=True)
 class Options:
-    """The parameters of one stream. `after` and `at` are revisions, or 0 if they are not given."""
+    """The parameters of one stream."""
 
     #: By their names in the request.
     resources: Mapping[str, Resource]
+    #: The revision after which a client resumes an earlier stream, or 0.
     after: int = 0
+    #: The revision at which a client wants to see the objects, without any later changes, or 0.
     at: int = 0
 
     @classmethod
