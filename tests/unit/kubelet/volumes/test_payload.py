@@ -9,9 +9,9 @@ from h9s.kubelet.containers.resource_fields import Allocatable
 from h9s.kubelet.containers.run_options import VolumeError
 from h9s.kubelet.volumes.payload import (
     File,
+    has_payload,
     holds_secrets,
     payload,
-    shows_objects,
 )
 from tests.unit.kubelet.world import assigned_pod
 
@@ -137,7 +137,7 @@ def test_sources_are_projected_together_and_the_last_one_wins():
 
 
 def test_only_what_shows_objects_is_the_nodes_to_write():
-    assert shows_objects(of_config_map())
-    assert not shows_objects(volumes_pb2.Volume(name="v", empty_dir=volumes_pb2.EmptyDirVolumeSource()))
+    assert has_payload(of_config_map())
+    assert not has_payload(volumes_pb2.Volume(name="v", empty_dir=volumes_pb2.EmptyDirVolumeSource()))
     assert not holds_secrets(of_config_map())
     assert holds_secrets(of_secret())
