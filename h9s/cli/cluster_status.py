@@ -100,7 +100,8 @@ class ClusterView:
         for address, answer in self.answers.items():
             if answer is not None:
                 continue
-            # An unknown address may belong to a silent replica, unless all replicas have answered.
+            # A member's silent address is stale if that member answers at another one. An unknown address may
+            # belong to a silent replica, so it is stale only if all replicas have answered.
             is_stale = members[address] in answering if address in members else all_answer
             if is_stale:
                 stale_addresses.append(address)
@@ -292,11 +293,11 @@ def usage_rows(view: ClusterView) -> list[list[str]]:
     answers = [answer for answer in view.answers.values() if answer is not None]
     return [
         _USAGE_HEADER,
-        *(_row(answer) for answer in sorted(answers, key=lambda answer: answer.replica_id)),
+        *(_usage_row(answer) for answer in sorted(answers, key=lambda answer: answer.replica_id)),
     ]
 
 
-def _row(answer: cluster_pb2.ClusterStatusResponse) -> list[str]:
+def _usage_row(answer: cluster_pb2.ClusterStatusResponse) -> list[str]:
     usage = answer.usage
     free = format_size(usage.disk_free_bytes) if usage.disk_free_bytes else "-"
     return [

@@ -71,7 +71,7 @@ def _obstacle(obj: ApiObject, snapshot: Snapshot) -> tuple[str, str]:
 
 def _content(snapshot: Snapshot, namespace: str, *by: str) -> list[ApiObject]:
     """Return the objects of the kinds in `_CONTENT` in a namespace. `by` narrows them as in
-    `Snapshot.find`."""
+    `Snapshot.find`: with "owner" and a uid, to the objects of that owner."""
     classes = [find_kind(each).message for each in _CONTENT]
     # The result is not needed. This call has all the lists read together, instead of one after the other.
     snapshot.sees(*(Query(cls, namespace) for cls in classes))

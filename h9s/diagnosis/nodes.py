@@ -130,8 +130,8 @@ def of_hung_processes(node: Node) -> Verdict | None:
 def bad_conditions(node: Node, *, has_ingress: bool = False) -> list[Condition]:
     """Return the conditions that need attention, the most telling first.
 
-    `has_ingress` says that howbe-ingress is known to be wanted there. Otherwise its silence means nothing,
-    since its condition outlasts it.
+    `has_ingress` says that howbe-ingress is known to be wanted there. Otherwise the status Unknown of its
+    condition is ignored, because the condition stays on a node where howbe-ingress no longer runs.
     """
     found = (
         each
@@ -146,13 +146,17 @@ def _rank(found: Condition) -> int:
     keys = list(_PROBLEMS)
     if found.type == components.PROCESS_HUNG:
         # A hang explains other faults, such as a silent proxy. But one that is over must not hide them.
+        # The reason HUNG means that the hang is over, because the process was restarted.
         return len(keys) + 1 if found.reason == Trouble.HUNG else -1
     key = (found.type, found.status)
     return keys.index(key) if key in keys else len(keys)
 
 
 def _is_bad(found: Condition) -> bool:
-    """Judge a condition by its name, so that new conditions and those of other programs need no rule."""
+    """Judge a condition by its name, so that new conditions and those of other programs need no rule.
+
+    One whose type ends in Ready should be True. Any other, such as DiskPressure, should not.
+    """
     if not found.type.endswith("Ready"):
         return found.status == "True"
     # Unknown is bad only for the conditions that the apiservers watch, where it means silence. For the

@@ -1,4 +1,8 @@
-"""Reads the lists that the rules ask for, with the user's own permissions."""
+"""Reads the lists that the rules ask for, with the user's own permissions.
+
+A *rule* is a function, such as `diagnose`, that answers a question from a `Snapshot` of the cluster's
+objects. A *list* holds the objects of one `Query`. A rule raises UnreadError if it needs an unread list.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,8 @@ class Reader:
         kept: dict[Query, Sequence[ApiObject]] | None = None,
     ) -> None:
         """Begin with an empty snapshot. `kept` is a cache: it has lists that are known to be current, and
-        those that are read are added to it."""
+        those that are read are added to it. Without `asks_scheduler`, a pending pod is explained by its
+        status alone."""
         self._kept = kept
         self._client, self._revision, self._run = client, revision, run
         self._snapshot = Snapshot(now or client.clock.wall(), asks_scheduler=asks_scheduler)

@@ -18,7 +18,7 @@ from h9s.api.workloads import pods
 from h9s.api.workloads.single_pods import has_writer_label, is_kept_apart
 from h9s.diagnosis.verdict import State, Verdict, command
 
-#: The step for a writer that only an earlier pod keeps from its machine.
+#: The next step for a writer that cannot be scheduled only because an earlier pod is still on its machine.
 WAIT_FOR_PREDECESSOR = "wait until the other pod that writes to its volume has stopped"
 
 
@@ -63,8 +63,8 @@ def of_scaled_writer(workload: ApiObject) -> Verdict | None:
 
 
 def _is_placed_beside(other: Pod, pod: Pod) -> bool:
-    """Return whether `other` is another active pod of the same namespace that has a node. A plan tries a
-    pod's replacement under the pod's own name, so the name tells them apart."""
+    """Return whether `other` is another active pod of the same namespace that has a node. A pod of the same
+    name is not another pod, because a plan tries a pod's replacement under the pod's own name."""
     if other.metadata.namespace != pod.metadata.namespace or other.metadata.name == pod.metadata.name:
         return False
     return bool(other.spec.node_name) and pods.is_active(other)

@@ -46,8 +46,10 @@ request_options = combined(
 
 @dataclass(frozen=True)
 class IngressSettings:
-    """The options as they were given, by their names in the settings' files. Making one raises UsageError
-    unless howbe-ingress can use them."""
+    """The options as they were given. The fields have the names that the settings files use.
+
+    The constructor raises UsageError unless howbe-ingress can use the options.
+    """
 
     ingress_classes: tuple[str, ...] = ()
     trusted_proxies: tuple[str, ...] = ()
@@ -81,7 +83,10 @@ class IngressSettings:
             raise UsageError(f"{given[0].partition('=')[0]} needs --ingress")
 
     def arguments(self) -> tuple[str, ...]:
-        """Return the options for howbe-ingress, which serves only the classes that it is given."""
+        """Return the options for howbe-ingress.
+
+        If it is given any class, it serves only those that it is given, so the default class is then added.
+        """
         classes = dict.fromkeys([DEFAULT_CLASS, *self.ingress_classes] if self.ingress_classes else [])
         return (
             *(f"--ingress-class={name}" for name in classes),

@@ -69,5 +69,6 @@ class ProbeSeries(NamedTuple):
     result: str
 
 
-#: For each pod's `ProbeManager`: how often its probes have run. These are served by a path of their own.
+#: For each pod's `ProbeManager`: how often its probes have run. The howbelet serves these counts at
+#: /metrics/probes.
 PROBE_RESULTS: dict[object, dict[ProbeSeries, int]] = {}

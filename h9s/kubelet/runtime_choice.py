@@ -63,8 +63,10 @@ async def open_runtime(
 ) -> ChosenRuntime:
     """Connect to the requested runtime. Raises UsageError if what is needed is missing.
 
-    The wish `auto` is the runtime that this node used before, since its pods are there. At first it is
-    Docker, if an engine answers. `pod_network` says who connects the pods, as `--pod-network` does.
+    `wish` is one of `RUNTIMES`. `auto` means the runtime that this node used before, since its pods are
+    there. On the first start it means Docker if an engine answers, and local processes otherwise.
+
+    `pod_network` says who connects the pods, as `--pod-network` does.
     `allow_cached_images` is passed to `Images`. `engine_timeout_seconds` is how long to wait for an engine
     that has pods of this node; with 0, it has to answer at once.
 
@@ -81,8 +83,8 @@ async def open_runtime(
         memory_file = data_dir / "engine.json"
         known = None
         engine_problem = ""
-        # `known` is what the last run has stored about the engine. With it, the howbelet can start although
-        # the engine does not answer, so it waits only briefly.
+        # `known` is what an earlier howbelet has saved about the engine since the machine booted. With it,
+        # the howbelet can start although the engine does not answer, so it waits only briefly.
         if last_choice == "docker" and engine_timeout_seconds:
             known = recall(memory_file)
             seconds = engine_timeout_seconds if known is None else _RESTART_SECONDS
@@ -129,8 +131,8 @@ async def open_runtime(
 
 
 async def _await_engine(address: str, *, clock: Clock, seconds: float) -> str:
-    """Wait until the engine answers, for `seconds` at most: when the machine starts, the howbelet may be
-    earlier. Return why it does not answer, or "" if it does."""
+    """Wait until the engine answers, for `seconds` at most: when the machine starts, the howbelet may be up
+    before the engine. Return why it does not answer, or "" if it does."""
     engine, problem = DockerClient(address, clock=clock), ""
     try:
         async with time_limit(seconds):

@@ -32,7 +32,10 @@ _ENCRYPTED = (
 def introduction(
     identity: MachineIdentity, settings: MachineSettings, layout: Layout, *, shows_tokens: bool
 ) -> str:
-    """Return what a new machine is, and on a server, how others join and people sign in."""
+    """Return the text that tells a new machine's role and cluster.
+
+    On a server, it also says how other machines join and how people sign in.
+    """
     what = f"{identity.node_name} is a {identity.role} of cluster {identity.cluster_id}"
     if identity.role == WORKER:
         return what
@@ -42,13 +45,14 @@ def introduction(
         what = f"{_ENCRYPTED}\n{what}"
     if not shows_tokens:
         return f"{what}. `h9s join-command` prints the commands to join other machines\n{web_page}"
-    # A cluster's first server does not run yet. Its options are about to become the defaults.
-    has_defaults = _is_alone(layout) or asyncio.run(cluster_has_defaults(layout))
+    # The first server of a cluster does not run yet, so it cannot be asked. Its options are about to become
+    # the cluster's defaults for new servers.
+    has_defaults = _is_only_server(layout) or asyncio.run(cluster_has_defaults(layout))
     commands = join_commands(settings, layout, has_defaults=has_defaults)
     return f"{what}. On other machines, as root:\n{commands}\n{web_page}"
 
 
-def _is_alone(layout: Layout) -> bool:
+def _is_only_server(layout: Layout) -> bool:
     path = layout.apiserver_config
     return path.exists() and len(Settings.load(path).replicas) == 1
 
@@ -70,8 +74,11 @@ def _first_transport(layout: Layout) -> str:
 
 
 def join_commands(settings: MachineSettings, layout: Layout, *, has_defaults: bool) -> str:
-    """Return a text with the command for servers and the one for workers. Unless the cluster `has_defaults`,
-    the first one repeats this server's options. Raises UsageError."""
+    """Return a text with the command for servers and the one for workers. Raises UsageError.
+
+    `has_defaults` says that the cluster gives new servers their options. If it does not, the command for
+    servers repeats this server's options.
+    """
     if not layout.join_tokens.exists():
         raise UsageError("only servers know the tokens: run this command on one of them")
     tokens = load_tokens(layout.join_tokens)

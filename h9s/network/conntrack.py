@@ -18,6 +18,7 @@ UDP = socket.IPPROTO_UDP
 TCP = socket.IPPROTO_TCP
 
 # The types of messages, and then the numbers of attributes, from the kernel's nfnetlink_conntrack.h.
+# A *tuple* is the protocol, the addresses and the ports of one direction of a flow.
 _GET = 0x101
 _DELETE = 0x102
 _TUPLE_ORIGINAL = 1
@@ -93,17 +94,17 @@ class Conntrack:
 
     def is_unchanged(self, flow: Flow) -> bool:
         """Return whether the kernel still has the flow as it was listed. Raises OSError."""
-        return flow in map(_flow, self._about(flow, _GET) or ())
+        return flow in map(_flow, self._request_about(flow, _GET) or ())
 
     def delete(self, flow: Flow) -> bool:
         """Delete a flow, and return False if it was gone already. Raises OSError."""
-        return self._about(flow, _DELETE) is not None
+        return self._request_about(flow, _DELETE) is not None
 
     def close(self) -> None:
         """Close the socket."""
         self._socket.close()
 
-    def _about(self, flow: Flow, kind: int) -> list[Message] | None:
+    def _request_about(self, flow: Flow, kind: int) -> list[Message] | None:
         """Return the answers to a request about one flow; None if it is gone."""
         ip = _address(_IP_SOURCE, flow.source) + _address(_IP_DESTINATION, flow.destination)
         proto = (

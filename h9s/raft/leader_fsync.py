@@ -55,9 +55,10 @@ class LeaderFsync:
             self._continue_after_write()
 
     def _continue_after_write(self) -> None:
-        """Come back when the current write has ended, if an entry waits for it."""
+        """Have `_start` called again when the current write has ended, if an entry waits for it."""
         core, journal = self._core, self._journal
-        # The write is awaited by the next write, or by a commit that needs this replica's own copy.
+        # Something waits for the write if more entries are still unwritten, if this replica is the only
+        # voter, or if an entry lacks only this replica's copy to be committed.
         is_awaited = (
             journal.has_unwritten or not core.others or core.waits_for_own_sync > journal.synced_index
         )

@@ -90,8 +90,8 @@ class OldRevisionView:
         while True:
             page = self._live.scan(prefix, after=after, limit=limit)
             start = bisect_right(self._old_keys, after) if after else 0
-            # Both lists may go on beyond this page. Merge them only up to the key at which the first one is
-            # cut off.
+            # Both lists may go on beyond this page. Merge them only up to the key at which `limit` cuts one
+            # of them off, whichever key comes first.
             ends = [page[-1].key] if limit and len(page) == limit else []
             if limit and start + limit <= len(self._old_keys):
                 ends.append(self._old_keys[start + limit - 1])
@@ -129,6 +129,7 @@ class HistoryView:
         self._live = machine.view()
         self._time_ms = machine.time_ms
         self._compact_revision = history.compact_revision
+        #: Memory has the changes after this revision, so `_recent[0]` is the revision that follows it.
         self._oldest_recent_revision = history.oldest_recent_revision
         self._recent = history.after(history.oldest_recent_revision)
         # An archive with a gap to the revisions in memory cannot be used.
@@ -161,7 +162,8 @@ class HistoryView:
         before: dict[str, KeyValue | None] = {}
         if revision < self._oldest_recent_revision:
             before = self._archived().values_before(keys, after=revision, up_to=self._oldest_recent_revision)
-        # Only a key's first change counts. So if the archive has one for the only key, memory adds nothing.
+        # Only a key's first change after `revision` counts. So if a single key is asked for, and the archive
+        # has a change of it, the revisions in memory add nothing.
         is_complete = keys.is_single and before
         recent = [] if is_complete else self._recent_after(revision)
         for record in recent:
@@ -229,6 +231,7 @@ class HistoryView:
         """
         if time_ms >= self._time_ms:
             return self.revision
+        # `recent` counts the revisions in memory, up to the last one that is not later than `time_ms`.
         recent = revisions_until(self._recent, time_ms)
         if recent:
             return self._oldest_recent_revision + recent

@@ -1,5 +1,9 @@
 """The streams of the in-memory cluster in `h9s.testing.fake_api`: commits, heartbeats and proxies'
-reports."""
+reports.
+
+The `generation` of a connection is how often its server had broken its connections when it was made.
+`check_connected` compares it with the present count. A stream's is None until the stream has connected.
+"""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ def object_name(image: str) -> str:
 
 
 def fallback_tag(image: str) -> str:
-    """Return the tag of a loaded image in an engine that has another image under its name."""
+    """Return the tag that a loaded image gets in an engine where another image already has its name."""
     return f"{_FALLBACK_REPOSITORY}:{object_name(image)}"
 
 

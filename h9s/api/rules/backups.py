@@ -67,6 +67,7 @@ def restore_errors(restore: BackupRestore) -> FieldErrors:
         errors += check.dns_label("spec.copyTo", spec.copy_to)
         if spec.copy_to == spec.namespace:
             errors += check.error("spec.copyTo", "must be another namespace")
+    # `reach` lists what the pods of a restored copy may connect to, besides each other.
     if spec.reach and (spec.claim_name or not spec.copy_to):
         errors += check.error("spec.reach", "is only for the copy of a namespace or a stack")
     for index, destination in enumerate(spec.reach):

@@ -1,4 +1,8 @@
-"""Rules for a pod's volumes and its containers' volume mounts."""
+"""Rules for a pod's volumes and its containers' volume mounts.
+
+`check.recent` marks the errors of a rule that released versions of h9s did not have. Such an error does not
+refuse an update if the stored object has it too.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +92,8 @@ def _share_errors(volume: volumes_pb2.Volume, path: str) -> FieldErrors:
         return check.error(f"{path}.driver", f"must be {smb.DRIVER}: h9s runs no other CSI driver")
     share = smb.share_of(volume)
     place = f"{path}.volumeAttributes"
-    # Every attribute counts as unknown at first. The known ones then get checks of their own.
+    # Every attribute counts as unknown at first. For the source and the options, their own checks replace
+    # that problem. The name of the Secret is checked separately, so the loop skips it.
     problems = dict.fromkeys(sorted(volume.csi.volume_attributes), f"is none of {', '.join(smb.ATTRIBUTES)}")
     problems[smb.SOURCE] = smb.source_problem(share.source)
     problems[smb.OPTIONS] = smb.options_problem(dict(enumerate(share.options, 1)))
@@ -111,6 +116,7 @@ def _projected_errors(projected: volumes_pb2.ProjectedVolumeSource, path: str) -
     errors = _default_mode_and_user_errors(projected, path)
     for index, source in enumerate(projected.sources):
         place = f"{path}.sources[{index}]"
+        # An empty source is allowed.
         if source.ByteSize():
             errors += check.exactly_one(source, place, *_PROJECTIONS)
         if source.HasField("config_map"):

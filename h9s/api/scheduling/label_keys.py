@@ -1,4 +1,7 @@
-"""`matchLabelKeys` and `mismatchLabelKeys`: a new pod's own values of these labels join its selectors."""
+"""`matchLabelKeys` and `mismatchLabelKeys`: a new pod's own values of these labels join its selectors.
+
+For example, a pod with the label `app=web` and `matchLabelKeys: [app]` gets the requirement `app In (web)`.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,10 @@ def merge(spec: core_pb2.PodSpec, labels: Mapping[str, str]) -> None:
 
 
 def keep_merged(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
-    """Merge again what was merged into `old`, in place, so that its manifest can be applied once more."""
+    """Add to `new`, in place, the requirements that were merged into `old`.
+
+    The pod's manifest lacks them, so applying it again would otherwise count as a change of the selectors.
+    """
     labels: dict[str, str] = {}
     for selector, operator, keys in _places(old):
         labels |= merged_values(selector, operator, keys)
@@ -28,7 +34,7 @@ def keep_merged(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> None:
 def merged_values(selector: meta_pb2.LabelSelector, operator: str, keys: Sequence[str]) -> dict[str, str]:
     """Return the values that were merged into the selector for these keys.
 
-    Earlier versions of h9s merged nothing.
+    There may be none, because earlier versions of h9s merged nothing.
     """
     wanted = set(keys)
     return {

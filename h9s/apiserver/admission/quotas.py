@@ -1,9 +1,11 @@
 """ResourceQuota: an object and its usage are stored in one transaction.
 
 `status.used` is never less than the real usage. Every change of the usage writes the quota, so two changes
-cannot both be applied to the same state. It can be more only if something was deleted while the quota itself
-was changed; an update of the quota's status counts everything again. A quota that was not counted since its
-spec changed is counted when something is added to it.
+cannot both be applied to the same state.
+
+`status.used` can be more than the real usage only if something was deleted while the quota itself was
+changed. To *count* a quota is to compute its usage anew from all objects. An update of the quota's status
+does that. A quota that was not counted since its spec changed is counted when something is added to it.
 """
 
 from __future__ import annotations
@@ -72,8 +74,8 @@ def set_status(quota: config_pb2.ResourceQuota, total: ResourceList) -> None:
 
 
 def charge(quota: config_pb2.ResourceQuota, change: ResourceList) -> None:
-    """Add the change to a counted quota, in place. A usage at the largest quantity is not lowered: the real
-    one may be larger, and only counting again gives it."""
+    """Add the change to a counted quota, in place. A stored usage is capped at `quantity.MAXIMUM`. One at
+    that cap is not lowered, because the real usage may be larger, and only counting again gives it."""
     used = quota.status.used
     for name, amount in change.items():
         before = quantity.parse(used[name])

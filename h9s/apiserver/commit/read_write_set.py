@@ -23,9 +23,10 @@ class TrackedKey:
         self.stored = stored
         #: The value after the operations so far. It is None if the key is absent or gets deleted.
         self.value = None if stored is None else stored.value
-        #: The index of the operation that the guard is reported for.
+        #: The index, within the Commit, of the operation that the key's guard belongs to.
         self.operation = operation
-        #: Whether the guard is a precondition of the client, who then gets the error if it fails.
+        #: Whether the guard is a precondition of the client, who then gets the error if it fails. If any
+        #: other guard fails, the apiserver decides again.
         self.is_client_guard = False
         #: Whether the key is written even if its value does not change.
         self.always_write = False
@@ -46,7 +47,7 @@ class TrackedKey:
         self.is_client_guard, self.operation = True, index
 
     def decode(self, kind: Kind) -> ApiObject | None:
-        """Return the object after the operations so far."""
+        """Return the object after the operations so far. Its `resource_version` is not filled in."""
         return None if self.value is None else decode(kind, self.value, 0)
 
 
@@ -63,8 +64,8 @@ class ReadWriteSet:
         return bool(self._keys)
 
     def read(self, key: str, index: int) -> TrackedKey:
-        """Return the key, which is guarded from now on. If it is read for the first time, its guard is
-        reported for operation `index`."""
+        """Return the key, which is guarded from now on. `index` is the position of the reading operation in
+        the Commit. The guard belongs to the first operation that reads the key."""
         tracked = self._keys.get(key)
         if tracked is None:
             tracked = self._keys[key] = TrackedKey(self._view.get(key), index)
@@ -104,6 +105,7 @@ class ReadWriteSet:
         """Return the key of some object of the kind, in any namespace, after the operations so far. This adds
         no guard."""
         tracked = {key: each.value for key, each in self._keys.items() if key.startswith(kind.key_prefix)}
+        # The transaction may have deleted every tracked key, so read one key more than there are of those.
         stored = {
             found.key: found.value for found in self._view.scan(kind.key_prefix, limit=len(tracked) + 1)
         }

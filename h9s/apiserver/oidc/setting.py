@@ -1,4 +1,7 @@
-"""The provider that the cluster's setting names, and which tokens are for it to verify."""
+"""The cluster's OpenID Connect provider, and which tokens are for it to verify.
+
+The *setting* is the Secret that configures the provider.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +58,7 @@ class CurrentProvider:
     async def user_of(self, token: str) -> Identity | None:
         """Return the user of an ID token; None if the token does not claim to be from the provider. Raises
         UnauthenticatedError, and UnavailableError or TimeoutExpiredError without a leader."""
+        # `ISSUER` is the cluster's own issuer. `LOGIN_ISSUER` marks the tokens that `bearer_token` signs.
         issuer: object
         if self._known is not None and self._known[1].has_verified(token):
             issuer = self._known[1].setting.issuer
@@ -75,6 +79,8 @@ class CurrentProvider:
         """Return a token for this sign-in that every replica can check without asking the provider. Raises
         UnauthenticatedError."""
         verified = grant.verified
+        # If the provider's UserInfo has added to the user, the ID token alone does not prove that user. The
+        # cluster then signs a token of its own.
         if not verified.has_user_info:
             return grant.id_token
         try:

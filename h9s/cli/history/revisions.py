@@ -49,6 +49,7 @@ async def revision_since(client: Client, point: PointInTime) -> int:
     try:
         return await revision_at(client, point)
     except CompactedError:
+        # If no history was ever dropped, the time must lie before the cluster's first revision.
         if (await client.cluster_status()).compact_revision:
             raise
         return 1

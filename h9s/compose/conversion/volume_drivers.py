@@ -67,6 +67,7 @@ def _check(service: Service, name: str, keys: Keys, deployed: Deployed) -> None:
 def _check_share(stack: Stack, name: str, keys: Keys, deployed: Deployed) -> None:
     """Decide whether an SMB share is mounted, or the volume that an earlier deploy created in its place."""
     is_claimed = name in deployed.claims and name not in deployed.unused_claims
+    # `unmounts` says that the user has given --unmount-volumes.
     if (is_claimed or per_machine_path(stack, name) in deployed.host_paths) and not deployed.unmounts:
         stack.stand_ins.add(name)
         text = (
@@ -84,7 +85,8 @@ def _unknown(keys: Keys) -> tuple[str, str]:
     """Return the first key that h9s cannot convert and what it asks for, or two empty strings."""
     if (driver := keys.peek("driver") or "local") != "local":
         return "driver", f"the driver {driver!r}"
-    # Files leave variables empty to get an ordinary volume.
+    # Empty options are ignored: Compose files set them from variables, which are left empty to get an
+    # ordinary volume.
     options = {key: value for key, value in (keys.peek("driver_opts") or {}).items() if value != ""}
     if others := [key for key in options if key not in _OPTIONS]:
         return "driver_opts", f"the option {others[0]!r}"

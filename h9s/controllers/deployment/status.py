@@ -181,8 +181,8 @@ def _deadline_seconds(deployment: apps_pb2.Deployment) -> int | None:
 
 
 def _condition(status: str, reason: str, message: str, replica_set: str = "") -> meta_pb2.Condition:
-    """Return a condition Progressing. Controllers of 0.4.0 look for `replica_set`, quoted, in its
-    message."""
+    """Return a condition Progressing. `message` must contain the name `replica_set` in quotes, because
+    controllers of h9s 0.4.0 look for it there."""
     details = meta_pb2.ConditionDetails(replica_set=replica_set)
     return meta_pb2.Condition(
         type=PROGRESSING, status=status, reason=reason, message=message, details=details
@@ -190,7 +190,8 @@ def _condition(status: str, reason: str, message: str, replica_set: str = "") ->
 
 
 def _put(status: apps_pb2.DeploymentStatus, condition: meta_pb2.Condition, now: Timestamp) -> None:
-    """Set the condition. Its `lastUpdateTime`, from which the deadline counts, changes only with progress."""
+    """Set the condition. Its `lastUpdateTime`, from which the deadline counts, changes only if the
+    condition changes, or if it reports progress with the reason ReplicaSetUpdated."""
     current = conditions.get(status.conditions, condition.type)
     if condition.reason == "ReplicaSetUpdated" or not _same(current, condition):
         condition.last_update_time.CopyFrom(now)
@@ -209,6 +210,7 @@ def _same(current: meta_pb2.Condition | None, condition: meta_pb2.Condition) -> 
         and current.status == condition.status
         and current.reason == condition.reason
         and current.message == condition.message
-        # A condition of 0.4.0 that says the same stays, and so keeps its time.
+        # A condition that h9s 0.4.0 wrote has no `details`, and `details_of` derives them from its message.
+        # So it counts as the same, is not replaced, and keeps its time.
         and conditions.details_of(current) == conditions.details_of(condition)
     )

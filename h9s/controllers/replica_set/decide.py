@@ -123,6 +123,7 @@ def decide(observed: ObservedReplicaSet[R]) -> Decision:
         Selector.from_spec(replica_set.spec.selector),
         (pod for pod in observed.pods if not pods.is_terminal(pod)),
     )
+    # `held` are the active pods that the ReplicaSet already controls and keeps.
     held = [pod for pod in claimed.held if pods.is_active(pod)]
     if claimed.adopt or claimed.release:
         return _commit(observed, held, [*held, *claimed.adopt], adopt_and_release(replica_set, claimed))
@@ -134,8 +135,8 @@ def decide(observed: ObservedReplicaSet[R]) -> Decision:
         if observed.namespace_active and (missing := missing - observed.ending) > 0:
             # After a refusal try only one pod: the next ones would probably be refused too.
             most = 1 if conditions.is_true(replica_set.status.conditions, FAILURE) else BATCH_SIZE
-            # Further whole batches follow without a new decision. They add at most half as many pods as
-            # exist.
+            # If more than one batch is missing, further whole batches follow without a new decision. Together
+            # they add at most half as many pods as the ReplicaSet has now.
             further_batches = min(missing - most, len(held) // 2) // BATCH_SIZE if most > 1 else 0
             return _with_further_batches(_create(observed, held, min(missing, most)), further_batches)
     # Completed pods that no longer count as replicas are deleted.
@@ -167,7 +168,7 @@ def _ended(observed: ObservedReplicaSet[R], active: Sequence[core_pb2.Pod]) -> l
 def _create(observed: ObservedReplicaSet[R], held: list[core_pb2.Pod], count: int) -> Decision:
     replica_set = observed.replica_set
     creation = operations.create(pod_for(replica_set, replica_set.spec.template))
-    # The first operation writes the status.
+    # Operation 0 of the commit writes the status, so the creations begin at position 1.
     notes = pod_notes(replica_set, 1, created=count)
     decision = _commit(observed, held, held, (creation,) * count, creating=count, event_notes=notes)
 
@@ -187,7 +188,8 @@ def _with_further_batches(creation: Decision, batches: int) -> Decision:
         replica_set.status.replicas += BATCH_SIZE
         replica_set.status.fully_labeled_replicas += BATCH_SIZE
         commit = (operations.update_status(replica_set), *creation.operations[1:])
-        # The last batch has enqueued the ReplicaSet, and that decision deals with a refusal.
+        # A refusal needs no handling here. The previous batch has put the ReplicaSet into the work queue
+        # again, so a new decision follows and deals with it.
         return _with_further_batches(
             Decision(commit, creation.event_notes, if_refused=lambda _: Decision()), batches - 1
         )
@@ -229,8 +231,8 @@ def _commit(
     """Return the changes that lead from the pods `before` to the pods `after`, and the status for `after`.
 
     A commit must change the ReplicaSet's revision, or a second decision on the same revision could succeed
-    too. If the stored status is outdated and happens to equal the new one, the commit only corrects the
-    status.
+    too. Writing the new status normally does that. But the stored status may be outdated and happen to equal
+    the new one. The commit then leaves out the changes, and only writes the status for `before`.
     """
     replica_set, now = observed.replica_set, observed.now
     requeue_after = seconds_until_next_available(before, replica_set.spec.min_ready_seconds, now)

@@ -1,4 +1,7 @@
-"""The resources of `api.kinds.absent`: lists are empty, watches have no changes, and nothing is created."""
+"""Serves the kinds of Kubernetes of which h9s never has an object (`api.kinds.absent`).
+
+Lists are empty, watches have no changes, and nothing is created.
+"""
 
 from __future__ import annotations
 

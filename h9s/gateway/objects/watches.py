@@ -167,7 +167,8 @@ async def _over_http(request: ApiRequest, media_type: str, forward: _Forward) ->
 
 
 async def _over_websocket(request: ApiRequest, media_type: str, forward: _Forward) -> web.StreamResponse:
-    # As in Kubernetes, any protocol is accepted. Browsers need one beside their token, and close without it.
+    # As in Kubernetes, any protocol is accepted. A browser that sends its token as a protocol must offer a
+    # real one too, and closes the connection if the answer names none.
     protocols = websocket_protocols(request.http)
     require_protocol_beside_token(request.http, protocols)
     socket = web.WebSocketResponse(protocols=protocols, compress=False, max_msg_size=4096)
@@ -242,7 +243,8 @@ class _Watch:
         except H9sError as error:
             if not has_started and not isinstance(error, CompactedError):
                 raise
-            # The apiservers end the watch of a kind whose definition has gone.
+            # The error "unknown kind" gets no event either. It is how the apiservers end the watch of a kind
+            # whose definition has gone.
             if not is_unknown_kind(error) and not isinstance(error, _ENDS_WITHOUT_EVENT):
                 yield [Event("ERROR", orjson.dumps(status_of(error).document()))]
         else:
@@ -271,7 +273,8 @@ class _Watch:
 
     async def _changes(self) -> AsyncGenerator[list[Event], None]:
         """Yield the changes until the watch's time is over. A resourceVersion that seems compacted is tried
-        again as a plain revision."""
+        again as a plain revision: a revision of the store as howbectl prints it, without the eight digits
+        that a REST resourceVersion adds."""
         async with aclosing(self._follow()) as batches:
             try:
                 first = await anext(batches, None)
@@ -344,6 +347,7 @@ class _Watch:
 
     async def _advance(self, response: api_pb2.WatchResponse) -> list[Event]:
         """Return the events of a response that the client has not got yet, and move `_version` past them."""
+        # `selector` is the part of the field selector that the gateway applies itself.
         changes, selector = [], self._options.after_conversion
         previous = (event.previous for event in response.events if event.HasField("previous"))
         await convert(self._request, [*(event.object for event in response.events), *previous])

@@ -53,9 +53,9 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: fl
     """Return the health of a running container ("" if it has no check), and why it is unhealthy.
 
     The engine's own status is not enough, because it calls a paused container unhealthy, whatever the checks
-    have said. `now` is the time of the inspection, in seconds since 1970. The timeouts of checks that began
-    before `held_up_until` are not blamed on the container. The health is `UNKNOWN` if the engine is to blame
-    for the failures.
+    have said. `now` is the time of the inspection, in seconds since 1970. Checks that began before the time
+    `held_up_until` may have timed out because containerd was slow, so their timeouts are not blamed on the
+    container. The health is `UNKNOWN` if the engine is to blame for the failures.
     """
     health = inspected["State"].get("Health")
     if not health:
@@ -64,18 +64,18 @@ def verdict(inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: fl
     settings = inspected["Config"].get("Healthcheck") or {}
     retries = settings.get("Retries") or _DEFAULT_RETRIES
     if log and health["FailingStreak"] >= retries:
-        have_run = _have_run(log, settings, now, held_up_until)
+        is_blamed = _blames_container(log, settings, now, held_up_until)
         # The end of the last check is estimated as `now`, so that check seems late if it ended a while ago.
         # It is therefore enough if the checks before it are real failures.
-        were_enough_before = health["FailingStreak"] > retries and all(have_run[:-1][-retries:])
-        if not (all(have_run[-retries:]) or were_enough_before):
+        were_enough_before = health["FailingStreak"] > retries and all(is_blamed[:-1][-retries:])
+        if not (all(is_blamed[-retries:]) or were_enough_before):
             return UNKNOWN, ""
         return UNHEALTHY, f"exit code {log[-1]['ExitCode']}: {log[-1]['Output'].strip()}".removesuffix(": ")
     has_succeeded = health["Status"] == HEALTHY or any(each["ExitCode"] == 0 for each in log)
     return (HEALTHY if has_succeeded else STARTING), ""
 
 
-def _have_run(
+def _blames_container(
     log: Sequence[Mapping[str, Any]], settings: Mapping[str, Any], now: float, held_up_until: float
 ) -> list[bool]:
     """Return for each check whether its result is caused by the container, and not by the engine.

@@ -59,6 +59,7 @@ class Sandboxes:
         await self._cache.observe_all()
 
     async def _remove_unassigned(self) -> None:
+        """Remove the sandboxes that an earlier version created in advance, and that no pod has taken."""
         filters = json.dumps({"label": self._owner.filters(**{labels.ROLE: old_formats.ROLE})})
         query = {"all": 1, "filters": filters}
         listed = await self._engine.call("list", "GET", "/containers/json", query=query)
@@ -91,7 +92,8 @@ class Sandboxes:
             self._release_address(address)
             raise SandboxError(f"cannot create the pod's sandbox: {error.message}") from error
         try:
-            # Inspecting a sandbox connects it. Here the caller needs the reason if that failed.
+            # The cache inspects the started sandbox, and that also connects it to the pod network. If the
+            # connecting fails, `problem` has the reason.
             inspection = await self._cache.start(sandbox_id, lambda: self._start(sandbox_id))
             if inspection.problem:
                 raise SandboxError(inspection.problem)

@@ -56,6 +56,7 @@ class Reading(NamedTuple):
     """One measurement of the machine.
 
     `levels` lacks the signals that cannot be measured. `has_pods` says whether the pods run on this machine.
+    `is_one_disk` says whether the runtime's images and containers share a disk with the pods' emptyDirs.
     """
 
     levels: Mapping[Signal, Level]
@@ -111,8 +112,9 @@ def victim(signal: Signal, level: Level, uses: Iterable[Use]) -> Use | None:
     candidates = [use for use in uses if use.amount and not pods.is_critical(use.pod)]
     ranked = sorted(candidates, key=lambda use: _rank(use, signal))
 
-    # Take the first pod of the narrowest group that could end the shortage. So a small pod is passed over
-    # where larger ones suffice, and one within its request where those above theirs do.
+    # Three groups are tried in turn: the large pods that use more than they request, all pods that use more
+    # than they request, and all large pods. A pod is large if it uses at least a tenth of the goal. The first
+    # group whose pods together could end the shortage supplies the victim.
     noticeable = max(level.goal // 10, 1)
     large = [use for use in ranked if use.amount >= noticeable]
     above_request = [use for use in ranked if _excess(use, signal) > 0]
@@ -124,7 +126,8 @@ def victim(signal: Signal, level: Level, uses: Iterable[Use]) -> Use | None:
     if first is not None and (is_grave or not first.is_inherited):
         return first
 
-    # No pod is evicted to end the shortage, but none may take what is left.
+    # No pod is evicted to end the shortage. But a large pod that has grown noticeably during the shortage is
+    # evicted, so that it does not use up what is left.
     return next((use for use in large if use.growth >= noticeable), None)
 
 
@@ -158,6 +161,7 @@ def _request(pod: core_pb2.Pod, signal: Signal) -> int:
     requirements = requirements_of(pod)
     if signal is Signal.MEMORY:
         return requirements.requests.memory_bytes
+    # Only the signals for ephemeral storage are missing from `_RESOURCES`.
     return 0 if signal in _RESOURCES else dict(requirements.extended).get(EPHEMERAL_STORAGE, 0)
 
 
@@ -218,7 +222,7 @@ def exceeded_limit(pod: core_pb2.Pod, disk: PodDisk) -> str:
 
 def pause(before: Reading, after: Reading, seconds: float) -> float:
     """Return how long to wait before the next measurement. The sooner a falling level would be short, the
-    shorter the wait."""
+    shorter the wait. `seconds` is the time between the two readings."""
     wait_seconds = _LONGEST_PAUSE
     for signal, level in after.levels.items():
         fall = before.levels.get(signal, level).available - level.available

@@ -92,7 +92,8 @@ def removable(
         record = records[image.id]
         if image.is_needed or any(name in wanted for name in (image.id, *image.tags, *image.digests)):
             return False
-        # Another tag shows that somebody else wants it too.
+        # An image is ours if the howbelet has pulled it under every tag that it has. Any other tag shows that
+        # somebody else wants it too.
         is_ours = bool(record.pulled_as) and set(image.tags) <= set(record.pulled_as)
         return now - record.first_seen >= policy.minimum_age_seconds and (is_ours or not policy.only_pulled)
 

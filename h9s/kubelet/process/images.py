@@ -41,8 +41,13 @@ def find(image: str) -> Program | None:
 
 
 def archive_command(verb: str, path: str = "") -> tuple[str, ...]:
-    """Return the command that does the work of `stack_volumes.ARCHIVE`. LIST prints nothing, because without
-    images there are no VOLUMEs. Unpacking first prints the names of the existing files."""
+    """Return the command that does the work of `stack_volumes.ARCHIVE`. That is the archiver, which the
+    howbelet runs for a container to copy files out of a volume or into one.
+
+    `verb` is PACK (write an archive of `path`), UNPACK (read one into `path`) or LIST (name the image's
+    VOLUMEs). LIST prints nothing, because this runtime has no images. UNPACK first prints the names of the
+    existing files.
+    """
     if verb == LIST:
         return ("true",)
     if verb == PACK:

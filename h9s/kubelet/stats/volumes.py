@@ -23,10 +23,12 @@ logger = logging.getLogger(__name__)
 _TIMEOUT = 2.0
 
 
-def _run_of(pod: core_pb2.Pod) -> tuple[str, ...]:
-    """Return what identifies the pod with its present containers. A restore or a move gives a claim another
-    volume. The pod may stay then, but its containers are replaced, so a volume's path can be cached under
-    this key."""
+def _pod_key(pod: core_pb2.Pod) -> tuple[str, ...]:
+    """Return the key under which the paths of a pod's volumes are cached: its uid and its containers' ids.
+
+    The uid alone is not enough, because a restore or a move gives a claim another volume while the pod may
+    stay. Its containers are replaced then, so the key changes.
+    """
     return (pod.metadata.uid, *(each.container_id for each in container_statuses(pod.status)))
 
 
@@ -37,7 +39,7 @@ class VolumeMeter:
     def __init__(self, client: Client, copies: CopyFiles | None = None) -> None:
         self._copies = copies
         self._client = client
-        #: The paths of volumes, by `_run_of` a pod and the claim. Other kinds of volumes have "".
+        #: The paths of volumes, by `_pod_key` and claim name. A path is "" for a kind that is not measured.
         self._paths: dict[tuple[tuple[str, ...], str], str] = {}
         self._measuring: asyncio.Task[dict[str, list[ClaimedVolume]]] | None = None
 
@@ -50,8 +52,8 @@ class VolumeMeter:
 
     async def _measure(self, pods: Sequence[core_pb2.Pod]) -> dict[str, list[ClaimedVolume]]:
         found: dict[str, list[ClaimedVolume]] = {}
-        runs = set(map(_run_of, pods))
-        self._paths = {key: path for key, path in self._paths.items() if key[0] in runs}
+        pod_keys = set(map(_pod_key, pods))
+        self._paths = {key: path for key, path in self._paths.items() if key[0] in pod_keys}
         for pod in pods:
             for volume in pod.spec.volumes:
                 claim = claim_name(pod, volume)
@@ -63,7 +65,7 @@ class VolumeMeter:
         return found
 
     async def _path(self, pod: core_pb2.Pod, name: str) -> str:
-        key = (_run_of(pod), name)
+        key = (_pod_key(pod), name)
         if key not in self._paths:
             try:
                 claim = await self._client.get(

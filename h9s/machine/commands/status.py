@@ -81,7 +81,8 @@ def command(output: str) -> None:
 
 
 def describe(layout: Layout, *, clock: Clock, proc: Path = Path("/proc")) -> list[Part]:
-    """Return what this machine is: one part, or several if something else of h9s runs beside."""
+    """Return the sections of the report: one for this machine as a server or worker, one for each local
+    cluster, and one for any other processes of h9s. Each is there only if it applies."""
     parts = list(_machine(layout, clock=clock, proc=proc))
     processes = find_processes(proc=proc)
     folders = {one.local_cluster for one in processes} - {None}
@@ -148,13 +149,13 @@ def _local_cluster(folder: Path, processes: Sequence[ProgramProcess], *, clock: 
     if not any(one.local_cluster == folder for one in processes):
         return Part("local", title, problems=("it is stopped: start it with `h9s up`",))
     hung = asyncio.run(find_local_hangs(folder))
-    components = tuple(_recorded(path, hung) for path in sorted(layout.run_dir.glob("*.pid")))
+    components = tuple(_local_component(path, hung) for path in sorted(layout.run_dir.glob("*.pid")))
     cluster = ask_cluster([layout.admin_config], identity=None, clock=clock)
     return Part("local", title, components=components, cluster=cluster)
 
 
-def _recorded(path: Path, hung: Sequence[str]) -> ComponentState:
-    """Return a process of a local cluster, from its record."""
+def _local_component(path: Path, hung: Sequence[str]) -> ComponentState:
+    """Return the state of a local cluster's process, from its pid file. `hung` names those that hang."""
     record = running_process(path)
     if record is None:
         return ComponentState(path.stem, problem="it has exited: start it again with `h9s up`")
@@ -189,6 +190,7 @@ async def ask_through(
     server."""
     answers = await ask_servers(client, timeout=timeout)
     view = cluster_view(answers)
+    # After a restore of the cluster, the servers may no longer serve this machine.
     if reason := replacement(answers):
         return ClusterState(error=reason)
     if not any(answer.status for answer in answers):

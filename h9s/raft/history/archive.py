@@ -3,6 +3,9 @@
 It can be deleted at any time; then this replica lacks old revisions. What has been appended survives a power
 failure. Everything here blocks; call it off the event loop. One thread at a time may write, any number may
 read.
+
+The archive holds the revisions `first_revision < r <= last_revision`. Each row of the table `blocks` packs
+consecutive revisions, from `first` to `last`. The table `keys` says which revisions changed each key.
 """
 
 from __future__ import annotations
@@ -166,15 +169,15 @@ class SqliteArchive:
         if pruned <= 0 or pruned * _LEAST_PRUNED_PART < held:
             return
         with translated(), self._transaction():
-            (first,) = self._writer.execute(
+            (last_dropped,) = self._writer.execute(
                 "SELECT max(last) FROM blocks WHERE last <= ?", (revision,)
             ).fetchone()
-            if first is None:
+            if last_dropped is None:
                 return
-            self._writer.execute("DELETE FROM blocks WHERE first <= ?", (first,))
-            self._writer.execute("DELETE FROM keys WHERE revision <= ?", (first,))
-            self._writer.execute("UPDATE about SET first_revision = ?", (first,))
-            self.first_revision = first
+            self._writer.execute("DELETE FROM blocks WHERE first <= ?", (last_dropped,))
+            self._writer.execute("DELETE FROM keys WHERE revision <= ?", (last_dropped,))
+            self._writer.execute("UPDATE about SET first_revision = ?", (last_dropped,))
+            self.first_revision = last_dropped
         self._measure()
 
     def _clear(self, revision: int) -> None:
@@ -204,7 +207,7 @@ class SqliteArchive:
                 with transaction(self._writer):
                     yield
             except BaseException:
-                # The block may have changed the bounds in memory, and the file was rolled back.
+                # The body of the `with` may have changed the bounds in memory, and the file was rolled back.
                 self._read_bounds()
                 raise
 

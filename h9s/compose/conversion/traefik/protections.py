@@ -1,4 +1,4 @@
-"""Finds all that may protect a router, wherever its label stands. Pure.
+"""Finds the labels that may protect a Traefik router, on any service of the project. Pure.
 
 The rule: a label that could keep somebody out is either converted, or it closes the routers that it may
 apply to. Any option that h9s does not know counts as such a label. Besides a router's own options, these may
@@ -54,14 +54,14 @@ class Definitions:
     """The labels of a project's services that Traefik reads."""
 
     def __init__(self, project: Project, stack: str, labels: Named, harmless: Collection[str]) -> None:
-        """Read the labels, which are given by Compose service.
+        """Read `labels`, which maps each Compose service to its Traefik labels, without `traefik.`.
 
-        `harmless` is what `--harmless-middlewares` names.
+        `harmless` has the names that the user has declared to protect nothing, with `--harmless-middlewares`.
         """
         self._harmless = harmless
         #: By Compose service: the labels that it has twice, with different values.
         self.repeated = {name: repeated_labels(project.services[name]) for name in labels}
-        #: By Compose service: the Traefik services of its routers that name none.
+        #: By Compose service: the Traefik services that its routers use if they have no option `service`.
         self._own_services = {
             name: list(named(labels.get(name, {}), "services")) or [_default_service(name, stack)]
             for name in project.services

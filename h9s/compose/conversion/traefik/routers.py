@@ -1,4 +1,8 @@
-"""Reads the routers that the labels of services define."""
+"""Reads the Traefik routers that the labels of Compose services define.
+
+A router *protects* something if it keeps anybody out, as with a password or an allow-list. If an Ingress
+cannot do the same, the router is *closed*: it lets no request pass, and `effects.closed` says why.
+"""
 
 from __future__ import annotations
 
@@ -87,9 +91,10 @@ def read_routers(project: Project, stack: Stack) -> list[Router]:
     _close_twins(routers)
     if not proxy.known_entry_points:
         _protect_https(routers, labels)
-    # Routers with `noop@internal` that only redirect to HTTPS are closed last. Closed earlier, they would
-    # have counted as protections above, and outranked the routers for HTTPS. If their host has TLS they
-    # get no route at all, because its Ingress redirects by itself.
+    # A router with the service `noop@internal` passes no request on, so it is closed. `_router` has left
+    # open those that only redirect to HTTPS: a closed router counts as a protection in the steps above, and
+    # would have outranked the routers for HTTPS. If the host of such a router has TLS, the router gets no
+    # route at all, because the host's Ingress redirects by itself.
     for router in noops:
         router.effects.closed = router.effects.closed or _NOOP
     return routers
@@ -114,7 +119,7 @@ def _is_noop(options: Mapping[str, str]) -> bool:
 def _close_twins(routers: Sequence[Router]) -> None:
     """Close the routers that two Compose services define with different protections.
 
-    Traefik drops such a router, so it never serves the one without the other's protection.
+    Traefik drops such a router, so it never serves one definition without the protection of the other.
     """
     twins: dict[str, list[Router]] = {}
     for router in routers:
@@ -228,7 +233,11 @@ def _effects(
 
 
 def _add_protections(keys: Keys, effects: Effects, entry_points: Sequence[str], routing: Routing) -> None:
-    """Let a router have the protection of another stack's entry points, or close it."""
+    """Add to a router's `effects` the allow-lists of the entry points that it uses in other stacks' Traefiks.
+
+    Any other protection of such an entry point closes the router. `entry_points` are those that the router
+    names. If it names none, it uses the default ones.
+    """
     # A stack with a Traefik of its own uses that one's entry points.
     if routing.own.names:
         return
