@@ -8,8 +8,9 @@ from typing import Protocol, cast
 
 import re2
 
-#: For one compiled pattern with its automata, which grow to fill it. Only a pattern that does not fit into
-#: the first gets the second: RE2 matches bytes, so `\pL{1,256}`, which is small in Go, is large here.
+#: The memory limits for one compiled pattern. RE2's automata grow until they reach the limit, so a pattern
+#: gets the larger one only if it needs it. Some do: RE2 matches bytes, so `\pL{1,256}`, which is small in Go,
+#: is large here.
 _USUAL_MEMORY_BYTES = 2 * 2**20
 _MOST_MEMORY_BYTES = 32 * 2**20
 

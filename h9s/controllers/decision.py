@@ -43,6 +43,8 @@ class EventNote:
 class Decision:
     """The operations of one atomic commit; none if there is nothing to do.
 
+    "The key" below names the object that the controller is reconciling.
+
     - `requeue_after` is the number of seconds after which to reconcile again. With None, only a change leads
       to that.
     - `if_refused` gives the decision to take instead if the apiserver refuses the commit, because of a quota

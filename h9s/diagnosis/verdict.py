@@ -24,7 +24,8 @@ _LISTED_NODES = 10
 
 
 class State(StrEnum):
-    """The labels on which rules depend. They compare the members, so the words are only for people."""
+    """The values of `Verdict.label` that the rules of diagnosis test for. The rules compare members of this
+    enum, so the texts are only for people."""
 
     RUNNING = "Running"
     COMPLETED = "Completed"
@@ -51,7 +52,7 @@ class State(StrEnum):
     UNKNOWN = "Unknown"
 
 
-#: What is busy in one of these states is not waiting to become ready.
+#: In these states, the level `busy` does not mean that the subject is waiting to become ready.
 _AT_WORK = (
     State.RUNNING,
     State.TERMINATING,
@@ -104,7 +105,7 @@ class Verdict(NamedTuple):
     is_dependent: bool = False
     #: Whether waiting does not mend it, so that a notification is sent at once.
     is_final: bool = False
-    #: A number that grows while a rollout gets on, which puts off a notification.
+    #: A number that grows while a rollout makes progress. Such progress puts off a notification.
     progress: int = 0
     #: Whether the next step includes reading a container's log.
     suggests_log: bool = False

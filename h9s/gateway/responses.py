@@ -71,6 +71,7 @@ class ChunkedResponse:
         self._gzip = None
         if accepts_gzip(request.http.headers.get("Accept-Encoding", "")):
             self._response.headers["Content-Encoding"] = "gzip"
+            # This is compression level 1. Adding 16 to `wbits` selects the gzip format.
             self._gzip = isal_zlib.compressobj(1, wbits=16 + isal_zlib.MAX_WBITS)
 
     async def write(self, parts: Iterable[bytes]) -> None:

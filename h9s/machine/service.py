@@ -102,16 +102,16 @@ class StartRequest:
         before = load_settings(layout.configuration)
         if settings.address != before.address and not is_local(settings.address):
             raise UsageError(f"--address: this machine does not have the address {settings.address}")
-        is_moved = settings.address != before.address
+        needs_restart = settings.address != before.address
         if options.join and self.role == SERVER and load_supervisor(layout.supervisor_state):
-            # A running server reads this again whenever it has no leader.
+            # A running server needs no restart for this: it reads `join` again whenever it has no leader.
             save_options(layout.configuration, machine_pb2.MachineConfiguration(join=options.join))
         else:
-            is_moved |= settings.join != before.join
+            needs_restart |= settings.join != before.join
         if options.join and self.role == WORKER and layout.client_config(HOWBELET).exists():
-            is_moved |= point_at_servers(layout, settings, before=before)
+            needs_restart |= point_at_servers(layout, settings, before=before)
         # Replacing a virtual address needs a restart too, but setting the first one is an ordinary change.
-        return is_moved or before.vip not in ("", settings.vip)
+        return needs_restart or before.vip not in ("", settings.vip)
 
     def add_context(self, *, is_new: bool) -> str:
         """Add a server's context to the user's kubeconfig. Return a sentence about that, or "". On a worker,

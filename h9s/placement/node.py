@@ -89,8 +89,8 @@ class ObservedNode:
 
 
 def observed_node(node: core_pb2.Node, pods: Iterable[PodRequirements] = ()) -> ObservedNode:
-    """Return the node with these pods. It lacks any resource that its status does not name, except for the
-    number of pods. A node whose status is not valid cannot take pods."""
+    """Return the node with these pods. A resource that its status does not name counts as 0, but the number
+    of pods defaults to `DEFAULT_MAX_PODS`. A node whose status is not valid cannot take pods."""
     try:
         return _observe(node).with_pods(pods)
     except InvalidError as error:
@@ -137,8 +137,8 @@ def _not_ready(node: core_pb2.Node) -> tuple[str, tuple[Taint, ...]]:
             return f"its pods have no network: {network.message}", (
                 Taint(NETWORK_UNAVAILABLE, "", NO_SCHEDULE),
             )
-        # A node whose container runtime is down counts as not ready too. That condition is missing on a node
-        # whose runtime has never had a problem.
+        # A node whose container runtime is down counts as not ready too, so from here on `ready` is the
+        # runtime's condition. It is missing on a node whose runtime has never had a problem.
         ready = conditions.get(node.status.conditions, RUNTIME_READY)
         if ready is None or ready.status != "False":
             return "", ()

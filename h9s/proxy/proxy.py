@@ -79,7 +79,7 @@ class Proxy:
         async with asyncio.TaskGroup() as group:
             group.create_task(informers.run(), name="informers")
             group.create_task(self._await_sync(), name="first-sync")
-            group.create_task(self._sync(), name="changes")
+            group.create_task(self._forward(), name="changes")
         raise AssertionError("these tasks do not end")
 
     async def _await_sync(self) -> None:
@@ -99,7 +99,8 @@ class Proxy:
 
         return on_change
 
-    async def _sync(self) -> NoReturn:
+    async def _forward(self) -> NoReturn:
+        """Open the backend once all objects are known, and then keep it up to date."""
         await self.ready.wait()
         revision = self._revision()
         changes = self._state.take_changes()

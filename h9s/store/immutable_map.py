@@ -3,7 +3,7 @@
 This is `immutables.Map` if the package supports this Python, otherwise `PlainMap` with the same methods as
 far as h9s uses them. `PlainMap` distributes its keys over small dictionaries by hash: a change copies one
 of them, and the list of all. `rpds.HashTrieMap` would serve every Python, but reads several times slower
-than either, and takes 50 times as long to go through its values, which every list does. To find a
+than either, and takes 50 times as long to go through its values, as every list request does. To find a
 key, it takes 5 times as long as `immutables.Map`.
 """
 
@@ -17,7 +17,8 @@ K = TypeVar("K")
 V = TypeVar("V")
 D = TypeVar("D")
 
-#: The most entries that a dictionary has on average before there are twice as many dictionaries.
+#: The most entries that a dictionary has on average before there are twice as many dictionaries. Their
+#: number is therefore always a power of two, so `hash(key) & (number - 1)` chooses one.
 _FULL = 128
 
 
@@ -82,7 +83,6 @@ class PlainMap(Mapping[K, V]):
     __slots__ = ("_count", "_parts")
 
     def __init__(self) -> None:
-        # The number of dictionaries is always a power of two, so `hash(key) & (number - 1)` chooses one.
         self._parts: list[dict[K, V]] = [{}]
         self._count = 0
 

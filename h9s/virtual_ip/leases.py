@@ -91,6 +91,7 @@ class AddressLeases:
             return record.seen_at
         machine_lease = self._records.get(holder_lease(record.holder))
         if machine_lease is None:
+            # The holder's own Lease was never seen, so the time counts from when the address's Lease changed.
             return record.seen_at + EXPIRY_SECONDS
         if machine_lease.revision and not machine_lease.holder:
             # The holder's own Lease was ended.

@@ -19,7 +19,8 @@ def merge(live: Any, config: Any, rule: Rule, *, clear_unions: bool) -> Any:
     if rule.shape is Shape.ATOMIC or live is None:
         return config
     if config is None:
-        # A null changes nothing in a built-in object, nor in a merged list or object that cannot be null.
+        # Only custom objects have a schema. In a built-in object, a null changes nothing. In a custom object,
+        # it changes nothing if the value is merged part by part and the schema does not allow null.
         if rule.schema is None:
             return live
         if _has_parts(live, rule) and not rule.schema.nullable:
@@ -52,6 +53,7 @@ def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: b
 
     The other items keep their places among them, since a new order in a pod template would start a rollout.
     """
+    # A step is the part of a path that identifies an item in its list, such as `k:{"name":"web"}`.
     existing = items_by_step(live, rule)
     wanted = items_by_step(config, rule)
     steps = [item_step(item, rule) for item in config]
@@ -80,7 +82,8 @@ def _merge_lists(live: list[Any], config: list[Any], rule: Rule, clear_unions: b
 
 
 def remove(value: Any, paths: set[Path], rule: Rule, path: Path = ()) -> Any:
-    """Return the value without these paths and what is below them."""
+    """Return the value without these paths and what is below them. `path` is where `value` is in the
+    document."""
     if not paths or not _has_parts(value, rule):
         return value
     if isinstance(value, list):

@@ -132,7 +132,8 @@ class _Merger:
             raise InvalidError("the items of a list in the patch do not match its $setElementOrder")
         positions = _positions(items, key)
         merged = items if patch is None else self._merge_value(items, patch, rule)
-        # In Kubernetes, one new item for each deleted one is ordered as if it was at the end of the list.
+        # As in Kubernetes, if the patch deletes N items, the first N new items are ordered as if they had
+        # been at the end of the old list.
         added = [each for each in changed if each not in positions]
         deleted_count = len(positions.keys() - set(map(key, merged)))
         positions.update(dict.fromkeys(added[:deleted_count], len(items)))
@@ -160,6 +161,7 @@ def _ordered(
     others = deque(item for item in items if key(item) not in wanted)
     result = []
     for item in named:
+        # A new item has no old position. The default -1 lets none of the others go ahead of it.
         while others and before.get(key(others[0]), len(items)) < before.get(key(item), -1):
             result.append(others.popleft())
         result.append(item)

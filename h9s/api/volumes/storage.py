@@ -55,6 +55,7 @@ def ephemeral_claim_name(pod: core_pb2.Pod, volume: volumes_pb2.Volume) -> str:
 
 def claim_names(pod: core_pb2.Pod) -> Iterator[str]:
     """Yield the claims that the pod's volumes stand for, in the pod's namespace."""
+    # The slice makes a list, which is faster than iterating over the protobuf field.
     for volume in pod.spec.volumes[:]:
         if volume.HasField("persistent_volume_claim"):
             yield volume.persistent_volume_claim.claim_name
@@ -71,7 +72,8 @@ def class_of(obj: volumes_pb2.PersistentVolumeClaim | volumes_pb2.PersistentVolu
 def moved_class(claim: volumes_pb2.PersistentVolumeClaim) -> str:
     """Return the class in the claim's `MOVED_TO_CLASS`, or "".
 
-    The annotation does not count in a copy of the claim's manifest, which lacks the restored volume.
+    The annotation counts only while the claim has the volume that `RESTORED_VOLUME` names. A new claim that
+    was made from a copy of the manifest has the annotations, but not that volume.
     """
     annotations = claim.metadata.annotations
     volume_name = claim.spec.volume_name

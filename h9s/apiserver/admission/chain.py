@@ -71,7 +71,7 @@ class Admission:
         self._keys = keys
         #: The quotas whose status this transaction has written. `finish` looks at them again.
         self._charged_quotas: list[TrackedKey] = []
-        #: The fields about priority that do not act in new pods, by operation.
+        #: The fields about priority that will not act as they say in new pods, by the operation's index.
         self._unmet_priorities: dict[int, list[IgnoredField]] = {}
         self._now = now
         self._rng = rng
@@ -259,7 +259,11 @@ class Admission:
         self._charged_quotas.append(key)
 
     def update_usage(self, quota: config_pb2.ResourceQuota, index: int, *, recount: bool) -> None:
-        """Set the status of a quota that a client updates, in place: clients do not write it themselves."""
+        """Set the status of a quota that a client updates, in place: clients do not write it themselves.
+
+        With `recount`, the usage is counted from scratch. Otherwise the resources that the quota no longer
+        limits are dropped from it.
+        """
         if not recount:
             quotas.drop_unlimited(quota)
             return

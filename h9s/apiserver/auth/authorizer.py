@@ -1,8 +1,9 @@
-"""Decides what a caller may do: a user by its roles and bindings, everybody else by `authorization`.
+"""Decides what a caller may do: users by their RBAC roles, fixed roles by the module `authorization`.
 
 Methods named `authorize…` raise ForbiddenError or return. They decide by the state that this replica has
-applied, which may be old, so `confirmed` repeats a refusal behind a read barrier. For a user, all of them may
-raise UnavailableError for a moment, while `RoleIndex` reads many new roles.
+applied, which may be old, so after a refusal `confirmed` lets the replica catch up (a read barrier) and
+decides again. For a user, all of them may raise UnavailableError for a moment, while `RoleIndex` reads many
+new roles.
 """
 
 from __future__ import annotations

@@ -73,6 +73,7 @@ def _next_step(node: Node, view: View, clock: Clock) -> Operation | None:
 
 def _displaced(view: View, node: Node, labeled: Node) -> str:
     """Return the first workload that matches the node only without the label, or ""."""
+    # Only an object that mentions the label can avoid it, so the others are not even decoded.
     label = CONTROL_PLANE_LABEL.encode()
     for cls in (DaemonSet, Deployment, StatefulSet, CronJob, Pod):
         kind = kind_of(cls)

@@ -76,11 +76,11 @@ def why_command(
             for each in session.run(lambda client: _objects(client, wanted, query))
             if named or each[1].is_unwell or each[1].is_starting
         ]
-    unwell = [each for each in verdicts if named or each[1].is_unwell]
+    unwell_or_named = [each for each in verdicts if named or each[1].is_unwell]
     if output:
-        _print_documents(unwell, output, named=named)
+        _print_documents(unwell_or_named, output, named=named)
     else:
-        _print_text(session, verdicts, unwell, brief=not named)
+        _print_text(session, verdicts, unwell_or_named, brief=not named)
 
 
 def _print_documents(verdicts: _Found, output: str, *, named: int) -> None:
@@ -96,17 +96,17 @@ def _print_documents(verdicts: _Found, output: str, *, named: int) -> None:
     print_document(items[0] if named == 1 else {"apiVersion": "v1", "kind": "List", "items": items}, output)
 
 
-def _print_text(session: Session, verdicts: _Found, unwell: _Found, *, brief: bool) -> None:
-    """Print the verdicts in `unwell`, which includes named objects even if they are healthy. If there are
-    none, print the others, which are still starting."""
-    shown = unwell or verdicts
+def _print_text(session: Session, verdicts: _Found, unwell_or_named: _Found, *, brief: bool) -> None:
+    """Print the verdicts in `unwell_or_named`. If there are none, print the other `verdicts`, whose objects
+    are still starting."""
+    shown = unwell_or_named or verdicts
     has_logs = any(verdict.log for _, verdict in shown)
     logs = session.run(lambda client: _logs(client, shown)) if has_logs else {}
     texts = [
         verdict_text(str(subject), verdict, brief=brief, log=logs.get(subject, ()))
         for subject, verdict in shown
     ]
-    if verdicts and not unwell:
+    if verdicts and not unwell_or_named:
         # Show what is starting, because a slow deploy looks the same as one that is stuck for an unknown
         # reason.
         texts.insert(0, "Nothing has failed, but not everything is ready yet.\n")

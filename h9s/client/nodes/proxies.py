@@ -21,7 +21,7 @@ from h9s.errors import H9sError, TimeoutExpiredError, UnavailableError
 #: How often a proxy repeats its report although nothing has changed, in seconds: howbelets wait only for
 #: proxies that report.
 REPORT_SECONDS = 1.0
-#: If a call fails only after this many seconds, it is assumed to have reached the leader.
+#: A call that has lasted longer than this before it fails is assumed to have reached the leader.
 _CONNECTED_SECONDS = 0.2
 
 _Stream: TypeAlias = Duplex[network_pb2.ProxyReport, network_pb2.ProxyReportResponse]
@@ -42,8 +42,9 @@ class Proxies:
     ) -> network_pb2.AwaitWithdrawalResponse:
         """Wait until no proxy that reports sends new connections to the pod.
 
-        All times are in seconds. Raises TimeoutExpiredError after `timeout`, UnavailableError if there is no
-        leader for longer than `away`, and errors that a retry would not fix.
+        All times are in seconds. `away` is for how long the leader may be out of reach; after that, this
+        raises UnavailableError. It also raises TimeoutExpiredError after `timeout`, and errors that a retry
+        would not fix.
         """
         request = network_pb2.AwaitWithdrawalRequest(namespace=namespace, pod=pod, uid=uid)
         calls, method = self._calls, methods.AWAIT_WITHDRAWAL

@@ -46,7 +46,8 @@ class Deployed:
     has_workloads: bool = False
     #: Whether the user allows this deploy to take volumes away from services (`--unmount-volumes`).
     unmounts: bool = False
-    #: The proxies of the cluster, and the options of this deploy on top of those that were remembered.
+    #: The stacks' own reverse proxies, such as Traefik, and this stack's options. Options that this deploy
+    #: gives replace those that the last deploy has stored.
     surroundings: FindProxiesResponse = field(default_factory=FindProxiesResponse)
     #: All mounts by container and path, each with the name of its Secret, or "".
     mounts: Mapping[tuple[str, str], str] = field(default_factory=dict)
@@ -63,7 +64,7 @@ class Folder:
     #: As the project names it. Not absolute: the next deploy may come from another folder, or another user.
     name: str
     is_file: bool = False
-    #: Whether this is a read-only folder, whose claim has another name for each content.
+    #: Whether this is a copy of a read-only folder. When the content changes, so does the claim's name.
     is_copy: bool = False
     #: The paths inside the folder that are mounted from other claims.
     holes: tuple[Path, ...] = ()
@@ -234,6 +235,7 @@ class Folders:
         has_other_path = bool(self._paths_of_claim[claim] - {path})
         claim_with_hash = f"{claim}-{digest(name)}"
         # Different paths can give the same name, as `./a/b` and `./a-b` do.
+        # A path that has got the name with the hash keeps it, even if the plain name is free by now.
         is_taken = (
             deployed_name != name
             or has_other_path

@@ -21,6 +21,7 @@ MAX_HEADERS = 32
 _HEAD = struct.Struct(">II")
 _CONTROL = 1 << 31
 _VERSION = 3
+#: The flag of a stream's last frame. It is the lowest flag, so `_FIN - 1` is the mask for the length.
 _FIN = 1 << 24
 
 _DICTIONARY_WORDS = (
@@ -121,6 +122,8 @@ class FrameParser:
             raise ProtocolError(f"SPDY headers cannot be decompressed: {error}") from error
         if len(block) > MAX_CONTROL_BYTES:
             raise ProtocolError(f"SPDY headers are larger than {MAX_CONTROL_BYTES} bytes")
+        # The block has the number of headers, and then names and values in turn, each after its length. All
+        # numbers take 4 bytes.
         texts, end = [], 4
         while end < len(block):
             start = end + 4

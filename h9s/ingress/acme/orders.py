@@ -5,6 +5,10 @@ The key and the order's URL are stored right after the order is placed. The Secr
 transaction that ends the order. So if this process dies in between, the next holder of the Lease continues
 the order, and gets the same certificate. An order whose URL could not be stored is never validated, and is
 placed again.
+
+The authority limits orders and certificates, so both are counted in the stored state: `placed` has the recent
+orders by namespace, and `issued` the recent certificates by their hosts. `wanted` is always the certificate
+that Ingresses ask for, and `wanted.secret` is the namespace and name of its Secret.
 """
 
 from __future__ import annotations
@@ -87,6 +91,7 @@ class Orders:
         written."""
         # The caller's copy of the Secret may be from before the last order.
         _, stored = await self._read(wanted)
+        # A host's version is a hash of its configuration. A failed host is retried sooner when that changes.
         versions, dns = demand.versions, demand.dns
         step = next_step(
             wanted,

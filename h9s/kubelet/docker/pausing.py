@@ -89,7 +89,7 @@ class Pauses:
 
     async def _unstarted_commands(self, container_id: str) -> list[dict[str, Any]]:
         """Return the container's commands that have no process yet. The engine answers a request to start a
-        command before it has one."""
+        command, and marks the command as "Running", before its process exists."""
         container = await self._inspect(container_id)
         found = []
         for exec_id in container.get("ExecIDs") or ():

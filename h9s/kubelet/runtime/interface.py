@@ -159,8 +159,8 @@ class ExecOptions:
     tty: bool = False
     columns: int = 0
     rows: int = 0
-    #: Whether `command` is the arguments of `stack_volumes.ARCHIVE`. Probes and hooks cannot choose this,
-    #: because it acts as root.
+    #: Whether to run the howbelet's own replacement for tar (`stack_volumes.ARCHIVE`), with `command` as its
+    #: arguments. Probes and hooks cannot choose this, because it acts as root.
     is_archive: bool = False
 
 
@@ -260,9 +260,11 @@ class Engine(Protocol):
         ...
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
-        """Send these and all other containers of the pod their stop signal, once, or SIGKILL. Return whether
-        they had no process left, which proves their end only if this howbelet can see their processes, that
-        is, if `ended` does not return None."""
+        """Send these and all other containers of the pod their stop signal, once. With `kill`, send SIGKILL.
+
+        Return whether they had no process left. That proves their end only if this howbelet can see their
+        processes, which it cannot if `ended` returns None.
+        """
         ...
 
 

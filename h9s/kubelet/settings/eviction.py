@@ -16,7 +16,8 @@ from h9s.syntax.durations import parse_duration
 MI = 1 << 20
 GI = 1 << 30
 DEFAULT_TRANSITION_PERIOD = "1m"
-#: With "pods", the kernel keeps all pods together out of the reserve.
+#: The reserve is the part of a resource that is kept for h9s and the system. With "pods", a common cgroup
+#: limits all pods together, so that they cannot use the reserve.
 ENFORCEMENTS = ("pods", "none")
 RESERVABLE = ("cpu", "memory", "ephemeral-storage", "pid")
 
@@ -70,13 +71,14 @@ class EvictionPolicy:
     """When a node evicts pods, and what it keeps from them.
 
     `reserved` and `thresholds` have only what differs from the defaults. `transition_seconds` is how long a
-    condition outlasts the shortage. `is_server` says that the control plane runs on the machine too.
+    node condition such as MemoryPressure stays after the shortage has ended. `is_server` says that the
+    control plane runs on the machine too.
     """
 
     reserved: Mapping[str, Amount] = field(default_factory=dict)
     thresholds: Mapping[Signal, Amount] = field(default_factory=dict)
     transition_seconds: float = parse_duration(DEFAULT_TRANSITION_PERIOD)
-    #: Whether the kernel keeps all pods together out of the reserve; see `ENFORCEMENTS`.
+    #: Whether a common cgroup keeps the pods from using the reserve; see `ENFORCEMENTS`.
     bounds_pods: bool = False
     is_server: bool = False
 
@@ -98,6 +100,7 @@ class EvictionPolicy:
                 return min((640 if self.is_server else 512) * MI + extra_for_size, capacity * 3 // 5)
             case "pid":
                 return _PIDS.of(capacity)
+        # The remaining resource is "ephemeral-storage".
         return min(GI, capacity // 10)
 
     def leaves_nothing(self, resource: str, capacity: int) -> bool:

@@ -58,8 +58,8 @@ class ReplicatedMounts(Protocol):
 
 
 def job_of(request: SnapshotOrRestore) -> tuple[str, str]:
-    """Return the key that tells jobs apart. It stays the same when a restore goes from Unpacking to
-    Replacing."""
+    """Return the key that tells jobs apart. Each phase is a job of its own, except that one job takes a
+    restore through both Unpacking and Replacing."""
     phase = request.status.phase
     return request.metadata.uid, snapshots.UNPACKING if phase == snapshots.REPLACING else phase
 
@@ -161,7 +161,8 @@ class Jobs:
 
     async def _pack(self, volume: volumes_pb2.PersistentVolume, archive: Path, label: str) -> float:
         """Pack a volume into an archive, and return for how many seconds its pods were frozen."""
-        # The pods of a volume that moves are stopped, and a copy would only keep them waiting.
+        # Packing from a staging copy keeps the freeze short. But if a restore has closed the volume to move
+        # its files, the pods are stopped already, and making the copy would only keep them waiting.
         if snapshots.CLOSED_BY not in volume.metadata.annotations:
             taking = self._captures.taken([volume], freeze_seconds=None, keep=False, for_archive=True)
             try:
@@ -171,6 +172,7 @@ class Jobs:
             except (H9sError, OSError) as error:
                 logger.warning("%s: pods are frozen until all is packed: %s", label, _cause(error))
                 await in_thread(partial(archive.unlink, missing_ok=True))
+        # There is no staging copy, so pack the volume itself, with its pods frozen until the end.
         archives.require_space(archive.parent)
         claim = volume.spec.claim_ref.namespace, volume.spec.claim_ref.name
         async with self.opened(volume) as directory, self._users.frozen([claim], seconds=None) as freeze:

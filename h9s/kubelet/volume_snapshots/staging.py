@@ -2,7 +2,7 @@
 
     HOME/content   the copy
     HOME/index     for each folder, the *stamps* (inode, times, size) that its entries had when copied
-    HOME/boot      the boot id, while the index is true of the copy
+    HOME/boot      the boot id; this file exists only while the index matches the copy
 
 An entry whose stamp is the same is skipped. Any other is compared, and written only where it differs. So a
 stamp is noted only if every later write must change it:
@@ -53,7 +53,7 @@ _LARGE_BYTES = 2**24
 _SETTLE_SECONDS = 1.0
 _COARSE_SETTLE_SECONDS = 3.0
 _NICENESS = 10
-#: From linux/fs.h.
+#: From linux/fs.h: the ioctl that makes a reflink, and the flags that make sync_file_range write and wait.
 _FICLONE = 0x40049409
 _WRITE_AND_WAIT = 7
 #: What a pod causes by removing or replacing something that was just listed.
@@ -105,7 +105,7 @@ class Stager:
         self._unchecked_bytes = 0
 
     def require_room(self, archives: int) -> None:
-        """Fail at once if a first copy, and so many archives of it, will not fit."""
+        """Fail at once if there is no copy yet, and the disk has no room for one plus `archives` archives."""
         # With reflinks, the copy itself takes no room.
         times = archives if self._has_reflinks else archives + 1
         disk = os.statvfs(self._home)
@@ -169,8 +169,8 @@ class Stager:
                 self._folder(inner, inner_copy, _joined(path, name) + b"/")
 
     def _link(self, seen: os.stat_result, copy: int, name: str, path: bytes) -> bool:
-        """Make a hard link to the name under which this pass has first met the file. Return False if that is
-        this name."""
+        """Handle a file that has several hard links. If this pass has copied it under another name, link to
+        that copy and return True. Otherwise return False, and the caller copies the file."""
         inode = f"{seen.st_dev}:{seen.st_ino}"
         first = self._index.execute("SELECT path FROM links WHERE inode = ?", (inode,)).fetchone()
         if first is None or stat.S_ISSOCK(seen.st_mode):
@@ -223,6 +223,7 @@ class Stager:
         """Return the file's status, and whether it has been left alone for long enough."""
         now = self._clock.wall()
         seen = os.fstat(handle)
+        # Writing back is off during a freeze, and was tried only on the copy's own file system.
         if self._is_frozen or seen.st_dev != self._device:
             return seen, False
         needed = _SETTLE_SECONDS if seen.st_ctime_ns % 10**9 else _COARSE_SETTLE_SECONDS
@@ -279,6 +280,7 @@ class Stager:
     def _spend(self, size_bytes: int) -> None:
         """Raise OSError if the disk has no room for these bytes; it is checked only now and then. Call this
         before anything is written or created."""
+        # Each call adds 4 KiB, so that many empty files and folders lead to a check too.
         self._unchecked_bytes += size_bytes + 4096
         if self._unchecked_bytes > _PIECE_BYTES:
             self._unchecked_bytes = 0
@@ -371,8 +373,10 @@ def _clone(file: int, target: int) -> bool:
 
 
 def _working_write_back(scratch: int) -> Callable[[int], bool]:
-    """Return a function that makes the next write through mmap set a file's times, found by trying. On tmpfs,
-    none does."""
+    """Return a function that writes a file's pages back, so that the next write through mmap sets its times.
+
+    Two ways are tried on the empty file `scratch`. If neither works, as on tmpfs, the function returns False.
+    """
 
     def pages(file: int) -> bool:
         return not _LIBC.sync_file_range(file, ctypes.c_int64(0), ctypes.c_int64(0), _WRITE_AND_WAIT)
@@ -384,6 +388,7 @@ def _working_write_back(scratch: int) -> Callable[[int], bool]:
     os.write(scratch, b"\0")
     with mmap.mmap(scratch, 1) as mapped:
         for write_back in (pages, everything):
+            # Make the page dirty, write it back, reset the times, and see whether another write sets them.
             mapped[0] += 1
             write_back(scratch)
             os.utime(scratch, (0, 0))
@@ -429,7 +434,8 @@ def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -
     if wanted != found:
         for name in found.keys() - wanted.keys():
             os.removexattr(copy, name, follow_symlinks=is_open)
-        # An ACL is set last, since it may take away the right to write the others.
+        # An ACL is set last, since it may take away the right to write the others. Its name starts with
+        # "system.", so the reverse order puts it after those that start with "user.".
         for name, value in sorted(wanted.items() - found.items(), reverse=True):
             os.setxattr(copy, name, value, follow_symlinks=is_open)
     # A new owner or ACL may have changed the mode. A symbolic link has no mode of its own.
@@ -441,7 +447,10 @@ def _copy_attributes(source: int | str, copy: int | str, seen: os.stat_result) -
 
 
 def main(source: Path, home: Path, reserve: Reserve, archives: int) -> None:
-    """Make a pass for each line of input. End with the input, also in the middle of a pass."""
+    """Make a pass for each line of input. End with the input, also in the middle of a pass.
+
+    `archives` is how many archives will be made of the copy. The disk must have room for them too.
+    """
 
     def answer(*, is_frozen: bool) -> None:
         result = errno.EIO, "the copy has failed: see the howbelet's log"

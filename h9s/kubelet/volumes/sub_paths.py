@@ -52,6 +52,7 @@ def _step(parent: int, name: str, mode: int | None) -> int:
                 raise
             os.mkdir(name, dir_fd=parent)
             child = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
+            # An O_PATH descriptor does not allow fchmod, so the file is named through /proc.
             os.chmod(f"/proc/self/fd/{child}", mode)
     finally:
         os.close(parent)
@@ -100,12 +101,13 @@ def missing_below(
 ) -> Iterable[MountPoint]:
     """Yield the mount points that are needed directly below `outer`. Runtimes cannot create them in
     volumes that are mounted read-only."""
+    # Each path at which something is mounted in the container, and whether it is a directory.
     inner = {
         str(PurePosixPath(path)): False for path in (*_FILES_OF_RUNTIMES, termination_log or _TERMINATION_LOG)
     }
     inner |= {str(PurePosixPath(one.container_path)): _is_directory(one) for one in mounts}
     for path, is_directory in inner.items():
-        if _nearest(path, inner) == PurePosixPath(outer.container_path):
+        if _nearest_mount_above(path, inner) == PurePosixPath(outer.container_path):
             yield MountPoint(os.path.relpath(path, outer.container_path), is_directory)
 
 
@@ -113,7 +115,7 @@ def _is_directory(mount: Mount) -> bool:
     return os.path.isdir(mount.host_path) if mount.is_directory is None else mount.is_directory
 
 
-def _nearest(path: str, mounted: Mapping[str, bool]) -> PurePosixPath | None:
+def _nearest_mount_above(path: str, mounted: Mapping[str, bool]) -> PurePosixPath | None:
     return next((above for above in PurePosixPath(path).parents if str(above) in mounted), None)
 
 
@@ -145,8 +147,8 @@ def prepare_token_mount(token: Mount, mounts: Iterable[Mount], *, own: Collectio
     if outer is None or not outer.read_only:
         return True
     below = str(target.relative_to(_in_run(outer)))
-    # There the mount point has to exist already. `is_directory` is set only for a path on a file server,
-    # which must not be looked at.
+    # In a volume that is not the pod's own, the mount point has to exist already. `is_directory` is set only
+    # for a path on a file server, which must not be looked at.
     if outer not in own:
         return outer.is_directory is None and os.path.isdir(os.path.join(outer.host_path, below))
     try:
@@ -157,7 +159,7 @@ def prepare_token_mount(token: Mount, mounts: Iterable[Mount], *, own: Collectio
 
 
 def _in_run(mount: Mount) -> PurePosixPath:
-    """Return the mount's path in an image whose /var/run is a link to /run, as in most."""
+    """Return the mount's path with /var/run replaced by /run. In most images, /var/run is a link to /run."""
     path = PurePosixPath(mount.container_path)
     return "/run" / path.relative_to("/var/run") if path.is_relative_to("/var/run") else path
 

@@ -13,7 +13,7 @@ from h9s.kubelet.replication.kernel_modules import flavour, read_if_present
 
 _IMAGE = re.compile(r"vmlinu[xz]-(\d+\.\d.*)")
 _LINUX = re.compile(r"^\s*linux\w*\s+(\S+)", re.MULTILINE)
-_NO_IMAGE = re.compile(r"\.(dpkg-\w+|rpmsave|rpmnew|sig|old|bak)$")
+_BACKUP_OR_SIGNATURE = re.compile(r"\.(dpkg-\w+|rpmsave|rpmnew|sig|old|bak)$")
 
 
 def next_release(root: Path = Path("/")) -> str:
@@ -24,7 +24,7 @@ def next_release(root: Path = Path("/")) -> str:
     has the kernels of other models.
     """
     # A kernel that was removed often leaves its folder of modules behind, but never its image.
-    names = (path.name for path in root.glob("boot/vmlinu*") if not _NO_IMAGE.search(path.name))
+    names = (path.name for path in root.glob("boot/vmlinu*") if not _BACKUP_OR_SIGNATURE.search(path.name))
     installed = [found[1] for found in map(_IMAGE.fullmatch, names) if found]
     for choice in _choices_of_grub(root):
         if named := [release for release in installed if release in choice]:

@@ -56,6 +56,7 @@ def command(
     spec = BackupTargetSpec(url=url, timeout_seconds=BackupTargets().timeout_seconds, **options)
 
     def repository(name: str) -> Repository:
+        """Return one of the target's restic repositories, such as "volumes"."""
         return Repository(access_to(spec, keys, name))
 
     contents = asyncio.run(prune.read_contents(repository))

@@ -34,7 +34,8 @@ def connect_writer(path: Path) -> sqlite3.Connection:
 
 
 def prepare(writer: sqlite3.Connection, *, identity: str) -> None:
-    """Create missing tables. Raises ArchiveDamagedError if the archive is not `identity`'s."""
+    """Create missing tables. `identity` names the cluster. Raises ArchiveDamagedError if the archive is
+    another cluster's, or has an unknown format."""
     writer.execute(f"PRAGMA page_size = {_PAGE_BYTES}")
     writer.execute("PRAGMA journal_mode = WAL")
     writer.execute("PRAGMA synchronous = FULL")

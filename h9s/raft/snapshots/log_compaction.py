@@ -90,6 +90,7 @@ class LogCompaction:
                 self._last_index, self._bytes_at_last = index, core.journal.size_bytes
                 return
             raise JournalError(f"the snapshot of index {index} cannot be written: {error}") from error
+        # The first of `infos` is the oldest snapshot that is kept.
         dropped = core.journal.compact(self._files.infos()[0].last_index)
         await self._run_off_loop(lambda: core.journal.remove(dropped))
         self._last_index, self._bytes_at_last = index, core.journal.size_bytes

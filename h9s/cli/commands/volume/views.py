@@ -174,7 +174,8 @@ def _add_copies(section: Section, record: ReplicatedVolume, ready: set[str] | No
     for each in (*status.copies, *status.retired):
         is_retired = each in status.retired
         report = each.report
-        # The last report is shown only if it still describes the copy.
+        # The last report is shown only if it still describes the copy. `status.restored` says that the record
+        # comes from a backup, and that the copies have not reported since.
         is_node_ready = ready is not None and each.node_name in ready
         if is_node_ready and not is_retired and not status.restored:
             connection = report.connection or NONE
