@@ -64,8 +64,8 @@ def is_policy(obj: ApiObject) -> bool:
 def policy_of(spec: BackupRestoreSpec, api: Endpoints) -> NetworkPolicy:
     """Return the network policy that keeps a copy away from its original.
 
-    `api` are the endpoints of the API's Service, which the copy may reach. Databases elect their primaries
-    there, and the roles of a copy hold only in its own namespace.
+    `api` are the endpoints of the API's Service, which the copy may reach, because databases elect their
+    primaries through the API. The RBAC roles of a copy hold only in its own namespace.
     """
     policy = NetworkPolicy()
     policy.metadata.name, policy.metadata.namespace = policy_name(spec), spec.copy_to
@@ -129,7 +129,10 @@ def socket_of(spec: PodSpec) -> str:
 
 
 def require_no_strangers(spec: BackupRestoreSpec, chosen: Sequence[ApiObject], found: Iterable[Pod]) -> None:
-    """Raise RefusedError if a new policy would cut off pods that do not come from the copied objects."""
+    """Raise RefusedError if a new policy would cut off pods that do not come from the copied objects.
+
+    `chosen` are the objects to copy, and `found` are the pods that the cluster has now.
+    """
     # A pod counts as the copy's own if it is named like one of the objects, with or without a suffix.
     own = tuple(f"{each.metadata.name}-" for each in chosen if each.metadata.namespace)
     strangers = [
@@ -179,7 +182,7 @@ def gaps(nodes: Collection[Node], others: Iterable[NetworkPolicy]) -> list[str]:
 
 def ties(new: ApiObject, specs: Iterable[PodSpec], namespace: str) -> Iterator[str]:
     """Yield warnings about what still connects a copied object with the original in `namespace`. `specs` are
-    those of its pods. No value is repeated, since it may be a password."""
+    those of its pods. A warning names a field but never quotes its value, which may be a password."""
     name = object_name(new)
     if places := list(_mentions(_content(new), re.escape(namespace), "")):
         yield f"{name} names the namespace {namespace} in {_some(places)}"
@@ -190,6 +193,7 @@ def ties(new: ApiObject, specs: Iterable[PodSpec], namespace: str) -> Iterator[s
 
 
 def _shared_files(volume: Volume) -> str:
+    """Return the NFS export, host path or SMB share that the volume shares with the original, if any."""
     if volume.HasField("nfs"):
         return storage.nfs_export(volume.nfs)
     return volume.host_path.path if may_hold_data(volume.host_path.path) else smb.share_of(volume).source
@@ -217,8 +221,11 @@ def _mentions(value: object, namespace: str, path: str) -> Iterator[str]:
             label = item.get("name", index) if isinstance(item, dict) else index
             yield from _mentions(item, namespace, f"{path}[{label}]")
     elif isinstance(value, str):
+        # For the namespace shop, `before` finds "db.shop", "*.shop", "$(HOST).shop", "namespace=shop" and
+        # "-n shop".
         before = r"[\w*)}]\.|(?i:namespaces?)\W{1,4}|-n "
-        # Objects, containers and users are often called like their namespace.
+        # Objects, containers and users are often called like their namespace. So in a field for a name, the
+        # namespace as the whole value does not count.
         is_name = path.endswith((".name", "Name", ".hostname"))
         whole = "" if is_name else rf"|^{namespace}$"
         if re.search(rf"(?:{before}){namespace}(?![\w-])|(?<![\w-]){namespace}\.svc{whole}", value):

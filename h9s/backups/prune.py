@@ -1,5 +1,8 @@
 """Removes whole backups from a target without asking any cluster. All functions raise H9sError and OSError.
 
+A target has several restic repositories. In the repository `CLUSTER`, each backup is one restic snapshot,
+which contains its description: the ClusterBackup object. Its parts are snapshots in a repository of volumes.
+
 An attacker in a cluster can add so many backups that retention no longer keeps the real ones. So retention
 removes only backups that are older than `cutoff`, a time in seconds since 1970. A newer backup is removed
 only if the user names it.
@@ -75,7 +78,8 @@ def named(contents: Contents, name: str) -> Snapshot:
 
 
 def unneeded_parts(contents: Contents, doomed: Sequence[Snapshot], cutoff: float) -> dict[str, list[str]]:
-    """Return, by repository, the parts of these backups and what failed backups left before the cutoff."""
+    """Return the ids of the snapshots to remove, by repository: the parts of the `doomed` backups, and the
+    parts that failed backups left before the cutoff."""
     # These are the uids of the backups that stay. "" keeps snapshots without that tag, which h9s has not
     # made.
     needed = {"", *(each.tag(UID_TAG) for each in contents.listed if each not in doomed)}

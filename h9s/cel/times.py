@@ -66,6 +66,7 @@ class Duration:
         total = 0
         while (part := _DURATION_PART.match(text, position)) and (unit := _unit(part[2], words)):
             whole, _, fraction = part[1].partition(".")
+            # This avoids floats: "1.5s" is 15 * SECOND // 10.
             total += int(whole + fraction) * unit // 10 ** len(fraction)
             position = part.end()
         if position == start or position != len(text):

@@ -254,6 +254,7 @@ class CommitStream:
                 if self._last_received > started:
                     backoff.reset()
                     tried.clear()
+                # The failed attempt counts from the last answer, or from the stream's start if it had none.
                 self._stream_failed(server, error, max(started, self._last_received))
                 tried.add(server)
 
@@ -398,6 +399,7 @@ class CommitStream:
                 self._stream.cancel()
 
     def _is_silent(self, now: float) -> bool:
+        """Return whether the server has sent nothing for too long, although a commit waits for its answer."""
         oldest = next((each for each in self._pending.values() if not each.awaits_retry), None)
         if oldest is None:
             return False

@@ -131,4 +131,5 @@ def creation_order(message: ApiObject) -> tuple[bool, bool, bool]:
     which are checked against them.
     """
     is_definition = isinstance(message, CustomResourceDefinition)
+    # False sorts before True.
     return not is_definition, kind_of(message).namespaced, not isinstance(message, Role | ClusterRole)

@@ -8,8 +8,8 @@ A pod is evicted at the earliest of three times:
 
 - when its toleration of a NoExecute taint of the node ends (`_taint_eviction`),
 - when the node has not been ready for too long (`_not_ready_eviction`; `_Case` lists the exceptions), and
-- when its howbelet has given it up for too long, because the container runtime is away
-  (`_given_up_eviction`). The node's other pods are not affected by that.
+- when it has been given up for too long (`_given_up_eviction`). A howbelet gives up a pod that fails while
+  the container runtime is away. The node's other pods are not affected by that.
 
 A pod that no other node could run is not evicted for its node's state, unless the machine shuts down. That
 would only restart it when the node is back.
@@ -65,7 +65,8 @@ class ObservedNode:
     now: float
     #: None while the node is ready.
     not_ready_since: float | None
-    #: Since when this process leads and any node has been ready. Earlier time does not count.
+    #: No timeout starts before this time. It is the later of two: when this process began to lead, and since
+    #: when some node has been ready.
     timeout_since: float
     #: Whether any node is ready. If none is, the cause is probably not the nodes, and no node could take
     #: the pods.
@@ -204,7 +205,8 @@ def _earliest_eviction(observed: ObservedNode, node: core_pb2.Node, pod: core_pb
     if pods.is_terminal(pod):
         return None
     if observed.not_ready_since is not None and pod.status.phase == pods.PENDING and pods.is_pinned(pod):
-        # Its controller would create the same pod on this node at once, and so on without end.
+        # Its controller creates it with this node's name. After an eviction it would create the same pod here
+        # at once, and so on without end.
         return None
     found: list[_Eviction | None] = []
     if not _is_deleted(pod):
@@ -364,8 +366,8 @@ def _evict(
 
 
 def _explained(pod: core_pb2.Pod, eviction: _Eviction) -> core_pb2.Pod:
-    """Return the pod with a status that says that its node is lost, since the pod is still listed. For other
-    evictions, return the pod unchanged."""
+    """Return the pod with a status that says that its node is lost. Users see that status, because even an
+    evicted pod is listed until its node is back or deleted. For other evictions, return the pod unchanged."""
     if eviction.reason != _NODE_NOT_READY:
         return pod
     changed = copy.deepcopy(pod)

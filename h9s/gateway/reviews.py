@@ -38,6 +38,7 @@ _MAX_BODY_BYTES = 128 * 1024
 async def review(request: ApiRequest) -> web.StreamResponse:
     """Answer the creation of an object of one of `KINDS`."""
     kind, api_version = request.resource.kind, request.resource.api_version
+    # The only subresource that arrives here is the `token` of a ServiceAccount.
     if request.subresource:
         kind, api_version = "TokenRequest", f"{_AUTHENTICATION}/v1"
     if len(await request.body()) > _MAX_BODY_BYTES:
@@ -62,7 +63,8 @@ async def _token_request(request: ApiRequest, document: _Document) -> _Document:
             request.name,
             request.namespace,
             audiences=_list(document, "spec.audiences"),
-            # The apiservers take 0 for the default, so an explicit 0 or less is sent as 1.
+            # To the apiservers, 0 means the default lifetime. An explicit 0 or less must not get the default,
+            # so it is sent as 1.
             expiration_seconds=0 if seconds is None else min(max(seconds, 1), 2**62),
             bound_object=bound,
         )
@@ -168,6 +170,7 @@ def _access_in(request: ApiRequest, document: _Document) -> tuple[_Document, Req
 def _decision(answer: ReviewAccessResponse) -> _Document:
     # As in Kubernetes, a denial has no reason if the user just lacks a rule. `kubectl auth can-i` would print
     # a reason after its "no", and scripts compare that output.
+    # An apiserver of the previous release sends no `short_reason`, so it is derived from the full one.
     reason = answer.short_reason if answer.HasField("short_reason") else previous_release.short_reason(answer)
     return {"allowed": answer.allowed, **_without_empty(reason=reason)}
 

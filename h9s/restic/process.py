@@ -1,4 +1,8 @@
-"""One run of restic. Passwords and keys reach it through its environment and through files in memory."""
+"""One run of restic. Passwords and keys reach it through its environment and through files in memory.
+
+restic is started by a small program, the dead man's switch, which interrupts it when bytes stop arriving on
+the switch's input. This process sends those bytes, so restic ends if this process is killed or stopped.
+"""
 
 from __future__ import annotations
 
@@ -71,6 +75,7 @@ class Run:
 
     #: restic's own process id, or 0 until the dead man's switch has reported it.
     pid: int = 0
+    #: restic's exit code. The caller of `finish` stores it here.
     code: int = 0
     #: What restic has written to standard error, line by line.
     complaints: list[str] = field(default_factory=list)
@@ -151,6 +156,7 @@ class Run:
                 self.pid = int(line)
                 self.on_start(self.holder)
                 continue
+            # `item` is the file that the line is about, or "".
             complaint, item = failures.complaint_of(line)
             operation = "" if item else failures.retried_operation(complaint)
             # A broken connection that restic retries is not kept, or it would later be taken for damage.
@@ -186,6 +192,7 @@ def _usage(pid: int) -> tuple[int, int, float]:
     except OSError:
         # It has not started yet, or has just ended.
         return 0, 0, 0.0
+    # /proc/PID/io begins with "rchar: READ" and "wchar: WRITTEN".
     return int(counts[1]), int(counts[3]), sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK")
 
 

@@ -172,7 +172,8 @@ class _Reading:
         return next((kind for kind in self._custom if (kind.api_version, kind.kind) == wanted), None)
 
     def add(self, document: Any, path: str, line: int) -> None:
-        """Read one document, which stands at this path and line."""
+        """Read one document, which stands at this path and line. An item of a List has a path such as
+        `items[2]`. A document at the top level has the path "" and the line 0."""
         if not isinstance(document, dict):
             self.field_errors.append(ReadError(path, "expected an object with a 'kind'", line))
             return
@@ -184,6 +185,8 @@ class _Reading:
         kind_or_error = self._custom_kind(written, written.get("kind")) or _kind(written)
         if isinstance(kind_or_error, Kind):
             message = kind_or_error.message()
+            # `dropped` collects the warnings: that of the conversion, and one for each field that `read`
+            # leaves out.
             dropped = [ReadError("", warning, _line(document, "apiVersion"))] if warning else []
             field_errors = json_mapping.read(message, written, ignore=_TYPE_FIELDS, dropped=dropped)
             if isinstance(message, CustomObject):
@@ -271,6 +274,8 @@ def _kind(document: dict[str, Any]) -> Kind | ReadError:
 
 
 def _line(document: dict[str, Any], name: str) -> int:
+    """Return the line of a key, or 0 if it is unknown. Only dicts that were parsed from a text have
+    `marks`."""
     marks = getattr(document, "marks", {})
     return marks[name].line if name in marks else 0
 

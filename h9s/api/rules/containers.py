@@ -1,4 +1,8 @@
-"""Rules for one container: image, ports, environment, resources and restarts."""
+"""Rules for one container: image, ports, environment, resources and restarts.
+
+`check.recent` marks the errors of rules that released versions lacked. Such an error does not refuse an
+update if the stored object has it too.
+"""
 
 from __future__ import annotations
 
@@ -219,6 +223,7 @@ def _resource_errors(resources: core_pb2.ResourceRequirements, path: str) -> Fie
         elif limit != request and name not in CONTAINER_RESOURCES:
             errors += check.error(place, f"must be equal to the limit: {name} cannot be overcommitted")
     for name in limits:
+        # A name with "/" is an extended resource, such as `example.com/gpu`.
         if "/" in name and quantity.parse(limits[name]).denominator != 1:
             errors += check.error(f"{path}.limits[{name}]", "must be a whole number")
         elif name not in CONTAINER_RESOURCES:

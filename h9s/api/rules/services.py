@@ -1,4 +1,8 @@
-"""Rules for Services."""
+"""Rules for Services.
+
+`check.recent` marks the errors of rules that released versions lacked. Such an error does not refuse an
+update if the stored object has it too.
+"""
 
 from __future__ import annotations
 

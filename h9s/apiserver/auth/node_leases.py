@@ -26,8 +26,9 @@ def restrict_lease(
     """Raise ForbiddenError unless a machine has a reason for this write. `read` sees the earlier operations
     of the transaction.
 
-    A virtual address has a Lease that names its holder. That machine also renews a holder Lease of its own
-    while it holds any address.
+    Virtual addresses use two sorts of Lease. The Lease of an address names the machine that holds it. Each
+    machine also has one holder Lease, which it renews while it holds any address. To clear a Lease is to
+    empty its holder.
     """
     before = old if isinstance(old, Lease) else Lease()
     name, holder, former_holder = new.metadata.name, new.spec.holder_identity, before.spec.holder_identity
@@ -54,7 +55,8 @@ def restrict_lease(
             raise forbidden(node, f"take lease {name!r} from {former_holder!r}")
     # `holder_lease("")` is the prefix of the names of all holder Leases.
     elif name.startswith(holder_lease("")):
-        # A machine may only clear the holder Lease of another one, as it does when it takes an address over.
+        # The only write allowed to another machine's holder Lease is to clear it, which a machine does when
+        # it takes an address over.
         if name != holder_lease(node.name) and (holder or old is None):
             raise forbidden(node, f"hold lease {name!r} of another machine")
     else:

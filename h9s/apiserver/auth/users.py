@@ -4,9 +4,9 @@ is bound to exist.
 A replica that is cut off would not learn of a revocation. So it serves a user only if a majority has
 confirmed its state within the last half second. It asks for that confirmation only when a user calls.
 
-An administrator's session needs no confirmation, like the certificate that has made it, because the web page
-must show the state of the replicas when they have no majority. If such a session is ended while a replica is
-cut off, that replica goes on serving it until it has caught up.
+An administrator's session on the web page needs no confirmation, just as an administrator's certificate needs
+none. The page must show the state of the replicas when they have no majority. If such a session is ended
+while a replica is cut off, that replica goes on serving it until it has caught up.
 """
 
 from __future__ import annotations
@@ -59,7 +59,12 @@ class _Facts(NamedTuple):
 
 
 class Users:
-    """Checks identities against the state of one replica. Those without a `validity` always hold."""
+    """Checks identities against the state of one replica.
+
+    The `validity` of an identity says when its credential expires, and which objects it is bound to. The
+    first of them is its owner, such as a User or ServiceAccount. An identity without a `validity` always
+    holds.
+    """
 
     def __init__(self, store: Store, *, encryption: SecretEncryption, clock: Clock) -> None:
         self._store = store
@@ -110,6 +115,7 @@ class Users:
     def _require_unexpired(self, user: Identity, *, grace: float = 0.0) -> None:
         assert user.validity is not None
         if self._clock.wall() >= user.validity.expires_at + grace:
+            # Only an identity from a token has `extra` attributes.
             raise UnauthenticatedError(
                 f"the {'token' if user.extra else 'certificate'} of {user.name!r} has expired: "
                 f"it was valid until {date_of(user.validity.expires_at)}"
@@ -149,6 +155,7 @@ class Users:
             return None
         facts = self._facts.get(key)
         if facts is None or facts.mod_revision != stored.mod_revision:
+            # The 0 leaves the object's resourceVersion unset, which is not needed here.
             obj = decode(KINDS[kind], (self._encryption.view(view).get(key) or stored).value, 0)
             metadata, ends_at = obj.metadata, math.inf
             if metadata.HasField("deletion_timestamp"):

@@ -140,6 +140,8 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
         else:
             after = self.store.revision
         kind = read.kind
+        # Some callers, such as nodes, may read an object of this kind only while one of their pods refers to
+        # it.
         by_reference = needs_reference(caller, kind)
         # With `previous`, events contain old versions of the objects.
         authorize_history(caller, kind, asked=request.previous)
@@ -241,6 +243,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     async def _list_permitted(
         self, request: api_pb2.ListRequest, caller: Identity, context: ServicerContext
     ) -> api_pb2.ListResponse:
+        """Return a page that leaves out what the caller may not read, instead of refusing the list."""
         _require_whole_objects(request)
         revision, after = request.revision, ""
         if request.continue_token:
@@ -261,6 +264,7 @@ class ObjectsService(Service, api_pb2_grpc.ObjectsServicer):
     async def _watch_permitted(
         self, request: api_pb2.WatchRequest, caller: Identity, context: ServicerContext
     ) -> NoReturn:
+        """Watch several kinds, and leave out what the caller may not read, instead of refusing the watch."""
         _require_whole_objects(request)
         self.store.require_current()
         after = request.after_revision if request.HasField("after_revision") else self.store.revision

@@ -158,8 +158,8 @@ def total(amounts: Iterable[Usage]) -> Usage:
 
 
 def _sort_key(sort_by: str, name: Sequence[str], amount: Usage) -> tuple[int, Sequence[str]]:
-    """Return the key for sorting: the highest usage comes first if a column is given, and otherwise the name
-    decides."""
+    """Return the key that sorts by the resource `sort_by`, highest usage first, and then by name. If
+    `sort_by` is "", only the name decides."""
     return (-amount[("cpu", "memory").index(sort_by)] if sort_by else 0), name
 
 

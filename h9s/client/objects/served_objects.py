@@ -11,6 +11,7 @@ from h9s.errors import InvalidError, NotFoundError
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
+#: The most bytes of objects in one request for a conversion. A larger object is sent alone.
 _CONVERSION_BYTES = 256 * 1024
 
 

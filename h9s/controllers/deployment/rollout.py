@@ -101,7 +101,8 @@ def sizes_of_old(
 
 
 def is_scaling(limits: RolloutLimits, replica_sets: Sequence[apps_pb2.ReplicaSet]) -> bool:
-    """Return whether the Deployment's size has changed since one of its ReplicaSets was scaled."""
+    """Return whether the Deployment's size has changed since one of its ReplicaSets was scaled. Each
+    ReplicaSet has an annotation with the size that the Deployment had then."""
     return any(
         rs.spec.replicas
         and (annotated := revisions.desired_annotated(rs)) is not None
@@ -161,6 +162,8 @@ def _share(replica_set: apps_pb2.ReplicaSet, limits: RolloutLimits, left: int) -
     current = replica_set.spec.replicas
     if not limits.desired:
         return -current
+    # The ReplicaSet keeps its fraction of the maximum. If it had 4 pods when it was last scaled, and the
+    # maximum has since grown from 10 to 15, it should have 6.
     maximum_before = revisions.maximum_annotated(replica_set) or limits.maximum
     difference = round(Fraction(current * limits.maximum, maximum_before)) - current
     # The share lies between 0 and `left`, which is negative when the Deployment shrinks.

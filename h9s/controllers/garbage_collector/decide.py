@@ -106,7 +106,8 @@ def waiting_owners(
 
 
 def decide(observed: ObservedOwner) -> Decision:
-    """Return one commit that changes at most `BATCH_SIZE` dependents. Its changes enqueue the owner again."""
+    """Return one commit that changes at most `BATCH_SIZE` dependents. The controller sees those changes and
+    decides about the owner again, which handles the next batch."""
     owner = observed.found.get(observed.owner)
     # The owner's kind is not watched, so the owner counts as existing.
     if observed.owner not in observed.found:
@@ -147,8 +148,8 @@ def _orphan(observed: ObservedOwner, owner: ApiObject) -> Decision:
 
 
 def _delete_first(observed: ObservedOwner, owner: ApiObject) -> Decision:
-    """Delete the dependents without other owners, also in the foreground; then remove the owner's
-    finalizer."""
+    """Carry out a deletion in the foreground. Dependents without other owners are deleted, in the foreground
+    too. When they are gone, the owner's finalizer is removed."""
     # Dependents that themselves wait for this owner do not hold it up. They form a cycle of owners, in which
     # each would wait for the next one forever.
     if all(dependent.metadata.uid in observed.waiting for dependent in observed.dependents):
@@ -206,5 +207,6 @@ def _still_gone(observed: ObservedOwner, key: OwnerKey) -> api_pb2.Operation:
     """Return a check that the owner is still gone: its name is still free, or still belongs to another
     object."""
     found = observed.found[key]
+    # A check for revision 0 means that no object may have the name.
     revision = 0 if found is None else int(found.metadata.resource_version)
     return operations.check(key.kind, key.name, key.namespace, mod_revision=revision)

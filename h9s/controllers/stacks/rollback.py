@@ -1,6 +1,7 @@
 """Takes back the update of a Deployment that asks for it, as Swarm's `failure_action: rollback` does.
 
-Only an update that is under way can fail, so `minReadySeconds` says for how long new pods are watched.
+Only an update that is under way can fail. A new pod keeps the update under way until it has been ready for
+`minReadySeconds`, so that field says for how long a crash still causes a rollback.
 """
 
 from __future__ import annotations
@@ -28,8 +29,11 @@ _STUCK = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateCo
 def decide(
     deployment: apps_pb2.Deployment, replica_sets: Sequence[apps_pb2.ReplicaSet], own: Iterable[core_pb2.Pod]
 ) -> Decision:
-    """If the update has failed, restore the template of the previous revision. The same commit changes the
-    annotation that asks for rollbacks, so this happens once. `own` are the pods of the ReplicaSets."""
+    """If the update has failed, restore the template of the previous revision.
+
+    The same commit changes the annotation that asks for rollbacks from `on-failure` to `done: CAUSE`, so the
+    rollback is not itself taken back. `own` are the pods of the ReplicaSets.
+    """
     new = revisions.find_new(deployment, replica_sets)
     old = [each for each in replica_sets if each is not new]
     progress = conditions.get(deployment.status.conditions, status.PROGRESSING)

@@ -33,10 +33,12 @@ def decide(
 ) -> Decision:
     """Return one commit for the claim of a host folder.
 
-    `volume` is the one that names the folder. `movable` has the uids of the ReplicaSets whose new pods go
-    where the claim says.
+    `volume` is the claim's PersistentVolume, and `node` is the node that the claim names. Each is None if it
+    does not exist. `movable` has the uids of the ReplicaSets whose new pods go to the node that the claim
+    names.
     """
-    # The files have moved into a volume. That comes first, because it holds without the folder's node.
+    # The folder is adopted: its files have moved into a volume, so no pod may go on using it. This is checked
+    # first, because it applies even if the folder's node is gone.
     if host_folders.is_adopted(claim):
         return _delete_pods(pods_on_folder(claim, namespace_pods))
     if node is None or claim.metadata.HasField("deletion_timestamp"):
@@ -80,8 +82,8 @@ def pods_on_folder(claim: PersistentVolumeClaim, namespace_pods: Iterable[Pod]) 
 
 
 def _is_astray(pod: Pod, claim: PersistentVolumeClaim, movable: Container[str]) -> bool:
-    """Return whether the pod is for another node than its claim says now, and its replacement would go to the
-    right one."""
+    """Return whether the pod is on, or meant for, another node than its claim names now, and its replacement
+    would go to the right one."""
     # The claim may name another node for this service. An empty name lets the service run anywhere.
     wanted = host_folders.services_apart(claim).get(
         pod.metadata.labels[SERVICE_LABEL], host_folders.node_of(claim)
@@ -150,7 +152,8 @@ class HostFolderController(Controller[Key]):
         decision = decide(claim, volume, node, namespace_pods, movable)
         if decision.operations or claim.spec.volume_name or volume is not None or node is None:
             return decision
-        # A service without replicas has no pod that proves its right to the path. A dry run of one does.
+        # The volume is created only if an admitted pod mounts the path, but a service without replicas has no
+        # pod. So a pod of its template is created in a dry run, to see whether it would be admitted.
         for each in cluster.deployments.items():
             template = each.spec.template
             is_idle = each.metadata.namespace == key[0] and not each.spec.replicas

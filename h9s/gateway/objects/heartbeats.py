@@ -24,7 +24,7 @@ from h9s.gateway.status import not_found
 
 
 def has_node_leases(request: ApiRequest) -> bool:
-    """Return whether the request reads the Leases of the nodes' namespace."""
+    """Return whether the request reads Leases in kube-node-lease, where clients expect those of nodes."""
     is_theirs = request.namespace == heartbeats.LEASE_NAMESPACE and request.resource.built_in_kind == "Lease"
     return is_theirs and request.http.method in ("GET", "HEAD")
 

@@ -43,7 +43,8 @@ def grace_seconds(pod: core_pb2.Pod) -> int:
         of_spec = pod.spec.termination_grace_period_seconds
     if not pod.metadata.HasField("deletion_grace_period_seconds"):
         return of_spec
-    # The apiserver turns a period of 0 into 1, only so that the pod stays until its node confirms the end.
+    # If the spec asks for 0 seconds, the apiserver gives the deletion 1 second, only so that the Pod object
+    # stays until its node confirms the end. The containers still get 0.
     of_deletion = pod.metadata.deletion_grace_period_seconds
     return 0 if (of_spec, of_deletion) == (0, 1) else of_deletion
 

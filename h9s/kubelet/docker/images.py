@@ -109,7 +109,8 @@ class Images:
         self._lookups: RequestCoalescer[str, Image | None] = RequestCoalescer(
             self._find_all, name="images looked up"
         )
-        #: See `ImageStore.follow_use`.
+        #: Called when an image is used, with its name, its id, and the id that had the name before the pull.
+        #: That last argument is "" if the name is new here, and None if nothing was pulled.
         self.on_use: Callable[[str, str, str | None], None] = lambda name, image_id, replaced: None
 
     async def find(self, image: str) -> Image | None:
@@ -181,7 +182,6 @@ class Images:
         found = await self._lookups.get(image)
         if found is None:
             raise ImagePullError("ErrImagePull", f"image {image} was pulled but is not there")
-        # The last argument is the id that had this name before the pull. None would mean no pull.
         self.on_use(image, found.id, before.id if before else "")
         return replace(found, pulled=True)
 
@@ -210,6 +210,7 @@ class Images:
             user=str(config.get("User") or ""),
             volumes=volumes,
             digests=tuple(inspected.get("RepoDigests") or ()),
+            # Either of these shows that the engine uses containerd's image store.
             id_is_digest="Descriptor" in inspected
             or (inspected.get("GraphDriver") or {}).get("Name") == "overlayfs",
             content=hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32],

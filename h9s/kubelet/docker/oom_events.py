@@ -83,6 +83,7 @@ def _logs_kill(kernel_log: Path, container_id: str) -> bool:
             # EPIPE: the kernel has overwritten records meanwhile, and goes on with the oldest that it has.
             with suppress(BrokenPipeError):
                 record = os.read(descriptor, _RECORD_BYTES)
+                # The record of an OOM kill names the victim's cgroup after `task_memcg=`.
                 if container_id.encode() in record.partition(b"task_memcg=")[2]:
                     return True
                 if not record:

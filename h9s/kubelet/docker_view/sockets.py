@@ -1,4 +1,8 @@
-"""The sockets of this node's containers. Their files are removed with the volumes of their pods."""
+"""The sockets through which this node's containers read the Docker view.
+
+Each socket has a `ViewFollower`, which gets the view from the apiservers and saves it on disk. The files of
+both are removed with the volumes of their pods.
+"""
 
 from __future__ import annotations
 
@@ -70,6 +74,7 @@ class DockerSockets:
         try:
             folder = self._folder(pod, container)
             follower = self._follower(pod, folder)
+            # Use the view that is saved on disk. If there is none, ask an apiserver.
             if not await follower.restore():
                 await follower.update()
             self._serve(pod, container, await asyncio.to_thread(socket_file.create, folder), follower)
@@ -98,6 +103,7 @@ class DockerSockets:
         async def run() -> None:
             while True:
                 try:
+                    # The saved view may be outdated, so try to update it before serving it.
                     await follower.confirm()
                     async with asyncio.TaskGroup() as both:
                         both.create_task(serve(listener, follower.api))

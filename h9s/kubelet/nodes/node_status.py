@@ -155,7 +155,8 @@ class NodeStatusManager:
         self._extended_capacity = extended_capacity
         #: Each returns conditions of the node. Whoever adds one calls `refresh` when they change.
         self.reporters: list[Callable[[], Iterable[meta_pb2.Condition]]] = []
-        #: This returns further annotations. Whoever sets it calls `refresh` when they change.
+        #: This returns further annotations, by default none. Whoever sets it calls `refresh` when they
+        #: change.
         self.annotations: Callable[[], dict[str, str]] = dict
         self._must_register = asyncio.Event()
         self._heartbeats = Heartbeats(
@@ -184,6 +185,7 @@ class NodeStatusManager:
             await self._shutting_down.wait()
             beating.cancel()
             await asyncio.wait([beating])
+            # This repeats the announcement until it is cancelled.
             await self._heartbeats.announce_shutdown()
         raise AssertionError("announcing does not end")
 

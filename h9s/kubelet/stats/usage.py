@@ -179,6 +179,7 @@ class UsageMeter:
             before = base.containers.get(container.id)
             seconds = latest.at - base.at
             if before is None:
+                # The container is new, so its usage is the average since its start, when its counter was 0.
                 age = wall - container.started_at if container.started_at is not None else 0.0
                 if age < MIN_WINDOW:
                     continue

@@ -41,18 +41,21 @@ class Pushes:
         opened: Callable[[PersistentVolume], AbstractAsyncContextManager[Path]],
     ) -> None:
         self._client, self._store, self._users, self._opened = client, store, users, opened
-        #: The volumes that are being pushed to, after which their work directories are named.
+        #: The names of the volumes that are being pushed to. The work directory of a local volume is named
+        #: after the volume, and must not be cleaned up while that name is in this set.
         self.busy: set[str] = set()
 
     async def replace(self, claim: ClaimKey, archive: AsyncIterator[bytes]) -> None:
-        """Replace the content of a claim. `archive` has the new content in the folder `TOP`, and must raise
-        if it is cut short. Raises H9sError, OSError."""
+        """Replace the content of a claim, which is given as (namespace, name). `archive` has the new content
+        in the folder `TOP`, and must raise if it is cut short. Raises H9sError, OSError."""
         volume = await self._volume(claim)
         self._users.require_restartable(claim)
         async with self._opened(volume) as directory, self._work_directory(volume, directory) as work:
             if mounts := linux_mounts.mounts_below(directory):
                 raise RefusedError(f"the content cannot be replaced while {mounts[0]} is a mount point")
             try:
+                # The last argument keeps a reserve of the disk free. A replicated volume has a file system of
+                # its own, which may be filled.
                 await archives.unpack_stream(archive, work / "new", not replication.is_replicated(volume))
             except DiskFullError:
                 raise RefusedError(
@@ -78,8 +81,11 @@ class Pushes:
 
     @asynccontextmanager
     async def _work_directory(self, volume: PersistentVolume, directory: Path) -> AsyncIterator[Path]:
-        """Yield a directory on the volume's file system, where no pod sees it. What a crash leaves of it goes
-        when the howbelet starts, or in a replicated volume with the next push."""
+        """Yield a directory on the volume's file system, where no pod sees it.
+
+        If a crash leaves it behind, it is removed when the howbelet starts. In a replicated volume, the next
+        push removes it.
+        """
         name = volume.metadata.name
         if name in self.busy:
             raise RefusedError("an earlier push is still finishing: try again")

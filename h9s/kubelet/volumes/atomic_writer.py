@@ -63,6 +63,7 @@ def _next_name(current: Path | None) -> str:
 
 
 def _holds(directory: Path, wanted: Payload, group: int | None) -> bool:
+    """Return whether the directory has exactly the wanted files."""
     existing = {str(path.relative_to(directory)): path for path in directory.rglob("*") if not path.is_dir()}
     return existing.keys() == wanted.keys() and all(
         _matches(existing[name], file, group) for name, file in wanted.items()
@@ -80,6 +81,7 @@ def _matches(path: Path, file: File, group: int | None) -> bool:
 
 def _write(directory: Path, name: str, file: File, group: int | None) -> None:
     path = directory / name
+    # For the name "a/b/file", this creates "a" and then "a/b".
     for parent in reversed(path.relative_to(directory).parents[:-1]):
         (directory / parent).mkdir(exist_ok=True)
         _own_directory(directory / parent, group)

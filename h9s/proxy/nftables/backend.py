@@ -2,6 +2,12 @@
 
 conntrack handles open connections: they are not affected by changes. The rules stay when this process
 ends.
+
+The client tunnel carries traffic to other machines for the Services that keep their clients' addresses.
+`Machine.client_paths` describes it, and is None if there is no such Service.
+
+`ManagedTable.ask` runs a function in the thread for blocking calls to the kernel, in order with the table's
+changes. The function gets an `Nftables`, which most functions here do not need.
 """
 
 from __future__ import annotations
@@ -158,7 +164,8 @@ class NftablesBackend:
             machine = changes.machine
             await self._managed_table.ask(lambda _: _prepare(machine))
             if machine.client_paths is None:
-                # The tunnel exists only while the table protects it.
+                # The tunnel is no longer needed. Remove it before its rules, because it may exist only while
+                # the table protects it.
                 await self._update_tunnel(machine)
         try:
             await self._managed_table.change(partial(self._take, changes))
@@ -217,8 +224,8 @@ class NftablesBackend:
         """Restore the route for the Services and the client tunnel whenever they are changed, until
         cancelled.
 
-        The kernel removes the route with its source address, which a DHCP client may take for a moment.
-        Network managers remove routing rules that they do not know.
+        The kernel removes the route when the machine loses the route's source address, and a DHCP client may
+        remove that address for a moment. Network managers remove routing rules that they do not know.
         """
         changed = self._routes_changed
         with closing(await self._managed_table.ask(lambda _: NetlinkWatch(self._watched))) as watch:
@@ -272,6 +279,8 @@ class NftablesBackend:
                 continue
 
     def _elements(self, name: str, nftables: Nftables) -> AffinityMap:
+        """Read one session affinity map from the kernel: the endpoint and the remaining seconds of each
+        client."""
         listed = nftables.list_json(f"list map {FAMILY} {self._managed_table.table} {name}")
         elements: list[Any] = next((each["map"].get("elem", []) for each in listed if "map" in each), [])
         return {

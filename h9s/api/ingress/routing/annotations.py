@@ -173,7 +173,8 @@ def annotations_of(
         or f"{NGINX_PREFIX}rewrite-target" in values,
         header_bytes=reader.get("proxy-buffer-size", parse_size, 0),
     )
-    # Canaries are left out earlier. The annotation is read only so that it is not reported as unsupported.
+    # The caller has already left out the Ingresses that are canaries. This annotation is read only so that
+    # `canary: false` is not reported as unsupported.
     reader.get("canary", _boolean, False)
     reader.report_unread()
     # These are the protections that h9s cannot apply: those in unread annotations, and those of the Services.

@@ -166,7 +166,8 @@ cluster_command.add(_state_snapshot, "backup")
 
 
 async def read_cluster_view(client: Client, servers: Sequence[str]) -> ClusterView:
-    """Ask all servers at once, then the members that only the replicas know; return each replica once."""
+    """Ask all `servers` for their status at once. Then ask the members that the answers name and that are not
+    among `servers`. The result has each replica once."""
     answers = await _read_statuses(client, servers)
     view = ClusterView(answers)
     unknown = [address for address in view.members if address not in answers]

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 async def carry_out(
     client: Client, request: snapshots.S, show: Callable[[snapshots.S], None] = lambda _: None
 ) -> snapshots.S:
-    """Create the object, wait until its work is over, and return its last state. Raises CommandError if it
-    has failed.
+    """Create `request`, a ClaimSnapshot or ClaimRestore, wait until its work is over, and return its last
+    state. Raises CommandError if it has failed.
 
     The object is then deleted, unless it is a snapshot that is ready. `show` gets each state before the end.
     """
