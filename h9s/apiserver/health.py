@@ -1,4 +1,8 @@
-"""The readiness of this replica: for HTTP, gRPC's health service, and the metrics."""
+"""The readiness of this replica: for HTTP, gRPC's health service, and the metrics.
+
+A replica is not ready either if a cluster that was restored from a backup has replaced its own. `Succession`
+finds that out, from the machines that have moved to the restored cluster.
+"""
 
 from __future__ import annotations
 

@@ -108,8 +108,8 @@ def _too_new_resource(error: InvalidError) -> str:
     unknown = Details.of_error(error)
     for kind in KINDS:
         name = f"{kind.kind}.{kind.group}" if kind.group else kind.kind
-        # A read names the kind, and a write sends the message. A kind without a `feature_level` is known to
-        # every version.
+        # The error of a read names the unknown kind, and that of a write the unknown protobuf message. A kind
+        # without a `feature_level` is known to every version.
         on_read = error.fault == Fault.UNKNOWN_KIND and unknown.kind == name
         on_write = error.fault == Fault.UNKNOWN_MESSAGE and unknown.value == kind.message.DESCRIPTOR.full_name
         if kind.feature_level and (on_read or on_write):

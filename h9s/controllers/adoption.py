@@ -22,8 +22,8 @@ from h9s.syntax import names
 
 @dataclass(frozen=True)
 class ClaimedObjects(Generic[M]):
-    """The candidates of an owner, sorted. `held` are the objects that it controls and that match. `adopt` and
-    `release` are the objects to change."""
+    """The candidates of an owner, in three groups. `held` are the objects that it controls and that match.
+    `adopt` and `release` are the objects to change."""
 
     held: tuple[M, ...]
     adopt: tuple[M, ...]

@@ -99,12 +99,16 @@ def _expected_and_desired(observed: ObservedDisruption) -> tuple[int, int]:
     if spec.min_available.WhichOneof("value") == "string_value":
         expected = _expected(observed)
         return expected, int_or_string.resolve(spec.min_available, expected, round_up=True)
+    # A budget that sets neither field keeps one pod healthy.
     wanted = spec.min_available.int_value if spec.min_available.WhichOneof("value") else 1
     return len(observed.pods), wanted
 
 
 def _expected(observed: ObservedDisruption) -> int:
-    """Return the sum of the replicas of the pods' workloads. Pods without a controller do not count."""
+    """Return the sum of the replicas of the pods' workloads. Pods without a controller do not count.
+
+    The replacement of a moving pod counts for the controller that will take it over.
+    """
     controllers = {}
     for pod in observed.pods:
         controller = eventual_controller_of(pod)
@@ -130,7 +134,7 @@ class DisruptionController(Controller[Key]):
         #: The selectors of the budgets, by namespace and budget. Every change of a pod is compared with them.
         #: A budget without a selector selects nothing, and is left out.
         self._selectors: dict[str, dict[Key, Selector]] = {}
-        cluster.disruption_budgets.add_handler(self._observe)
+        cluster.disruption_budgets.add_handler(self._update_selectors)
 
     def watches(self) -> Sequence[Watch[Key]]:
         cluster = self._cluster
@@ -161,18 +165,18 @@ class DisruptionController(Controller[Key]):
         return decide(ObservedDisruption(budget, protected, scales, self._clock.wall()))
 
     def _scale(
-        self, namespace: str, controller: meta_pb2.OwnerReference, below: frozenset[str] = frozenset()
+        self, namespace: str, controller: meta_pb2.OwnerReference, visited: frozenset[str] = frozenset()
     ) -> Scale | None:
-        """Return the scale of the controller's top-level owner. `below` has the uids of the owners visited so
+        """Return the scale of the controller's top-level owner. `visited` has the uids of the owners seen so
         far, so that objects that control each other cause no endless recursion."""
-        if controller.uid in below:
+        if controller.uid in visited:
             return None
         collection = self._cluster.scalable.get(controller.kind)
         found = collection.get(namespace, controller.name) if collection is not None else None
         if found is None or found.metadata.uid != controller.uid:
             return None
         above = eventual_controller_of(found)
-        scale = self._scale(namespace, above, below | {controller.uid}) if above is not None else None
+        scale = self._scale(namespace, above, visited | {controller.uid}) if above is not None else None
         return scale or Scale(controller.uid, found.spec.replicas)
 
     def _keys_of_pod(self, pod: core_pb2.Pod) -> Iterable[Key]:
@@ -180,10 +184,10 @@ class DisruptionController(Controller[Key]):
         labels = dict(pod.metadata.labels) if selectors else {}
         return [key for key, selector in selectors.items() if selector.matches(labels)]
 
-    def _observe(
+    def _update_selectors(
         self, old: policy_pb2.PodDisruptionBudget | None, new: policy_pb2.PodDisruptionBudget | None
     ) -> None:
-        """Keep `_selectors` up to date."""
+        """Replace the selector of a budget that has changed in `_selectors`."""
         if old is not None and (known := self._selectors.get(old.metadata.namespace)):
             known.pop(key_of(old), None)
             if not known:

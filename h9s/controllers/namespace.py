@@ -34,8 +34,8 @@ def decide(namespace: core_pb2.Namespace, content: Sequence[ApiObject], *, now: 
         deletions = tuple(operations.delete(obj) for obj in batch)
         return Decision(deletions, requeue_after=0.0 if len(remaining) > len(batch) else _RETRY_SECONDS)
     # An empty namespace that loses its finalizer now needs no conditions that say that it is empty.
-    is_going = not content and FINALIZER in namespace.spec.finalizers
-    if not is_going and (content or namespace.status.conditions):
+    loses_finalizer_now = not content and FINALIZER in namespace.spec.finalizers
+    if not loses_finalizer_now and (content or namespace.status.conditions):
         updated = copy.deepcopy(namespace)
         time = Timestamp(seconds=int(now))
         changes = [
@@ -116,7 +116,8 @@ class NamespaceController(Controller[str]):
             raise
 
     def _keys_of_deleted_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-        """Return the namespace of a deleted pod, if it is being deleted: it waits for its last pod."""
+        """Return the namespace of a pod that is gone, if that namespace is being deleted. The pod may have
+        been the last object that the namespace waited for."""
         if old is None or new is not None or self._cluster.is_active_namespace(old.metadata.namespace):
             return ()
         return (old.metadata.namespace,)

@@ -22,7 +22,8 @@ from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
 from h9s.diagnosis.syncs import of_sync, with_origin
 from h9s.diagnosis.verdict import STATELESS, Verdict, is_deleted, look_closer, quoted
 
-#: The rules by the name of the object's Python class, so that a custom kind of the same name gets none.
+#: The rules, by the name of the object's Python class. All custom kinds have the class CustomObject, so one
+#: that is called "Job", for example, does not get the rule for Jobs.
 _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     **{cls.__name__: workloads.of_workload for cls in workloads.REPLICATED},
     "Job": workloads.of_job,
@@ -46,7 +47,8 @@ _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     "ResourceQuota": limits.of_quota,
 }
 WORKLOAD_KINDS = (*(cls.__name__ for cls in workloads.REPLICATED), "CronJob", "Job", "Pod")
-#: The kinds that are judged when nothing is named. Claims cover their volumes, and targets their backups.
+#: The kinds that are judged when nothing is named. A claim's verdict also reports on its volume, and a
+#: target's on its backups.
 _SURVEYED = (
     *("Node", "Namespace", "BackupTarget", "Sync", *WORKLOAD_KINDS, "Service", "Ingress", "Secret"),
     *("PersistentVolumeClaim", "HorizontalPodAutoscaler", "PodDisruptionBudget", "ResourceQuota"),
@@ -128,8 +130,8 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 
 def _by_conditions(obj: ApiObject, _: Snapshot) -> Verdict:
-    """Judge an object by the conditions that most custom resources have. These may have anything in their
-    status."""
+    """Judge an object by the conditions that most custom resources have. A custom object may have
+    anything in its status, so the type of each value is checked."""
     if isinstance(obj, CustomObject):
         status = content_of(obj).get("status")
         conditions = status.get("conditions") if isinstance(status, dict) else None

@@ -82,7 +82,7 @@ class Snapshot:
         self._readers: defaultdict[Hashable, set[Hashable]] = defaultdict(set)
         #: The times at which a cached verdict may change. Each of them is a term too.
         self._deadlines: set[float] = set()
-        #: What the running rule has read, and what it was refused.
+        #: The terms that the running rule has read, and the names of the lists that the user may not read.
         self._read: set[Hashable] = set()
         self._unseen: set[str] = set()
         #: The scheduler's state. It is built when a rule first asks for it, and then follows the changes.
@@ -140,8 +140,11 @@ class Snapshot:
                 self._outdate(identity)
 
     def advance(self, now: float) -> None:
-        """Set the time. Pending pods depend on every pod and node, so they are tried again only here, and not
-        after each change."""
+        """Set the time, and drop the verdicts that depend on it.
+
+        Where a pending pod fits depends on every pod and node. So the verdicts that asked the scheduler are
+        dropped only here, and not after each change.
+        """
         self._now = now
         if self._may_place_otherwise:
             self._may_place_otherwise = False
@@ -151,7 +154,7 @@ class Snapshot:
         self._deadlines = {each for each in self._deadlines if each in self._readers}
 
     def begin_asking_scheduler(self) -> None:
-        """Have pending pods tried from now on."""
+        """From now on, explain a pending pod by trying to place it with the scheduler's code."""
         self.asks_scheduler = True
         self._outdate(_SCHEDULER)
 
@@ -224,6 +227,7 @@ class Snapshot:
     def _covers(self, query: Query) -> bool:
         """Return whether this list, or a wider one that includes it, has been read."""
         cls, namespace, fields, _ = query
+        # A wider list has no label selector, and may also lack the namespace or the field selector.
         wider: Any = ((cls, where, which, "") for where in ("", namespace) for which in ("", fields))
         return any(map(self.lists.get, wider)) or self.lists.get(query, False)
 
@@ -309,7 +313,7 @@ class Snapshot:
         self._read.add(_SCHEDULER)
         if not (self.asks_scheduler and self.sees(Query(Node), Query(Pod))):
             return None
-        # This is imported here, because most commands end sooner without it.
+        # This is imported here, because the import takes time and most commands do not need it.
         from h9s.placement.state import CLASSES, SchedulingState
 
         if not self.sees(*map(Query, CLASSES)):

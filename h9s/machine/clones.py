@@ -1,6 +1,9 @@
 """What a machine does when the cluster says that another one has its name, and how it becomes a new one.
 
 The refusal is kept on the disk. Otherwise a clone with old data would take over when its original reboots.
+
+A machine *claims* its name by sending it with its address in every call. The servers refuse the call while
+that name answers at another address.
 """
 
 from __future__ import annotations
@@ -73,10 +76,11 @@ def claim_name(
 
 async def is_clone(identity: MachineIdentity, layout: Layout, *, clock: Clock) -> bool:
     """Return whether the cluster refuses this machine's name. The servers are asked, because h9s may not
-    have run here since the disk was copied. Unless they refuse it, later calls claim the name too."""
+    have run here since the disk was copied. Unless they refuse it, this process goes on claiming the name."""
     own = address_file(layout).load()
     address = own.ip if own is not None and is_local(own.ip) else ""
-    # Without its address, a running machine would pass for its own clone. Its daemons claim the name anyway.
+    # If the saved address is no longer this machine's, the claim has the address "unknown". A machine on
+    # which h9s runs would then pass for its own clone, so it does not ask: its daemons claim the name anyway.
     can_tell = address or (own is not None and load_supervisor(layout.supervisor_state) is None)
     try:
         if can_tell and (config := load_client_config(client_configs(layout))):
@@ -86,8 +90,8 @@ async def is_clone(identity: MachineIdentity, layout: Layout, *, clock: Clock) -
     except UsageError as error:
         logger.warning("cannot ask whether this machine is a clone: %s", error.message)
     if is_refused := layout.name_refusal.exists():
-        # Stop claiming the name, or the servers would refuse every further call.
-        # The caller still has to read what the cluster knows of its copies.
+        # Stop claiming the name, or the servers would refuse every further call. The caller still has to read
+        # what the cluster knows of this machine's copies of volumes.
         OWN.claimant = None
     return is_refused
 

@@ -47,7 +47,8 @@ def corrections(listing: str, *, networks: tuple[IPv4Network, ...], comment: str
         for rule in rules
         if rule not in chain[jump_position:]
     ]
-    # Of two equal rules, iptables deletes the first, which is the one before the jump.
+    # Our rules before the jump are deleted. By then the same rule also exists after the jump, but iptables
+    # deletes only the first of two equal rules.
     early = [["-D", "FORWARD", *rule] for rule in chain[:jump_position] if rule in rules]
     # Older versions of h9s put their rules into DOCKER-USER.
     in_other_chains = [rule for rule in present(listing, comment=comment) if rule[1] != "FORWARD"]

@@ -66,7 +66,7 @@ class RaftCore:
         self.others = self._other_nodes(self.voters)
         #: All other members: voters and learners.
         self.followers = self.others
-        #: How many configurations there have been.
+        #: How often `configure` was called.
         self.configuration_changes = 0
         syncobj_class = patched_class(
             module, apply=apply, is_committed=self._is_committed, broadcast=self.broadcast
@@ -74,7 +74,7 @@ class RaftCore:
         self._object = syncobj_class(
             library_node(self.replica_id), self.others, library_settings(settings), transport=transport
         )
-        # A log that begins with a snapshot: everything before is applied.
+        # If the log begins after a snapshot, the snapshot has applied everything up to its first entry.
         applied_index = max(applied_index, journal[0].index)
         self._object._SyncObj__raftLastApplied = applied_index
         self._object._SyncObj__raftCommitIndex = applied_index
@@ -263,6 +263,7 @@ class RaftCore:
         if may_commit(index, entry_term=self.journal.term_at(index), leader_term=self.term, on_disk=on_disk):
             return True
         if not majority_has(index, on_disk):
+            # PySyncObj has found a majority, but it counts this replica even if the entry is not on its disk.
             self.waits_for_own_sync = self.waits_for_own_sync or index
         return False
 
@@ -318,11 +319,11 @@ class RaftCore:
         start = self.next_index(name)
         if start > self.last_index:
             return []
-        in_flight = 0
-        # The log may begin behind what the follower has acknowledged.
+        in_flight_bytes = 0
+        # The first entry in flight may be one that the log has dropped. Then the count starts at position 0.
         for entry in self.journal[max(self._first_in_flight(name) - first, 0) : start - first]:
-            in_flight += len(entry.command)
-        if in_flight and in_flight >= self.settings.max_in_flight_bytes:
+            in_flight_bytes += len(entry.command)
+        if in_flight_bytes and in_flight_bytes >= self.settings.max_in_flight_bytes:
             return []
         entries: list[Entry] = []
         size = 0

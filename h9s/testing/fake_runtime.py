@@ -85,6 +85,7 @@ class FakeRuntime:
         self.warnings: list[str] = []
         #: While this is False, `ping` and the recorded operations raise RuntimeUnavailableError.
         self.available = True
+        #: The fake also plays the daemon behind the runtime.
         self.engine = self
         #: If set, `events` reports no changes.
         self.is_mute = False
@@ -109,6 +110,7 @@ class FakeRuntime:
         return set(container_ids) - {run.id for run in self.running()}
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
+        """Signal the pod's running containers. Return whether none was running before this call."""
         del container_ids
         running = self._observe(pod_uid).running
         for run in running:
@@ -254,6 +256,7 @@ class FakeRuntime:
         queue: asyncio.Queue[str] = asyncio.Queue()
         self._event_queues.append(queue)
         try:
+            # As in a real runtime, the first event is "", which says that changes may have been missed.
             yield ""
             while True:
                 yield await queue.get()

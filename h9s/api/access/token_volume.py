@@ -11,8 +11,8 @@ from h9s._pb import core_pb2, volumes_pb2
 #: Where client libraries look for the files.
 PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 NAME_PREFIX = "kube-api-access-"
-#: Kubernetes' names end in five random characters. With a fixed one, replicas keep equal specs, which the
-#: scheduler's caches rely on.
+#: Kubernetes ends the volume's name with five random characters. h9s uses a fixed name, so that the pods of a
+#: workload have equal specs, which the scheduler's caches rely on.
 NAME = f"{NAME_PREFIX}token"
 #: The ConfigMap that every namespace has, and its key.
 ROOT_CA_CONFIG_MAP, ROOT_CA_KEY = "kube-root-ca.crt", "ca.crt"
@@ -30,8 +30,8 @@ def _new_volume() -> volumes_pb2.Volume:
     token, ca, namespace = (volume.projected.sources.add() for _ in range(3))
     token.service_account_token.path = "token"
     token.service_account_token.expiration_seconds = _EXPIRATION_SECONDS
-    # The ConfigMap must stay optional: it is so in stored pods, whose volumes `is_unchanged` compares with
-    # this one.
+    # The ConfigMap must stay optional: stored pods have it that way, and `is_unchanged` would no longer
+    # recognize their volume.
     ca.config_map.name = ROOT_CA_CONFIG_MAP
     ca.config_map.optional = True
     ca.config_map.items.add(key=ROOT_CA_KEY, path=ROOT_CA_KEY)

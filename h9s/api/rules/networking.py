@@ -1,4 +1,8 @@
-"""Rules for Endpoints, EndpointSlices, Ingresses, IngressClasses and NetworkPolicies."""
+"""Rules for Endpoints, EndpointSlices, Ingresses, IngressClasses and NetworkPolicies.
+
+`check.recent` marks the errors of rules that released versions of h9s did not have. Such an error does not
+refuse an update if the stored object has it too.
+"""
 
 from __future__ import annotations
 
@@ -92,9 +96,9 @@ def _slice_address_errors(path: str, address: str, address_type: str) -> FieldEr
         return check.subdomain(path, address)
     if errors := _endpoint_address_errors(path, address):
         return errors
-    # `other_type` is the type that the address does not have.
-    other_type = "IPv4" if ":" in address else "IPv6"
-    if address_type == other_type:
+    # Only IPv6 addresses have colons. An unknown `address_type` is reported by the caller, not here.
+    wrong_type = "IPv4" if ":" in address else "IPv6"
+    if address_type == wrong_type:
         return check.error(path, f"{address!r} is not of {address_type}")
     return []
 

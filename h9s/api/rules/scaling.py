@@ -1,4 +1,8 @@
-"""Rules for HorizontalPodAutoscalers and PodDisruptionBudgets."""
+"""Rules for HorizontalPodAutoscalers and PodDisruptionBudgets.
+
+`check.recent` marks the errors of rules that released versions of h9s did not have. Such an error does not
+refuse an update if the stored object has it too.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ def _autoscaler_defaults(autoscaler: autoscaling_pb2.HorizontalPodAutoscaler) ->
         return
     up = spec.behavior.scale_up
     down = spec.behavior.scale_down
-    # As in Kubernetes, every 15 seconds the replicas may double or grow by four, and any number may go.
+    # As in Kubernetes, every 15 seconds the replicas may double or grow by four, and may all be removed.
     set_missing(up, stabilization_window_seconds=0)
     if not up.policies:
         up.policies.add(type="Pods", value=4, period_seconds=15)

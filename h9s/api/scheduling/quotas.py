@@ -1,6 +1,7 @@
 """ResourceQuota: how much of a quota an object uses, and which objects a quota counts.
 
-Amounts are whole billionths, so that adding and subtracting them is exact.
+Amounts are fractions that are rounded up to whole billionths, so that adding and subtracting them is exact.
+A parameter `hard` has the names of the resources that a quota limits, which are the keys of its `spec.hard`.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ def usage(message: ApiObject) -> ResourceList:
         used |= _usage_of_claim(message)
     elif isinstance(message, services_pb2.Service):
         used |= _usage_of_service(message)
-    return {name: _in_billionths(amount) for name, amount in used.items() if amount}
+    return {name: _rounded_up(amount) for name, amount in used.items() if amount}
 
 
 def is_free(message: ApiObject | None) -> bool:
@@ -82,7 +83,7 @@ def charged(quota: config_pb2.ResourceQuota, message: ApiObject | None) -> Resou
 
 def missing(quota: config_pb2.ResourceQuota, message: ApiObject) -> list[str]:
     """Return the requests and limits that the object must set because the quota limits them, with the
-    containers that lack them. As in Kubernetes, a pod with resources as a whole lacks none."""
+    containers that lack them. As in Kubernetes, a pod that sets `spec.resources` lacks none."""
     if not isinstance(message, core_pb2.Pod) or not in_scope(quota, message):
         return []
     if pods.has_own_resources(message.spec):
@@ -157,7 +158,7 @@ def texts(held: Mapping[str, Fraction]) -> dict[str, str]:
     return {name: quantity.format_amount(name, amount) for name, amount in held.items()}
 
 
-def _in_billionths(amount: Fraction) -> Fraction:
+def _rounded_up(amount: Fraction) -> Fraction:
     """Round an amount up to whole billionths."""
     if not _BILLION % amount.denominator:
         return amount

@@ -1,7 +1,7 @@
 """Warnings about roles and bindings with parts that grant nothing, which is mostly a slip in a name. Pure.
 
 They are no errors, as in Kubernetes: a role may come after its binding, and a chart may name kinds that h9s
-does not have.
+does not have. An API group is *open* if it may have resources and verbs that are not known here.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ _MAX_NAME_LENGTH = 64
 
 def role_warnings(obj: ApiObject, keys: ReadWriteSet) -> list[FieldError]:
     """Return the first warnings about a valid role or binding, after all operations of its transaction. If
-    there are more, the last warning says so."""
+    there are more, the last warning says so. `keys` is that transaction's view of the store."""
     found: Iterator[FieldError] = iter(())
     if isinstance(obj, rbac_pb2.RoleBinding | rbac_pb2.ClusterRoleBinding):
         found = _of_binding(obj, keys)

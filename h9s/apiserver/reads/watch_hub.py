@@ -3,6 +3,8 @@
 Semantics are etcd's. A watcher gets every change that it selects, once, in order, and all changes of a
 revision together. Bookmarks tell it the revision up to which it has everything. Nothing is queued for a
 watcher: a slow one reads from the history later, or ends with CompactedError if that is compacted.
+
+The hub counts time in *periods* of `bookmark_seconds`, and offers each watcher one bookmark in a period.
 """
 
 from __future__ import annotations
@@ -31,7 +33,8 @@ _READ_OLD_REVISIONS = 200
 #: A response ends with the revision that takes it past either of these.
 _MAX_EVENTS = 1000
 _MAX_BYTES = 2 * 1024 * 1024
-_BOOKMARK_BATCH = 100
+#: How many watchers are woken at a time, for bookmarks or to be authorized again.
+_WAKE_BATCH = 100
 _RBAC_PREFIX = f"/{RBAC_GROUP}/"
 #: While roles and bindings keep changing, watches are authorized again this often.
 _AUTHORIZE_SECONDS = 0.25
@@ -134,7 +137,8 @@ class Watcher:
 
     @property
     def _is_slow(self) -> bool:
-        """Whether catching up can take longer than a client waits for a silent watch."""
+        """Whether catching up can take longer than a client waits for a silent watch. That is so if the
+        watch selects custom objects by their content."""
         return self._selection.custom is not None and bool(self._selection.custom.content_paths)
 
     @property
@@ -156,7 +160,8 @@ class Watcher:
         store = self._hub.store
         records, latest = store.changes(self._after, limit=_READ_REVISIONS), store.revision
         if await self._fill(response, records):
-            # `notify` ignores what has changed while `_fill` waited.
+            # `notify` does nothing while `_next_revision` is set. So changes that came while `_fill` waited
+            # have to be noticed here.
             has_more = len(records) == _READ_REVISIONS or store.revision > latest
             self._next_revision = self.revision + 1 if has_more else 0
         return response
@@ -351,7 +356,7 @@ class WatchHub:
                 records = self.store.changes(self.revision, limit=_READ_REVISIONS)
             except CompactedError:
                 # A snapshot has replaced the missing changes. Each watcher reads on and gets CompactedError
-                # if it needs them; one that came from a replica further ahead may not.
+                # if it needs them. One that resumed from a replica further ahead may be past them already.
                 missed, self.revision = self.revision + 1, self.store.revision
                 for watcher in self._all_watchers():
                     if watcher.revision < self.revision:
@@ -382,13 +387,14 @@ class WatchHub:
                 watcher.notify(revision)
 
     async def _authorize_again(self) -> None:
-        """Check the permissions of the watches again, so that idle ones also end when theirs is gone."""
+        """Wake the watchers when roles change. Each then checks its permission in `next`, so that an idle
+        watch also ends when its permission is gone."""
         while True:
             await self._roles_changed.wait()
             self._roles_changed.clear()
             watchers = [watcher for watcher in self._all_watchers() if watcher.authorize is not None]
-            for start in range(0, len(watchers), _BOOKMARK_BATCH):
-                for watcher in watchers[start : start + _BOOKMARK_BATCH]:
+            for start in range(0, len(watchers), _WAKE_BATCH):
+                for watcher in watchers[start : start + _WAKE_BATCH]:
                     watcher.wake()
                 await asyncio.sleep(0)
             await asyncio.sleep(_AUTHORIZE_SECONDS)
@@ -400,11 +406,11 @@ class WatchHub:
                 0 if self.store.leadership().leader_id else self._leaderless_periods + 1
             )
             watchers = self._all_watchers()
-            starts = range(0, max(1, len(watchers)), _BOOKMARK_BATCH)
+            starts = range(0, max(1, len(watchers)), _WAKE_BATCH)
             for start in starts:
                 # Aligned, so that idle clients on this machine get it while they are awake anyway.
                 await sleep_until_next(self._bookmark_seconds / len(starts))
-                for watcher in watchers[start : start + _BOOKMARK_BATCH]:
+                for watcher in watchers[start : start + _WAKE_BATCH]:
                     watcher.request_bookmark()
 
     def _all_watchers(self) -> list[Watcher]:

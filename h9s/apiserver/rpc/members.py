@@ -54,7 +54,7 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
     ) -> cluster_pb2.MembersResponse:
         _require_address("apiAddress", request.api_address)
         _require_address("peerAddress", request.peer_address)
-        with self._for(caller, "AddReplica", request.id) as administration:
+        with self._audited_change(caller, "AddReplica", request.id) as administration:
             await administration.add(
                 _require_id(request.id),
                 api_address=request.api_address,
@@ -68,7 +68,7 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
     async def PromoteReplica(
         self, request: cluster_pb2.PromoteReplicaRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.MembersResponse:
-        with self._for(caller, "PromoteReplica", request.id) as administration:
+        with self._audited_change(caller, "PromoteReplica", request.id) as administration:
             await administration.promote(_require_id(request.id), timeout=self.timeout(context))
         return self._members()
 
@@ -76,7 +76,7 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
     async def AnnounceReplica(
         self, request: cluster_pb2.AnnounceReplicaRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.MembersResponse:
-        with self._for(caller, "AnnounceReplica", request.id) as administration:
+        with self._audited_change(caller, "AnnounceReplica", request.id) as administration:
             _require_address("peerAddress", request.peer_address)
             administration.announce(_require_id(request.id), request.peer_address)
         return self._members()
@@ -85,7 +85,7 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
     async def RemoveReplica(
         self, request: cluster_pb2.RemoveReplicaRequest, caller: Identity, context: ServicerContext
     ) -> cluster_pb2.MembersResponse:
-        with self._for(caller, "RemoveReplica", request.id) as administration:
+        with self._audited_change(caller, "RemoveReplica", request.id) as administration:
             await administration.remove(_require_id(request.id), timeout=self.timeout(context))
         return self._members()
 
@@ -93,7 +93,7 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
     async def TransferLeadership(
         self, request: cluster_pb2.TransferLeadershipRequest, caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.TransferLeadershipResponse:
-        with self._for(caller, "TransferLeadership", request.id) as administration:
+        with self._audited_change(caller, "TransferLeadership", request.id) as administration:
             await administration.transfer(request.id)
         return cluster_pb2.TransferLeadershipResponse()
 
@@ -109,7 +109,9 @@ class MembersService(Service, cluster_pb2_grpc.MembersServicer):
         return cluster_pb2.AuthorizeKillResponse()
 
     @contextmanager
-    def _for(self, caller: Identity, method: str, replica_id: str) -> Iterator[MemberAdministration]:
+    def _audited_change(
+        self, caller: Identity, method: str, replica_id: str
+    ) -> Iterator[MemberAdministration]:
         """Authorize a change, yield the administration that makes it, and write the outcome to the audit
         log."""
         authorize_members(caller)

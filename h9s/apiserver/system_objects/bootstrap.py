@@ -1,5 +1,8 @@
 """Creates the ClusterNetwork, the system namespaces and the system's PriorityClasses of a new cluster, and
-completes those of an upgraded one."""
+completes those of an upgraded one.
+
+The *permanent* objects are the system namespaces and PriorityClasses, which cannot be deleted.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ _UPGRADE_LOOK_SECONDS = 2.0
 async def create_system_objects(
     store: Store, committer: Committer, *, network: network_pb2.ClusterNetwork
 ) -> None:
-    """Return once all system objects exist, as seen from here. Create them if this replica leads.
+    """Return once this replica sees the network and the first namespaces. Create them if this replica leads.
 
     The network comes first: objects in the namespaces need it.
     """
@@ -53,8 +56,9 @@ async def create_permanent_objects(store: Store, committer: Committer) -> None:
 
 
 async def keep_permanent_objects(store: Store, committer: Committer) -> None:
-    """Repair what an earlier release has stored, until cancelled. It may have begun to delete a permanent
-    object, and it has confined namespaces without listing their shared networks."""
+    """Repair what an earlier release has stored, until cancelled. That release may have begun to delete a
+    permanent object, which is created again once it is gone. Its confined namespaces also lack the list of
+    the shared networks that they use."""
     network_lists = NetworkLists(store, committer)
     while True:
         await sleep_until_next(_UPGRADE_LOOK_SECONDS)

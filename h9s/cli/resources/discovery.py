@@ -1,6 +1,6 @@
 """Finds the kinds that a command line names, built-in and custom ones.
 
-The cluster is asked for its definitions only when a name is not built in.
+The cluster is asked for its definitions (CustomResourceDefinitions) only when a name is not built in.
 """
 
 from __future__ import annotations
@@ -100,6 +100,7 @@ class Discovery:
         if category not in CATEGORIES and (built_in_kind(name) or self._custom_kind(name)):
             return [self.find(name)]
         custom = [kind for kind in self.custom_kinds() if category in categories_of(kind)]
+        # If the name is no category either, `find` raises the error for an unknown kind.
         return [*map(find_kind, CATEGORIES.get(category, ())), *self.use(custom)] or [self.find(name)]
 
     def custom_kinds(self) -> list[Kind]:

@@ -43,7 +43,8 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
 
 
 class _Log:
-    """The rest of a call whose first answer has been read, up to `limit` bytes."""
+    """A container's log, cut off after `limit` bytes. `first` is the response that has been read already,
+    and `rest` yields the others."""
 
     def __init__(
         self, first: api_pb2.LogsResponse | None, rest: AsyncIterator[api_pb2.LogsResponse], limit: int | None
@@ -116,6 +117,7 @@ def _at_least(request: ApiRequest, name: str, minimum: int) -> int | None:
 
 
 def _invalid(request: ApiRequest, field: str, message: str) -> StatusError:
+    # "" is the core API group.
     return invalid("", "PodLogOptions", request.name, [FieldError(field, message)])
 
 

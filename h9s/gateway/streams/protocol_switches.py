@@ -41,9 +41,11 @@ def websocket_protocols(http: web.BaseRequest) -> list[str]:
 
 
 def require_protocol_beside_token(http: web.BaseRequest, supported: Sequence[str]) -> None:
-    """Raise StatusError if the client offers a token but no supported protocol beside it. Call this before a
-    WebSocket is accepted: aiohttp reads only the header's first line, and logs it if it has none of the
-    supported protocols."""
+    """Raise StatusError if the client offers a token but no supported protocol beside it.
+
+    Call this before a WebSocket is accepted, to keep the token out of the log: aiohttp reads only the
+    header's first line, and logs that line if it has none of the supported protocols.
+    """
     line = http.headers.get("Sec-WebSocket-Protocol", "")
     if TOKEN_PROTOCOL in line and not any(each.strip() in supported for each in line.split(",")):
         raise bad_request("a token in Sec-WebSocket-Protocol needs a real protocol beside it")
@@ -83,6 +85,7 @@ class _WebSocketResponse(web.WebSocketResponse):
         # aiohttp calls this while it handles a broken frame, and would send the code without the cause.
         if isinstance(error := sys.exception(), WebSocketError):
             message = str(error).encode()
+        # The cut may split a character. Decoding drops its remains, so that the reason is valid UTF-8.
         reason = message[:_MAX_REASON_BYTES].decode(errors="ignore").encode()
         return await super().close(code=code, message=reason, drain=drain)
 
@@ -101,6 +104,7 @@ class WebSocket:
     async def accept(cls, http: web.BaseRequest, protocols: Sequence[str]) -> WebSocket:
         """Upgrade the connection, with the client's first choice among `protocols`. Raises StatusError."""
         if offered := websocket_protocols(http):
+            # This only refuses a client without a supported protocol. aiohttp makes the choice below.
             _negotiate(offered, protocols)
         require_protocol_beside_token(http, protocols)
         response = _WebSocketResponse(
@@ -117,7 +121,7 @@ class WebSocket:
         return cls(response)
 
     async def read(self) -> bytes:
-        """Return the next message that is not empty. Raises ProtocolError."""
+        """Return the next message that is not empty, or b"" at the end. Raises ProtocolError."""
         async for message in self.response:
             if message.type is WSMsgType.ERROR:
                 raise ProtocolError(f"broken WebSocket frame: {message.data}")

@@ -42,8 +42,8 @@ class AuthorityError(Exception):
 
 
 class Order(NamedTuple):
-    """An order at the authority, with the URLs of its parts. `retry_after` is the number of seconds until the
-    next look."""
+    """An order at the authority, with the URLs of its parts. `retry_after` is the number of seconds to
+    wait before reading the order again."""
 
     status: str
     authorizations: tuple[str, ...]
@@ -101,15 +101,15 @@ class Session(Protocol):
         ...
 
     async def validate(self, challenge: str) -> None:
-        """Tell the authority that the challenge is answered."""
+        """Tell the authority that a challenge is answered. `challenge` is its `Challenge.url`."""
         ...
 
     async def finalize(self, url: str, request: x509.CertificateSigningRequest) -> None:
-        """Ask for the certificate of an order that is ready."""
+        """Ask for the certificate of an order that is ready. `url` is its `Order.finalize`."""
         ...
 
     async def certificate(self, url: str) -> bytes:
-        """Return the certificate with its chain, in PEM."""
+        """Return the certificate with its chain, in PEM. `url` is `Order.certificate`."""
         ...
 
     async def renewal_window(self, certificate_id: str) -> Window | None:

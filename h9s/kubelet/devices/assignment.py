@@ -33,6 +33,7 @@ def positions(pod: core_pb2.Pod, resource: str) -> dict[str, range]:
     by_container, taken = {}, 0
     for container in pod.spec.init_containers:
         by_container[container.name] = range(taken, taken + _count(container, resource))
+        # A sidecar keeps running, so it keeps its positions.
         if container.restart_policy == "Always":
             taken = by_container[container.name].stop
     for container in pod.spec.containers:
@@ -47,8 +48,9 @@ def assign(
     """Return the pod's `count` devices, of which those at the `needed` positions are present, or None if
     there are too few.
 
-    `held` are the devices that the pod has so far, and `busy` the identities of those of other pods. A device
-    keeps its position while its name exists, so a container that restarts gets the same one.
+    `needed` are the positions of the container that is about to start. `present` are the machine's devices,
+    `held` those that the pod has so far, and `busy` the identities of those of other pods. A device keeps its
+    position while its name exists, so a container that restarts gets the same one.
     """
     if count > len(held) + len(present):
         return None
@@ -78,6 +80,7 @@ def extended_capacity(
 ) -> dict[str, str]:
     """Return the node's extended resources: its devices, and what others have put into its `stored` capacity.
     `retired` are the resources that the howbelet no longer offers."""
+    # Only extended resources have a "/" in their names, unlike `cpu` or `memory`.
     others = {name: amount for name, amount in stored.items() if "/" in name and name not in retired}
     return others | {name: str(len(found)) for name, found in present.items()}
 

@@ -3,6 +3,9 @@ order.
 
 Blocking work runs in two threads, so that connecting a pod does not wait for a check of the whole network.
 Everything stays when the howbelet ends: pods keep their connections, and the next howbelet takes them over.
+
+The *probe* is a network namespace of the howbelet that is connected like a pod, to test the paths to the pods
+of other nodes.
 """
 
 from __future__ import annotations
@@ -151,7 +154,7 @@ class PodNetwork:
     async def connect(
         self, sandbox_id: str, process_id: int, address: IPv4Interface, ports: tuple[HostPort, ...] = ()
     ) -> None:
-        """Connect a running sandbox, if it is not connected yet. It does nothing if it has ended meanwhile.
+        """Connect a running sandbox, if it is not connected yet. Do nothing if the sandbox has ended.
 
         Raises PodNetworkError if another pod has the address. Other failures are raised for new sandboxes
         only; older ones are retried with the next check.
@@ -173,6 +176,7 @@ class PodNetwork:
             # The sandbox has ended; its address and host ports are free.
             self.disconnect(holder)
         if (namespace := namespace_number(process_id)) is None:
+            # The sandbox's process has ended, so there is nothing to connect.
             return
         # Only a new sandbox has a reserved address. An older one runs already, so a failure must not end it.
         is_new = address.ip in self._reserved
@@ -189,6 +193,7 @@ class PodNetwork:
                 await self._in(self._connecting_thread, lambda: self._host.connect(sandbox))
             )
         except FileNotFoundError:
+            # The sandbox has ended meanwhile.
             self._host_ports.release(sandbox_id)
             return
         except (LinkError, OSError) as error:
@@ -261,7 +266,7 @@ class PodNetwork:
                 looked_at = self._clock.monotonic()
                 if not await is_set_within(self._wake, pause):
                     continue
-                distance = (
+                min_pause = (
                     max(_DISTANCE_SECONDS, _PAUSE_FACTOR * (looked_at - began))
                     if self._ready.is_set()
                     else 0.0
@@ -269,7 +274,7 @@ class PodNetwork:
                 await asyncio.sleep(_SETTLE_SECONDS)
                 # A link that comes up cuts the pause short, because no other node is reached until the check
                 # has restored the routes.
-                await is_set_within(link_is_up, max(looked_at + distance - self._clock.monotonic(), 0.0))
+                await is_set_within(link_is_up, max(looked_at + min_pause - self._clock.monotonic(), 0.0))
         finally:
             watch.close()
 
@@ -326,8 +331,8 @@ class PodNetwork:
         self._reconciling_thread.shutdown(wait=False)
 
     async def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
-        """Remove everything of this howbelet, which had these ranges. Return whether nothing of the cluster
-        is left on the host. Raises LinkError, NftablesError."""
+        """Remove everything of this howbelet, which had the ranges `own` out of the cluster's range `pods`.
+        Return whether nothing of the cluster is left on the host. Raises LinkError, NftablesError."""
         return await self._in(self._reconciling_thread, lambda: self._host.clear(own, pods=pods))
 
     async def _in(self, thread: ThreadPoolExecutor, work: Callable[[], T]) -> T:

@@ -62,7 +62,8 @@ def is_outdated(container: core_pb2.Container, run: ObservedContainer) -> bool:
         return False
     if container.resources.ByteSize():
         return True
-    # While a resize waits, a container that had no `resources` is given empty ones.
+    # While a resize waits, a container that had no `resources` is given empty ones. That changes its hash but
+    # not its meaning, so compare once more without them.
     without = copy.deepcopy(container)
     without.ClearField("resources")
     return run.spec_hash != spec_hash(without)

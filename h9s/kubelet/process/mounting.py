@@ -57,5 +57,6 @@ def working_directory(work: Path, working_dir: str, mounts: Sequence[Mount]) -> 
 
 
 def command_inside(config: dict[str, Any], pid: int, command: Sequence[str]) -> tuple[str, ...]:
-    """Return the command line that runs a command in the mount namespace of the container's process `pid`."""
+    """Return the command line that runs a command in the mount namespace of the container's process `pid`.
+    The command starts in the container's working directory, `config["cwd"]`."""
     return (*images.PYTHON, str(mount_namespace.__file__), str(pid), config["cwd"], *command)

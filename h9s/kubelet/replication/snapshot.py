@@ -1,8 +1,11 @@
 """A replicated volume as it was at one instant, kept by the device mapper below DRBD.
 
-The file system is synced, never frozen, and the snapshot replays its journal. The instant is one change of
-the table, for which the kernel suspends and resumes the device in one call. So nothing waits for a howbelet
-that dies. A snapshot is no user of the volume: it outlasts growth and switchovers, and ends with the devices.
+The file system is synced, but never frozen, so mounting the snapshot replays the file system's journal. The
+snapshot is taken by one change of the device mapper's table, for which the kernel suspends and resumes the
+device in one call. So a howbelet that dies cannot leave the device suspended.
+
+A snapshot does not count as a user of the volume. It outlasts growth and switchovers, and ends when the
+volume's block devices (its `DeviceStack`) are removed.
 """
 
 from __future__ import annotations
@@ -54,6 +57,7 @@ class BlockSnapshot:
             try:
                 yield
             except (H9sError, OSError):
+                # A broken snapshot may have caused the error. If it is broken, report that instead.
                 await self._require_intact()
                 raise
             await self._require_intact()

@@ -2,6 +2,9 @@
 
 `decide` asks this module for a step last, when it has none to take now for the copy's role or its link.
 Nothing here changes which copy may be written.
+
+Two copies are *level* if they have the same data and get every write. Resyncs and comparisons take turns:
+`seen.must_wait` says that this volume has to wait for another one.
 """
 
 from __future__ import annotations
@@ -39,7 +42,8 @@ def serve(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -> S
     needs nothing else.
     """
     status = record.status
-    # A person's choice is good for one promotion. It is used up before anybody can write.
+    # `forced` says that a person has chosen this copy as the primary. The choice is good for one promotion,
+    # so it is cleared before anybody can write.
     if status.forced:
         changed = records.next_epoch(record)
         changed.status.forced = False
@@ -81,7 +85,7 @@ def _grow(seen: Observed, record: ReplicatedVolume) -> Step | None:
         return Step.GROW_VOLUME
     is_resyncing = device.is_connected and device.peer_disk == INCONSISTENT
     if is_resyncing and must_grow_soon(seen, record):
-        # The volume grows alone, and the resync goes on afterwards.
+        # Once disconnected, the primary grows without its peer, and the resync goes on afterwards.
         return Step.DISCONNECT
     return None
 
@@ -101,7 +105,9 @@ def _compare(seen: Observed, record: ReplicatedVolume, attachment: Attachment) -
     if not _is_idle(seen.device) or len(current_nodes(record)) != COPY_COUNT:
         return None
     last = record.status.comparison
-    # In another epoch, the connection may have broken before the comparison was complete.
+    # `compared` has the epoch and the time of the last result as they were when this node began a comparison.
+    # If both are unchanged, that comparison has ended and its result is not stored yet. If the epoch has
+    # changed, the connection may have broken before the comparison was complete.
     if attachment.compared == (record.status.epoch, last.time.seconds):
         changed = copy.deepcopy(record)
         result = changed.status.comparison

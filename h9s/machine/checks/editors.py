@@ -38,6 +38,7 @@ _RUNNING = [
     for resource, verb in itertools.product(resources, ("create", "update", "patch"))
 ] + [Attributes(verb, "", "pods", "ephemeralcontainers") for verb in ("update", "patch")]
 _GROUP = "certificates.k8s.io"
+# To approve a client certificate, a subject needs one of `_APPROVALS` and one of `_SIGNERS`.
 _APPROVALS = [Attributes(it, _GROUP, "certificatesigningrequests", "approval") for it in ("update", "patch")]
 _SIGNERS = [Attributes("approve", _GROUP, "signers", name=it) for it in (CLIENT_SIGNER, "kubernetes.io/*")]
 _MAX_NAMED = 10
@@ -62,7 +63,7 @@ _ACCOUNT = _Way(
 @dataclass(frozen=True)
 class Access:
     """The objects that decide who may do what, and where. `pods` are those of the namespaces that enforce a
-    level."""
+    Pod Security level stricter than `privileged`."""
 
     namespaces: Sequence[core_pb2.Namespace]
     roles: Sequence[rbac_pb2.Role | rbac_pb2.ClusterRole]
@@ -145,8 +146,12 @@ def _with_ways_through_accounts(
     itself be a service account, so this repeats until it finds no more."""
     ways = dict(direct_ways)
     while True:
-        homes = {_home(who) for who in admins | {who for (who, _), way in ways.items() if way}}
-        further = [(who, name) for (who, name), way in ways.items() if way is None and name in homes]
+        with_root_account = {
+            _account_namespace(who) for who in admins | {who for (who, _), way in ways.items() if way}
+        }
+        further = [
+            (who, name) for (who, name), way in ways.items() if way is None and name in with_root_account
+        ]
         if not further:
             return ways
         ways |= dict.fromkeys(further, _ACCOUNT)
@@ -179,7 +184,7 @@ def _grants(access: Access) -> dict[tuple[str, str], Grants]:
     return {key: Grants(each) for key, each in rules.items()}
 
 
-def _home(who: str) -> str:
+def _account_namespace(who: str) -> str:
     """Return the namespace whose pods can act as this subject; "" if there is none."""
     for prefix in ("ServiceAccount ", "User system:serviceaccount:", "Group system:serviceaccounts:"):
         if who.startswith(prefix):
@@ -195,13 +200,13 @@ def _findings(ways: Mapping[tuple[str, str], _Way | None]) -> Iterator[Verdict]:
             places[who, way].append(name)
     alike = defaultdict[tuple[_Way, str], list[str]](list)
     for (who, way), names in places.items():
-        alike[way, _some(names)].append(_shown(who))
+        alike[way, _format_namespaces(names)].append(_shown(who))
     for (way, where), subjects in alike.items():
         what = f"effectively root on the nodes: {', '.join(subjects)}, who {way.how} in {where}"
         yield warning(what, way.remedy)
 
 
-def _some(names: Sequence[str]) -> str:
+def _format_namespaces(names: Sequence[str]) -> str:
     more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
     noun = "namespaces" if len(names) > 1 else "namespace"
     return f"the {noun} {', '.join(names[:_MAX_NAMED])}{more}"

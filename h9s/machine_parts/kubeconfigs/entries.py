@@ -2,6 +2,8 @@
 
 The cluster's entry names its owner, the directory of the cluster, in an extension, which kubectl keeps.
 Entries of others are never replaced or removed, whatever their names.
+
+`document` is the user's kubeconfig, and `own` is a kubeconfig with only the three entries of this cluster.
 """
 
 from __future__ import annotations
@@ -49,6 +51,7 @@ def with_credentials(document: Document, own: Document) -> Document:
     result = dict(document)
     for name in ("clusters", "users"):
         (new,) = own[name]
+        # An entry of "clusters" has its settings under "cluster", and one of "users" under "user".
         field = LISTS[name]
         for entry in _entries(document, name):
             updated = entry | {field: (entry.get(field) or {}) | new[field]}

@@ -1,4 +1,8 @@
-"""Follows the beats of one process, and logs and records when they stop."""
+"""Follows the beats of one process, and logs and records when they stop.
+
+A process counts *beats* while its event loop turns. One that stands still for a while is *stalled*. If that
+lasts too long, it is *hung*, and is restarted.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +16,8 @@ from h9s.programs.hangs.threads import Activity
 
 logger = logging.getLogger(__name__)
 
-#: A start consists of a few long steps, with at most one beat between two of them. It is over when the loop
-#: has turned this often.
+#: A start consists of a few long steps, with at most one beat between two of them. So a process counts as
+#: starting, with `limits_at_start`, until it has this many beats.
 STARTING_BEATS = 5
 #: A process is suspect once its event loop has waited or computed for so long without a beat.
 _SUSPECT_SECONDS = 0.5

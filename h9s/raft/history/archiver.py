@@ -70,7 +70,8 @@ class HistoryArchiver:
         self._retry_at = 0.0
         #: The circumstances at the last pruning. `_prune_if_due` prunes again when they have changed.
         self._pruned_for: tuple[object, ...] = ()
-        #: What a newly opened archive has beyond this revision is archived again.
+        #: Set when an archive is opened: the next run removes its revisions after this one, and later runs
+        #: archive them again.
         self._cut_at: int | None = None
         self.archive = self._open()
         #: The size of the archive on disk.
@@ -211,8 +212,11 @@ class HistoryArchiver:
             await asyncio.sleep(0)
 
     async def _prune_if_due(self, archive: HistoryArchive) -> None:
-        """Prune the archive if that is due. Pruning reads much of the archive, and each new horizon costs a
-        log entry, so time alone makes it due only rarely."""
+        """Prune the archive if it is new or has grown, the cluster has compacted, or a step of time is over.
+
+        The steps are long (see `_STEPS`), because pruning reads much of the archive, and may lead to a new
+        horizon, which costs a log entry.
+        """
         step = self._clock.monotonic() // (self._settings.max_age / _STEPS)
         state = (archive, archive.last_revision, self._history.compact_revision, step)
         if state != self._pruned_for:
@@ -222,6 +226,7 @@ class HistoryArchiver:
     def _prune(self, archive: HistoryArchive) -> None:
         """Drop what the cluster has compacted, and more while the archive is too large and can shrink."""
         archive.prune(self._history.compact_revision)
+        # The first revision before the last pass. The loop ends when a pass has dropped nothing.
         first = -1
         while archive.size_bytes > self._settings.max_bytes * _MAX_EXCESS and archive.first_revision > first:
             # The leader may have less history than this replica, and not know that this one has too much.
@@ -232,7 +237,8 @@ class HistoryArchiver:
     def _measure(self, archive: HistoryArchive) -> None:
         """Update the archive's size, and the last revision that is too old by the times in the archive."""
         self.archive_bytes = archive.size_bytes
-        # Time counts in steps, or each compaction would find a later horizon and cause the next one.
+        # The time is rounded down to a step. Otherwise each compaction would be followed by a slightly later
+        # horizon, and so by another compaction.
         now = wall_ms(self._clock)
         max_age_ms = int(self._settings.max_age * 1000)
         try:

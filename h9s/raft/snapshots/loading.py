@@ -1,4 +1,4 @@
-"""Restores a replica's state at its start: from its newest snapshot, and the entries behind it that are
+"""Restores a replica's state at its start: from its newest snapshot, and the entries after it that are
 known to be committed.
 """
 
@@ -33,6 +33,7 @@ def _apply_committed(machine: StateMachine, journal: Journal) -> int:
         return 0
     first = journal[0].index
     applied = max(first, journal.commit_index)
+    # The log's first entry only marks where the log begins, and counts as applied.
     for entry in journal[1 : applied - first + 1]:
         if entry.command[:1] == STATE_MACHINE_COMMAND:
             machine.apply(decode_entry(entry.command[1:], index=entry.index))
@@ -51,12 +52,14 @@ def _restore_snapshot(
             f"the log begins at index {journal[0].index}, and there is no snapshot of what was before"
         )
     if latest is None:
+        # Without a snapshot, the members follow from the initial configuration and the log.
         membership.reset_to_snapshot(0, None, journal)
         return
     content = snapshots.content(latest)
     encoded = snapshots.configuration_of(content, name=latest.name)
     configuration = Configuration.decode(encoded) if encoded else None
     if not had_log:
+        # Load the snapshot's members first, because the check below asks whether this replica is one.
         membership.reset_to_snapshot(latest.last_index, configuration, ())
         # The log may be empty because the snapshot has everything. But then the journal still has a term that
         # is at least the snapshot's. An older term means that the journal was lost, and with it the votes.

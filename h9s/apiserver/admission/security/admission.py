@@ -1,4 +1,8 @@
-"""Applies the policy of each namespace to the objects of one transaction. Pure."""
+"""Applies the policy of each namespace to the objects of one transaction. Pure.
+
+A policy has three Pod Security standards (`enforce`, `warn` and `audit`), and says whether the namespace is
+confined. Throughout, `index` is the position of the object's operation in the Commit.
+"""
 
 from __future__ import annotations
 
@@ -119,7 +123,8 @@ class Security:
             listed = list(policy.listed_networks)
             missing = joined - policy.allowed_networks
         elif self._cluster_level() >= shared_networks.LEVEL:
-            # The upgrade has ended, and the leader is about to list the networks that are in use.
+            # A namespace that an earlier release confined has no list of allowed networks. The upgrade has
+            # ended, so the leader is about to list those in use, and only they are allowed.
             listed = networks.stored_networks(self._keys, namespace)
             missing = joined - set(listed)
         else:
@@ -140,7 +145,7 @@ class Security:
         if policy.enforce.level != PRIVILEGED:
             self._audit(index, "enforce-policy", str(policy.enforce))
         self._audit_and_warn(policy, pod, index)
-        if found := _verdict(policy.enforce, pod):
+        if found := _violation_message(policy.enforce, pod):
             raise _forbidden(pod, found)
         if policy.is_confined and (problems := confinement.pod_problems(pod)):
             raise _forbidden(pod, f"{CONFINED}: {_listed(problems)}")
@@ -155,11 +160,11 @@ class Security:
     def _audit_and_warn(
         self, policy: Policy, pod: core_pb2.Pod | core_pb2.PodTemplateSpec, index: int
     ) -> None:
-        if found := _verdict(policy.audit, pod):
+        if found := _violation_message(policy.audit, pod):
             self._audit(index, "audit-violations", f"would violate {found}")
         # A pod that violates the enforced standard is refused, so it needs no warning about that one.
         is_enforced = isinstance(pod, core_pb2.Pod) and policy.warn == policy.enforce
-        if not is_enforced and (found := _verdict(policy.warn, pod)):
+        if not is_enforced and (found := _violation_message(policy.warn, pod)):
             self._warn(index, f"would violate {found}")
 
     def _admit_exposing(
@@ -270,10 +275,11 @@ class Security:
 
 @bounded_cache(4096)
 def _policy(namespace: bytes | None) -> Policy:
+    """Return the policy of a Namespace in its stored form. None is read as a Namespace without labels."""
     return policy_of(core_pb2.Namespace.FromString(namespace or b"").metadata)
 
 
-def _verdict(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> str:
+def _violation_message(standard: Standard, pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> str:
     """Return the message that says how the pod violates the standard, or "" if it does not."""
     if standard.level == PRIVILEGED:
         return ""

@@ -1,8 +1,9 @@
 """The diagnoses of a stream's objects, each sent when it changes.
 
-The stream hands its lists and changes to `Verdicts`, which works through them in *turns*. A turn runs briefly
-in a thread, so neither a change nor another request waits for it. It applies the queued changes to a
-snapshot, diagnoses the objects that they affect, and sends the verdicts that differ from the last ones.
+A *stream* is a long response of JSON lines that sends a client lists of objects, and then their changes. It
+also hands both to `Verdicts`, which works through them in *turns*. A turn runs briefly in a thread, so
+neither a change nor another request waits for it. It applies the queued changes to a snapshot, diagnoses the
+objects that they affect, and sends the verdicts that differ from the last ones.
 """
 
 from __future__ import annotations
@@ -106,8 +107,11 @@ class Verdicts:
         self._has_changes.set()
 
     async def send_all(self, now: float, *, asks_scheduler: bool) -> None:
-        """Judge all listed objects, and send their verdicts. Lines without entries show meanwhile that the
-        stream is alive. With `asks_scheduler`, the diagnosis of a pending pod tries to schedule it."""
+        """Judge all listed objects, and send their verdicts.
+
+        Between turns, a line without diagnoses tells the client that the stream is alive. With
+        `asks_scheduler`, the diagnosis of a pending pod tries to schedule it.
+        """
         self._snapshot.asks_scheduler = asks_scheduler
         self._snapshot.advance(now)
         while True:
@@ -210,8 +214,10 @@ class Verdicts:
                 for verb in ("list", "watch")
             ]
         review = await self._client.review_self(accesses)
+        # Each query has two answers in a row, for "list" and for "watch". An empty one means allowed.
         for each, *denials in zip(queries, review.denials[::2], review.denials[1::2], strict=True):
             self._snapshot.lists[each] = kind_of(each.cls) in self._kinds and not any(denials)
+        # Queries beyond the limit are dropped too. Their objects are judged again, and ask for them again.
         self._unread.clear()
 
 
