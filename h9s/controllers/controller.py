@@ -54,7 +54,8 @@ _DECISION_SECONDS = prometheus_client.Histogram(
 )
 
 
-#: For how many seconds after it lost its lease a loop still queues changes, so that it can resume.
+#: After its process has lost the lease, a loop still queues changes for this many seconds. If the lease
+#: comes back in that time, the loop reconciles only those changes, and not all objects.
 RESUME_SECONDS = 30.0
 #: How many objects are handled before other tasks of the event loop can run.
 _SLICE = 500
@@ -183,7 +184,7 @@ class ControlLoop(Generic[K]):
             self._queue.add(key)
 
     def _forget(self) -> None:
-        """Drop what is needed to resume, because another process leads by now. If this one leads again, it
+        """Stop queueing changes, because another process leads by now. If this one leads again, it
         starts with all objects."""
         self._is_queueing = self._has_begun = False
         self._forgetting = None
@@ -262,7 +263,10 @@ class ControlLoop(Generic[K]):
 
 
 def _message(note: EventNote, written: Sequence[api_pb2.Object]) -> str:
-    """Return the note's message, followed by the names of the objects that its operations have written."""
+    """Return the note's message, followed by the names of the objects that its operations have written.
+
+    With several names, the message gets a plural s: "Created pod" becomes "Created pods".
+    """
     names = [
         from_object(written[index]).metadata.name
         for index in note.operations

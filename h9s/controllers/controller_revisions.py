@@ -60,27 +60,30 @@ class History:
 
 
 def history_of(owner: RevisionOwner, revisions: Sequence[apps_pb2.ControllerRevision]) -> History | None:
-    """Return the history, from the owner's own revisions and any other object with the name of the next one.
+    """Return the owner's history, with a revision for its current template.
 
-    The result is None if another object has that name. Then `count_collision` leads to a different name.
+    `revisions` must include the owner's own, and any other that has the name which a new revision would get.
+    The result is None if a new revision is needed and its name is taken. Then `count_collision` leads to a
+    different name.
     """
     own = sorted((each for each in revisions if is_controlled_by(each, owner)), key=_order)
     wanted = owner.spec.template
-    alike = []
+    with_current_template = []
     for revision in own:
-        # The pods of a StatefulSet have the name of their revision in a label.
+        # The pods of a StatefulSet have the name of their revision in a label, so a revision whose name is no
+        # valid label value cannot be used.
         if not isinstance(owner, apps_pb2.DaemonSet) and not is_valid_label(revision.metadata.name):
             continue
         template = _template(revision)
         if template is not None and same_template(template, wanted):
-            alike.append(revision)
+            with_current_template.append(revision)
     latest = own[-1].revision if own else 0
-    if not alike:
+    if not with_current_template:
         created = new_revision(owner, latest + 1)
         if any(each.metadata.name == created.metadata.name for each in revisions):
             return None
         return History((*own, created), created, (operations.create(created),))
-    newest = alike[-1]
+    newest = with_current_template[-1]
     if newest is own[-1]:
         return History(tuple(own), newest, ())
     # This is a rollback: an older revision has the current template, and becomes the latest.

@@ -18,6 +18,7 @@ from h9s.gateway.status import StatusError, bad_request
 MAX_BODY_BYTES = 3 * 1024 * 1024
 BODY_SECONDS = 30.0
 _MAX_DEPTH = 100
+#: At most this many duplicate keys are reported.
 _MAX_DUPLICATES = 100
 
 
@@ -112,8 +113,8 @@ def _is_shallow_and_unique(text: str, value: Any) -> bool:
     twice."""
     if text.count("{") + text.count("[") > _MAX_DEPTH or "\\u0022" in text:
         return False
-    # The parser drops a duplicate key, so the value serializes with fewer quotes than the text has. Only an
-    # escaped quote could add quotes and hide that, and the test above has ruled it out.
+    # The parser drops a duplicate key, so the value serializes with fewer quotes than the text has. Only a
+    # quote written as \u0022 could add quotes and hide that, and the test above has ruled it out.
     return orjson.dumps(value).count(b'"') == text.count('"')
 
 

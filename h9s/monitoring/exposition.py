@@ -19,13 +19,14 @@ class Exposition:
 
         `at` is the time stamp of all samples in seconds since 1970, or None for no stamp.
         """
-        self._end = "\n" if at is None else f" {int(at * 1000)}\n"
+        #: What follows the value in each sample's line: the time stamp in milliseconds, if any.
+        self._line_end = "\n" if at is None else f" {int(at * 1000)}\n"
         #: The text of each metric so far, by its name. All `Samples` of this answer append to it.
         self._families: dict[str, bytearray] = {}
 
     def of(self, **labels: str) -> Samples:
         """Return a Samples that adds samples with these labels."""
-        return Samples(self._families, label_text(labels), self._end)
+        return Samples(self._families, label_text(labels), self._line_end)
 
     def families(self) -> list[bytearray]:
         """Return the text, in one piece for each metric."""
@@ -41,12 +42,12 @@ class Samples:
 
     def __init__(self, families: dict[str, bytearray], labels: str, end: str) -> None:
         self._families = families
-        self._end = end
+        self._line_end = end
         self._labels = labels
 
     def of(self, **labels: str) -> Samples:
         """Return a Samples with these labels in addition."""
-        return Samples(self._families, self._labels + label_text(labels), self._end)
+        return Samples(self._families, self._labels + label_text(labels), self._line_end)
 
     def add(self, name: str, description: str, value: float | None, /, **labels: str) -> None:
         """Add a sample, unless its value is unknown (None). A name with `_total` is a counter."""
@@ -58,15 +59,15 @@ class Samples:
             head = f"# HELP {name} {description}\n# TYPE {name} {kind}\n"
             family = self._families[name] = bytearray(head.encode())
         # Each label has a comma before it, and the first comma is cut off.
-        inside = (self._labels + label_text(labels) if labels else self._labels)[1:]
-        # The plus makes a number of a bool.
-        rest = f" {+value}{self._end}"
-        family += (f"{name}{{{inside}}}{rest}" if inside else name + rest).encode()
+        all_labels = (self._labels + label_text(labels) if labels else self._labels)[1:]
+        # The unary plus turns True and False into 1 and 0.
+        rest = f" {+value}{self._line_end}"
+        family += (f"{name}{{{all_labels}}}{rest}" if all_labels else name + rest).encode()
 
     def add_choice(self, name: str, description: str, label: str, choices: Iterable[str], value: str) -> None:
         """Add a sample for each choice: 1 for the one that is `value`, 0 for the others."""
         for choice in choices:
-            Samples(self._families, f'{self._labels},{label}="{choice}"', self._end).add(
+            Samples(self._families, f'{self._labels},{label}="{choice}"', self._line_end).add(
                 name, description, choice == value
             )
 

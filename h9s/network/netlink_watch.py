@@ -12,11 +12,12 @@ import struct
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+#: The header of a netlink message: length, type, flags, sequence number and sender.
 _HEADER = struct.Struct("=LHHLL")
 _NETFILTER_FAMILY = 12
 #: The multicast groups of rtnetlink for devices, neighbours, IPv4 addresses, routes and routing rules.
 _ROUTE_GROUPS = 0x1 | 0x4 | 0x10 | 0x40 | 0x80
-#: The multicast group of nfnetlink for nftables.
+#: The multicast group of nfnetlink for nftables. It has the number 7, and group N is bit N - 1 of the mask.
 _NFTABLES_GROUP = 1 << (7 - 1)
 _NEW_LINK = 16
 _DELETE_LINK = 17
@@ -45,7 +46,7 @@ class WatchFilter:
     """The things whose changes are relevant.
 
     These are devices by index, devices with static neighbour entries, routes by protocol number, and nftables
-    tables by name. The devices may be changed at any time.
+    tables by name. The caller may change the two sets of devices while the watch runs.
     """
 
     route_protocol: int = 0
@@ -74,9 +75,11 @@ def matters(message_type: int, payload: bytes, watch_filter: WatchFilter) -> boo
         # The sixth byte is the route's protocol number.
         return payload[5] == watch_filter.route_protocol
     if message_type == _DELETE_NEIGHBOUR:
+        # The index of the entry's device is at offset 4.
         return struct.unpack_from("=i", payload, 4)[0] in watch_filter.static_neighbours
     if message_type >> 8 == _NFTABLES and message_type & 0xFF in _DELETIONS:
-        # The first attribute is the table's name, zero-terminated.
+        # After 4 bytes of header comes the first attribute: 2 bytes for its whole length, 2 for its type, and
+        # the table's name, which ends with a zero byte.
         (length,) = struct.unpack_from("=H", payload, 4)
         return payload[8 : 4 + length - 1].decode(errors="replace") in watch_filter.tables
     return message_type in (_DELETE_ADDRESS, _DELETE_RULE)
@@ -98,48 +101,53 @@ class NetlinkWatch:
     def start(self, on_change: Callable[[], None], on_link_up: Callable[[], None] = lambda: None) -> None:
         """Start reporting changes. `on_link_up` is called too if a device has got its subnet back."""
         self._loop = asyncio.get_running_loop()
-        for one in self._sockets:
-            self._loop.add_reader(one, self._read, one, on_change, on_link_up)
+        for sock in self._sockets:
+            self._loop.add_reader(sock, self._read, sock, on_change, on_link_up)
 
     def close(self) -> None:
         """Stop reporting changes."""
-        for one in self._sockets:
+        for sock in self._sockets:
             if self._loop is not None:
-                self._loop.remove_reader(one)
-            one.close()
+                self._loop.remove_reader(sock)
+            sock.close()
 
     def _read(
-        self, one: socket.socket, on_change: Callable[[], None], on_link_up: Callable[[], None]
+        self, sock: socket.socket, on_change: Callable[[], None], on_link_up: Callable[[], None]
     ) -> None:
         try:
-            data = one.recv(_BUFFER_BYTES)
+            data = sock.recv(_BUFFER_BYTES)
         except BlockingIOError:
             return
         except OSError:
             # The buffer has overflowed, and any of the lost messages may have been relevant.
             on_change()
             return
-        kinds = {kind for kind, payload in _messages(data) if matters(kind, payload, self._filter)}
-        if _NEW_ROUTE in kinds:
+        message_types = {
+            message_type
+            for message_type, payload in _messages(data)
+            if matters(message_type, payload, self._filter)
+        }
+        if _NEW_ROUTE in message_types:
             on_link_up()
-        if kinds:
+        if message_types:
             on_change()
 
 
 def _subscribed(family: int, groups: int) -> socket.socket:
-    one = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, family)
-    one.setblocking(False)
-    one.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
-    one.bind((0, groups))
-    return one
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, family)
+    sock.setblocking(False)
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
+    sock.bind((0, groups))
+    return sock
 
 
 def _messages(data: bytes) -> list[tuple[int, bytes]]:
     found, at = [], 0
     while at + _HEADER.size <= len(data):
-        length, kind, _, _, _ = _HEADER.unpack_from(data, at)
+        length, message_type, _, _, _ = _HEADER.unpack_from(data, at)
         if length < _HEADER.size:
             break
-        found.append((kind, data[at + _HEADER.size : at + length]))
+        found.append((message_type, data[at + _HEADER.size : at + length]))
+        # Each message is padded to a multiple of 4 bytes.
         at += (length + 3) & ~3
     return found

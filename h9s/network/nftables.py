@@ -28,7 +28,7 @@ class NftablesError(H9sError):
 class Nftables:
     """A libnftables context in the network namespace of the thread that creates it.
 
-    Any thread may use it. Calls block, one at a time in the whole process, without the interpreter lock.
+    Any thread may use it. Calls block, one at a time in the whole process, and release the GIL meanwhile.
     """
 
     def __init__(self) -> None:
@@ -66,7 +66,7 @@ class Nftables:
                 self._handle, _JSON_OUTPUT | (_TERSE_OUTPUT if terse else 0)
             )
             try:
-                # With this flag, input that is not JSON is still read as commands.
+                # `_JSON_OUTPUT` also lets the library accept JSON as input, but plain commands still work.
                 text = self._run(command)
             finally:
                 self._library.nft_ctx_output_set_flags(self._handle, 0)

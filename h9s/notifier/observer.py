@@ -1,4 +1,8 @@
-"""Reads the cluster's objects, servers and certificates, and returns the problems that they have now."""
+"""Reads the cluster's objects, servers and certificates, and returns the problems that they have now.
+
+A subject is the kind, namespace and name under which a problem is reported. It has at most one problem, so
+further problems of one object get subjects with names such as NODE/volumes.
+"""
 
 from __future__ import annotations
 
@@ -49,18 +53,19 @@ class Observer:
     def __init__(
         self, client: Client, *, namespace: str, warn: Callable[[str], None], on_server: bool = False
     ) -> None:
-        """Prepare to look. With `on_server`, the client may read the history, which tells what it need not
-        read again."""
+        """Prepare to look. `on_server` says that the client may read the history. Lists of objects are then
+        reused for as long as the history shows no change."""
         self._client = client
         self._kept = KeptLists(client) if on_server else None
         self._certificates: Certificates | None = None
         self._certificates_due = 0.0
         self._namespace = namespace
+        #: The cache makes `warn` run only once for each text.
         self._warn_once = cache(warn)
 
     async def observe(self) -> Observation:
-        """Return the present problems. Raises what a list of workloads raises; other kinds may be
-        forbidden."""
+        """Return the present problems. Raises an error if the workloads cannot be listed. Other kinds that
+        the client may not list are left out, with a warning."""
         client, now = self._client, self._client.clock.wall()
         reader = Reader(client, asks_scheduler=not self._namespace)
         if self._kept:

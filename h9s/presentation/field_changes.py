@@ -14,7 +14,7 @@ from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import to_dict
 from h9s.syntax.names import LAST_APPLIED
 
-#: The annotation of a past Secret whose values an apiserver has replaced by marks.
+#: The annotation of a past Secret whose values an apiserver has replaced by marks such as `***`.
 VALUES_HIDDEN = "h9s.io/values-hidden"
 #: Fields that every write changes, or that follow from other fields.
 _IGNORED = frozenset(
@@ -152,6 +152,7 @@ def _keyed(before: Sequence[Any], after: Sequence[Any]) -> tuple[dict[Any, Any],
     for name in _ITEM_KEYS:
         if all(isinstance(item.get(name), str | int) for item in (*before, *after)):
             maps = tuple({item[name]: item for item in items} for items in (before, after))
+            # The field identifies the items only if no value occurs twice in a list.
             if (len(maps[0]), len(maps[1])) == (len(before), len(after)):
                 return maps[0], maps[1]
     return (dict(enumerate(before)), dict(enumerate(after))) if len(before) == len(after) else None

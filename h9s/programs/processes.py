@@ -18,7 +18,7 @@ from h9s.concurrency.waiting import becomes_true
 from h9s.files.durable import ORDINARY, replacing
 
 _LOG_LIMIT_BYTES = 16 << 20
-#: The positions of two fields of /proc/PID/stat, counted after the program's name.
+#: The indexes of fields 3 and 22 of /proc/PID/stat, among the fields that follow the program's name.
 _STATE_FIELD = 0
 _START_TICKS_FIELD = 19
 
@@ -161,7 +161,8 @@ def _start_ticks(pid: int) -> int | None:
 
 
 def _has_threads(pid: int) -> bool:
-    """Return whether other threads still run after the first: they keep files and ports open."""
+    """Return whether the process has threads besides its main thread. They keep its files and ports open,
+    even when the main thread has ended."""
     try:
         return len(os.listdir(f"/proc/{pid}/task")) > 1
     except (FileNotFoundError, ProcessLookupError):

@@ -75,7 +75,8 @@ class FailureKind(Enum):
 
     #: A guard failed: a key has another revision than expected (etcd's compare).
     GUARD = "guard"
-    #: The request id is older than the oldest remembered one, or ahead of the clock.
+    #: A request id contains the time at which it was issued. This one is older than the oldest id that the
+    #: store remembers, or ahead of the clock.
     EXPIRED = "expired"
     #: The transaction is malformed.
     INVALID = "invalid"
@@ -88,7 +89,8 @@ class Failure(NamedTuple):
     #: The index of the Commit's operation that is to blame; -1 if none is.
     operation: int = -1
     key: str = ""
-    #: Whether the client set the guard that failed. Then the outcome is remembered.
+    #: Whether the guard that failed is the client's own, and not one that the apiserver added. Only then
+    #: does the store remember the failure, and repeat it for a retry with the same request id.
     client: bool = False
     #: The key's mod_revision, 0 if absent.
     actual_revision: int = 0

@@ -102,6 +102,7 @@ def format_millis(millis: int) -> str:
 def format_amount(resource: str, amount: Fraction) -> str:
     """Return an amount of a resource as it is usually written: bytes with a binary suffix, the rest
     decimal."""
+    # Huge pages, such as the resource `hugepages-2Mi`, are counted in bytes too.
     counts_bytes = "memory" in resource or "storage" in resource or "pages" in resource
     if counts_bytes and amount.denominator == 1:
         return _binary(amount.numerator)

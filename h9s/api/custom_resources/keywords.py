@@ -49,6 +49,7 @@ _TYPES: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("properties", "items", "not", "externalDocs"), ("object",)),
     "additionalProperties": ("object", "boolean"),
 }
+#: The fields of a rule in `x-kubernetes-validations`, and the types that their values may have.
 _RULE_TYPES = {
     **dict.fromkeys(("rule", "message", "messageExpression", "reason", "fieldPath"), ("string",)),
     "optionalOldSelf": ("boolean",),

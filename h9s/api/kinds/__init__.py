@@ -48,7 +48,7 @@ class CustomKind(Kind):
 
 
 class KindOf(Protocol[M_co]):
-    """A Kind, as the type checker sees it where it stands for the class of its objects."""
+    """The type of a Kind whose objects have the class `M_co`. It lets the type checker infer that class."""
 
     @property
     def message(self) -> type[M_co]:
@@ -56,7 +56,8 @@ class KindOf(Protocol[M_co]):
         ...
 
 
-#: A kind, given as the class of its objects or as a Kind. A custom kind has no class, so it needs the latter.
+#: A kind, given as the class of its objects or as a Kind. All custom kinds share one class, so they
+#: must be given as a Kind.
 ClassOrKind: TypeAlias = type[M] | KindOf[M]
 
 #: All built-in kinds, in the order of registration.
@@ -178,7 +179,7 @@ def is_too_new(kind: Kind, error: InvalidError) -> bool:
     """Return whether the error is that of an older apiserver which does not know the kind. No objects of the
     kind are stored while the cluster has such a replica.
 
-    This serves every upgrade that brings a new kind, so it stays when a release brings none.
+    Keep this function even in a release that adds no kind: every upgrade that adds one needs it.
     """
     return kind.feature_level > 0 and is_unknown_kind(error)
 

@@ -1,6 +1,6 @@
 """How the cluster's defaults for new machines follow from its servers, and which options they stand for.
 
-Pure.
+Each server sends a report, whose field `shared` has its own values of the settings that have defaults. Pure.
 """
 
 from __future__ import annotations
@@ -52,8 +52,8 @@ def with_report(
     """Return the ClusterSettings as they are after a server has sent the report `own`.
 
     Reports of servers that are no longer `members` are dropped. A cluster without defaults gets them once all
-    `voters` have reported. Later, a default changes when the last server that had its value changes to the
-    value that all other servers have.
+    `voters` have reported. Later, a default changes only when all servers agree on a new value, and the
+    reporting server is the last to give up the old one.
     """
     reports = {each.name: each for each in stored.status.servers if each.name in members}
     before = reports.get(own.name)
@@ -67,6 +67,7 @@ def with_report(
     if not stored.spec.HasField("machine_defaults"):
         if reports.keys() >= set(voters):
             defaults.CopyFrom(_most_common([each.shared for each in servers]))
+            # Mark the field as present, even if all defaults are empty.
             defaults.SetInParent()
     elif before is not None:
         for names in _FIELD_GROUPS:

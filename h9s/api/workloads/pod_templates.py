@@ -83,9 +83,9 @@ def _comparable(serialized: bytes) -> bytes:
     return _serialized(template)
 
 
-#: This label of a pod names the revision whose template the pod was made from.
+#: This label of a pod names the ControllerRevision whose template the pod was made from.
 REVISION_LABEL = "controller-revision-hash"
-#: This label of a revision has the part of its name that follows from the template.
+#: This label of a ControllerRevision has the hash of its template, which is also part of its name.
 HASH_LABEL = "controller.kubernetes.io/hash"
 
 
@@ -109,6 +109,7 @@ def template_of_revision(revision: apps_pb2.ControllerRevision) -> core_pb2.PodT
 def _cached_revision_data(serialized: bytes) -> Struct:
     written = json_mapping.write(core_pb2.PodTemplateSpec.FromString(serialized))
     data = Struct()
+    # As in Kubernetes, the data is a strategic merge patch that replaces the workload's whole template.
     json_format.ParseDict({"spec": {"template": {"$patch": "replace", **written}}}, data)
     return data
 
@@ -128,7 +129,7 @@ def _cached_template(serialized: bytes) -> core_pb2.PodTemplateSpec:
 
 
 def _revision_number(replica_set: apps_pb2.ReplicaSet) -> int:
-    """Return the revision of a ReplicaSet; 0 if it has none."""
+    """Return the rollout revision of a ReplicaSet; 0 if it has none."""
     text = replica_set.metadata.annotations.get(REVISION_ANNOTATION) or ""
     return int(text) if text.isascii() and text.isdigit() else 0
 

@@ -9,7 +9,8 @@ from h9s._pb.rbac_pb2 import PolicyRule
 from h9s.apiserver.auth.attributes import ANY, Attributes
 
 _MAX_DECISIONS = 256
-#: A decision is cached only if its texts are this short, because callers choose them.
+#: A decision is cached only if its verb, group, resource and subresource together are at most this long,
+#: because callers choose them.
 _MAX_KEY_LENGTH = 512
 
 

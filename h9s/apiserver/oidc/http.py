@@ -1,4 +1,4 @@
-"""Requests to the provider, limited in time and size."""
+"""Requests to the OpenID Connect provider, limited in time and size."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import orjson
 
 from h9s.errors import RefusedError
 
-#: For a whole request. Two in a row must fit into a command's 10 seconds.
+#: The timeout of a whole request. A command waits 10 seconds for an answer that may need two requests.
 TIMEOUT_SECONDS = 4.0
 MAX_ANSWER_BYTES = 256 * 1024
 
@@ -29,8 +29,8 @@ class Answer(NamedTuple):
 
     @property
     def refuses_client(self) -> bool:
-        """Whether the answer objects to the client. Pocket ID has a sentence in place of the standard's
-        codes."""
+        """Whether the provider refuses the cluster's client id or secret. OAuth has two error codes for
+        that. The provider Pocket ID sends a sentence instead, which is recognized by the word `secret`."""
         error = str(self.document.get("error"))
         return error in ("invalid_client", "unauthorized_client") or "secret" in error
 
@@ -59,6 +59,7 @@ class Https:
         """Send a GET, or a POST of the form, and return the answer. Raises ProviderError."""
         if self._context is None:
             self._context = await asyncio.to_thread(self._prepare)
+        # This is fast, because `_prepare` has already loaded the module in a thread.
         import aiohttp
 
         headers = {

@@ -34,14 +34,14 @@ logger = logging.getLogger(__name__)
 
 _KINDS = (kind_of(services_pb2.Service), kind_of(core_pb2.Node))
 _LOOK_SECONDS = 1.0
-#: Objects between two pauses for the event loop.
-_SLICE = 100
+#: After checking this many objects, a pass lets the event loop run other tasks.
+_OBJECTS_PER_TURN = 100
 
 
 def lacks_addresses(message: ApiObject, ranges: Ranges, uid_of: Callable[[str], str]) -> bool:
-    """Return whether a Service or Node lacks an address. `uid_of` returns the uid of an Allocation's
-    owner."""
-    claims = required_allocations(message)
+    """Return whether a Service or Node lacks an address, or has one whose Allocation it does not own.
+    `uid_of` takes the name of an Allocation and returns its owner's uid, or "" if it does not exist."""
+    required = required_allocations(message)
     if isinstance(message, core_pb2.Node):
         has_empty_field = not message.spec.pod_cidr
     else:
@@ -53,8 +53,8 @@ def lacks_addresses(message: ApiObject, ranges: Ranges, uid_of: Callable[[str], 
             or (needs_health_check_port(spec) and not spec.health_check_node_port)
         )
         if not uses_pools:
-            claims = {name: value for name, value in claims.items() if not name.startswith(LOAD_BALANCER)}
-    return has_empty_field or any(uid_of(name) != message.metadata.uid for name in claims)
+            required = {name: value for name, value in required.items() if not name.startswith(LOAD_BALANCER)}
+    return has_empty_field or any(uid_of(name) != message.metadata.uid for name in required)
 
 
 class AddressRepair:
@@ -72,13 +72,13 @@ class AddressRepair:
             leadership = self._store.leadership()
             network = self._store.view().get(cluster_network.KEY)
             if leadership.ready and network is not None:
-                reason = (leadership.term, network.mod_revision)
-                if reason != self._done and await self.repair():
-                    self._done = reason
+                term_and_revision = (leadership.term, network.mod_revision)
+                if term_and_revision != self._done and await self.repair():
+                    self._done = term_and_revision
             await sleep_until_next(_LOOK_SECONDS)
 
     async def repair(self) -> bool:
-        """Check all objects once. Return whether no pass is necessary any more."""
+        """Check all objects once. Return False if the pass has to be repeated."""
         view = self._store.view()
         found = view.get(cluster_network.KEY)
         if found is None:
@@ -92,12 +92,12 @@ class AddressRepair:
         complete = True
         for kind in _KINDS:
             for number, stored in enumerate(view.scan(kind.key_prefix)):
-                if number % _SLICE == 0:
+                if number % _OBJECTS_PER_TURN == 0:
                     await asyncio.sleep(0)
                 if lacks_addresses(decode(kind, stored.value, 0), ranges, uid_of):
                     complete &= await self._commit(_update_unchanged(kind, stored))
         for number, stored in enumerate(view.scan(ALLOCATION.key_prefix)):
-            if number % _SLICE == 0:
+            if number % _OBJECTS_PER_TURN == 0:
                 await asyncio.sleep(0)
             if not _is_claimed(_allocation(stored), view):
                 complete &= await self._commit(*_release(stored, view))

@@ -28,6 +28,7 @@ def double_text(number: float) -> str:
     if math.isinf(number):
         return "+Inf" if number > 0 else "-Inf"
     digits = Decimal(repr(number)).normalize()
+    # `adjusted` is the exponent of the first digit. So 123456 is written as it is, and 1000000 as 1e+06.
     if -4 <= digits.adjusted() < 6:
         return f"{digits:f}"
     return f"{digits.scaleb(-digits.adjusted()):f}e{digits.adjusted():+03}"

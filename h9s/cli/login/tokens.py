@@ -1,4 +1,4 @@
-"""The tokens of a configuration, in a file beside it."""
+"""Keeps the tokens of a sign-in in a file beside howbectl's configuration file."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from h9s.config import ClientConfig
 from h9s.errors import UnauthenticatedError
 from h9s.files.durable import write_private
 
-#: A token is replaced this long before it expires, or after three quarters of its time.
+#: A token is replaced this long before it expires, but not before three quarters of its lifetime are over.
 _MARGIN_SECONDS = 60.0
 
 

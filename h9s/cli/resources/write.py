@@ -42,20 +42,22 @@ async def create_objects(
     dry_run: bool = False,
     strict: bool = False,
 ) -> list[ApiObject]:
-    """Create all objects, in one transaction if they fit; return them as stored, in the same
+    """Create all objects, in one transaction if they fit into one; return them as stored, in the same
     order."""
     messages = [_recorded(message, None, session) for message in messages]
     ordered = sorted(range(len(messages)), key=lambda index: operations.creation_order(messages[index]))
     created = {}
     sent = [operations.create(messages[index]) for index in ordered]
-    async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
-        for index, stored in zip(ordered[part.start :], part.objects, strict=False):
+    async for batch in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
+        # `batch.start` is the position in `sent` of the batch's first operation.
+        for index, stored in zip(ordered[batch.start :], batch.objects, strict=False):
             created[index] = await written(client, session.kinds.of(messages[index]), stored, messages[index])
     return [created[index] for index in range(len(messages))]
 
 
 async def written(client: Client, kind: Kind, stored: api_pb2.Object, sent: ApiObject) -> ApiObject:
-    """Return the object in the answer to a write, in the version that was sent; `sent` if it has none."""
+    """Return the object in the answer to a write, in the API version that was sent. If the answer has no
+    object, return `sent`."""
     if not stored.HasField("value"):
         return sent
     return (await as_served(client, kind, [from_object(stored)]))[0]
@@ -94,6 +96,7 @@ async def replace_objects(
     replaced: list[ApiObject] = []
 
     async def read() -> list[_Replacement]:
+        # On a retry, skip the objects that earlier batches have already replaced.
         rest = messages[len(replaced) :]
         currents = await gather_bounded(
             get_object(client, session.kinds.of(each), each.metadata.name, each.metadata.namespace)
@@ -103,8 +106,8 @@ async def replace_objects(
 
     async def write(pairs: list[_Replacement]) -> None:
         sent = [write_operation(_replacement(*pair, session), patch=patch) for pair in pairs]
-        async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
-            for (message, _), stored in zip(pairs[part.start :], part.objects, strict=False):
+        async for batch in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
+            for (message, _), stored in zip(pairs[batch.start :], batch.objects, strict=False):
                 replaced.append(await written(client, session.kinds.of(message), stored, message))
 
     def is_race(error: H9sError, before: list[_Replacement], _after: object) -> bool:
@@ -157,10 +160,11 @@ async def update_objects(
 ) -> list[tuple[ApiObject, str]]:
     """Read each object anew, let `change` change it in place, and write it back, one after the other.
 
-    Returns what `print_reports` takes: each object as stored, with `done`, or with `unchanged` if that is
-    given and the object is as before. `dry_run` is the value of --dry-run. It needs the permission `patch`
-    for the subresource, as kubectl does. Only `status` and `approval` write the status, and then nothing
-    else.
+    Returns each object as stored, with the words that `print_reports` prints for it. These are `done`, or
+    `unchanged` if that is given and the object is as before. `dry_run` is the value of --dry-run.
+
+    The user needs the permission `patch` for the subresource, as with kubectl. The subresources `status` and
+    `approval` write only the status, and the others do not write it.
     """
 
     async def write(kind: Kind, current: ApiObject) -> tuple[ApiObject, bool]:

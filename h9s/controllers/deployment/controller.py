@@ -25,8 +25,8 @@ class DeploymentController(WorkloadController):
     """Rolls Deployments out through their ReplicaSets. Its keys are those of Deployments.
 
     With the strategy Recreate, a new version waits for all old pods, even on a lost node, as in Kubernetes. A
-    stack's only writer is the exception, because its owner has not asked for that strategy. The exception
-    applies only if an anti-affinity keeps the new pod off the old pod's machine.
+    stack's only writer is the exception, because h9s, and not the user, has chosen its strategy. Its
+    pod is not waited for on a lost node, provided that an anti-affinity keeps the new pod off that machine.
     """
 
     name: ClassVar[str] = "deployment"
@@ -47,8 +47,10 @@ class DeploymentController(WorkloadController):
         next_name = revisions.new_replica_set(deployment).metadata.name
         replica_sets = self._cluster.replica_sets_by_controller.candidates(deployment, next_name=next_name)
         now = self._clock.wall()
-        members = self._pods(replica_sets) if is_recreated(deployment) else ()
-        waits = [(pod, until) for pod in members if (until := self._awaited_until(deployment, pod)) > now]
+        existing_pods = self._pods(replica_sets) if is_recreated(deployment) else ()
+        waits = [
+            (pod, until) for pod in existing_pods if (until := self._awaited_until(deployment, pod)) > now
+        ]
         awaited = tuple(pod for pod, _ in waits)
         decision = decide(ObservedDeployment(deployment, replica_sets, awaited, now))
         if (soonest := min((until for _, until in waits), default=math.inf)) < math.inf:

@@ -1,6 +1,7 @@
 """The rollout history of a Deployment: its ReplicaSets, with their revisions and annotations.
 
-Annotations and labels are the same as in Kubernetes, so that its tools can read them.
+Annotations and labels are the same as in Kubernetes, so that its tools can read them. Also as in Kubernetes,
+the ReplicaSet with the Deployment's current template is called new, whatever its age, and the others old.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ DESIRED_REPLICAS_ANNOTATION = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS_ANNOTATION = "deployment.kubernetes.io/max-replicas"
 LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration"
 
-#: Longer numbers are ignored: in Kubernetes they have 64 bits.
+#: A number with more digits than this is ignored, because it does not fit into Kubernetes' 64 bits.
 _LONGEST_NUMBER = 19
 #: A Deployment's annotations that are not copied to its ReplicaSets.
 _NOT_INHERITED = frozenset(

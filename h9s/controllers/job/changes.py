@@ -1,4 +1,8 @@
-"""Collects the changes of one commit for a Job: pods to count, create and delete, and the new status."""
+"""Collects the changes of one commit for a Job: pods to count, create and delete, and the new status.
+
+To count a terminated pod is to add it to the Job's number of succeeded or failed pods. The same commit
+removes the pod's tracking finalizer, so that no pod is counted twice.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +73,7 @@ class JobChanges:
         all of them."""
         batch = first_batch(running[: max(self.capacity, 0)])
         self._bytes += sum(pod.ByteSize() for pod in batch)
-        # The commit begins with an operation on the Job.
+        # The index of the first deletion in the commit. Add 1, because an operation on the Job comes first.
         first = len(self._changes) + 1
         for pod in batch:
             # Fails if the pod has changed: it may just have succeeded.
@@ -144,7 +148,8 @@ class JobChanges:
         return Decision(commit, tuple(event_notes) if commit else (), requeue_after)
 
     def _settle(self, active: Sequence[core_pb2.Pod], creating: int) -> None:
-        """Update the numbers in the status, with these active pods and the pods that this commit counts."""
+        """Update the numbers in the status, from these active pods, the number of pods that this commit is
+        `creating`, and the pods that it counts."""
         job_pods, status = self.job_pods, self.status
         status.active = len(active) + creating
         status.ready = sum(map(pods.is_ready, active))

@@ -78,7 +78,8 @@ def new_pod(
     """Return a pod from the template, with the tracking finalizer. The apiserver generates its name.
 
     `index` is its completion index, which is set in an annotation, a label, the hostname and the variable
-    JOB_COMPLETION_INDEX. `failures` and `ignored` say how often earlier pods have failed at this index.
+    JOB_COMPLETION_INDEX. `failures` and `ignored` say how often earlier pods have failed at this index:
+    `failures` count towards the index's limit, and `ignored` ones do not.
     """
     name = job.metadata.name
     stem = name if index is None else names.joined(name, str(index), limit=names.LONGEST_STEM)
@@ -135,8 +136,8 @@ def scale(changes: JobChanges, backoff_seconds: float, *, now: float, most: int 
 
 
 def _create_indexes(changes: JobChanges, wanted: int, backoff_seconds: float, now: float) -> float | None:
-    """Create pods for the open indexes, each of which has its own backoff, and return the seconds until the
-    next one is due. A failed pod is counted by the commit that replaces it."""
+    """Create pods for the indexes that need one, each of which has its own backoff. Return the seconds until
+    the next one is due. A failed pod is counted by the commit that replaces it."""
     job_pods = changes.job_pods
     new: list[core_pb2.Pod] = []
     wait: float | None = None
@@ -196,10 +197,10 @@ def _deletion_order(pod: core_pb2.Pod) -> tuple[bool, bool, int, str]:
 
 def _open_indexes(job_pods: JobPods) -> Iterable[int]:
     """Return the indexes that need a pod, lowest first."""
-    members = (
+    pods_with_index = (
         [*job_pods.active, *job_pods.terminating] if replaces_only_failed(job_pods.job) else job_pods.active
     )
-    running = Indexes.of(index for pod in members if (index := completion_index(pod)) is not None)
+    running = Indexes.of(index for pod in pods_with_index if (index := completion_index(pod)) is not None)
     return (running | job_pods.completed_indexes | job_pods.failed_indexes).missing(completions(job_pods.job))
 
 

@@ -33,6 +33,7 @@ class CustomResource(Resource):
 
     @property
     def built_in_kind(self) -> str:
+        """Always empty, so that a custom kind called Service is not taken for the built-in one."""
         return ""
 
     @property

@@ -1,4 +1,7 @@
-"""Kubernetes' protobuf encoding of documents: a prefix, then an envelope with the kind and the object."""
+"""Kubernetes' protobuf encoding of documents: a prefix, then an envelope with the kind and the object.
+
+Kubernetes calls the envelope's message `Unknown`.
+"""
 
 from __future__ import annotations
 
@@ -88,6 +91,7 @@ def _refuse_many_messages(raw: bytes, name: str) -> None:
             # For _WITH_LENGTH, this number is the length of the value that follows.
             number, position = _varint(raw, position)
             if tag & 7 == _WITH_LENGTH:
+                # The field's number is in the 29 bits above the wire type.
                 field = message.fields_by_number.get(tag >> 3 & 0x1FFFFFFF)
                 if field is not None and field.message_type is not None:
                     if (count := count + 1) > MAX_MESSAGES:

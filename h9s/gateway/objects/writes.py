@@ -80,6 +80,7 @@ class Writes:
         if request.content_type == JSON_PATCH:
             if not isinstance(body, list):
                 raise bad_request("a JSON patch must be a list of operations")
+            # With `copy`, a short patch can make a large object, so it is applied in a thread.
             request.body_may_expand = any(
                 isinstance(each, dict) and each.get("op") == "copy" for each in body
             )
@@ -152,7 +153,8 @@ class Writes:
                 partial(self._read, request, optional=may_create),
                 write,
                 attempts=None,
-                # Try again only if the object was created, changed or deleted between the two reads.
+                # After a failed write, the object is read again. Try again only if it was created, changed or
+                # deleted since the first read. `before` and `after` are None if it did not exist.
                 is_race=lambda _, before, after: (before and before.revision) != (after and after.revision),
             )
 
@@ -205,6 +207,7 @@ def _next_stage() -> Awaitable[None]:
 
 
 def _has_built_in_body(request: ApiRequest) -> bool:
+    """Return whether the body is of a built-in kind. A Scale is, even that of a custom object."""
     return bool(request.resource.built_in_kind) or request.subresource == "scale"
 
 

@@ -22,8 +22,8 @@ _COLUMNS = ("Name", "CPU", "Peak CPU", "Memory", "Peak Memory", "Span")
 
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
-    """Get or list PodUsage or NodeUsage. A pod or node without points has empty series; a warning names each
-    node that did not answer."""
+    """Get or list PodUsage or NodeUsage. A pod or node without measurements has empty series; a warning names
+    each node that did not answer."""
     items = await (_pods(request) if request.resource.namespaced else _nodes(request))
     return await send_items(request, items, columns=_COLUMNS, rows=lambda item: [Row(item, _cells(item))])
 
@@ -75,7 +75,8 @@ async def _selected(request: ApiRequest, cls: type[M]) -> Sequence[M]:
 
 
 async def _ask(request: ApiRequest, uids: Mapping[str, Sequence[str]]) -> list[api_pb2.UsageHistoryResponse]:
-    """Return the answer of each node, about the pods with these uids or else about itself."""
+    """Ask each node in `uids` for the usage of the pods with its uids, and return the answers in that order.
+    A node without uids is asked for its own usage."""
 
     async def ask(node: str) -> api_pb2.UsageHistoryResponse:
         return await request.client.usage_history(node, request.namespace, pod_uids=uids[node])
@@ -95,6 +96,7 @@ def _series(series: api_pb2.UsageSeries) -> Document:
 
 
 def _cells(item: Document) -> list[str]:
+    # A pod has series for each container. A node has its series in the item itself.
     parts = item.get("containers", [item])
     cpu = _sums(parts, "cpuMillis")
     memory = _sums(parts, "memoryBytes")

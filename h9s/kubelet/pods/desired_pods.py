@@ -2,6 +2,9 @@
 
 A howbelet that starts while the control plane is unavailable runs the pods from the checkpoint. As soon as
 the apiservers answer, only their list counts.
+
+A pod can be resized while it runs. Its sizes are the resources that this node has granted it, and those that
+its containers have at the moment. Both may differ from what its spec asks for.
 """
 
 from __future__ import annotations
@@ -23,8 +26,8 @@ logger = logging.getLogger(__name__)
 
 
 class PodCheckpoint:
-    """The pods of a node on disk. Each has one file, named by its uid, and another once it is resized. The
-    next list corrects what is lost in a crash."""
+    """The pods of a node on disk. Each has one file, named by its uid, and another once it is resized. If a
+    write is lost in a crash, the next list of pods from the apiservers corrects that."""
 
     def __init__(self, folder: Path, *, run: Callable[[Callable[[], None]], object] = operator.call) -> None:
         """Open the folder. `run` executes the writes, in order. It should use a thread, because a slow disk
@@ -106,8 +109,9 @@ class DesiredPods:
         self._checkpoint = checkpoint
         self._on_change = on_change
         self._has_known_status = has_known_status
-        #: The pods as the API has them, and the same with the resources that are granted.
+        #: The pods as the API has them.
         self._asked: dict[str, core_pb2.Pod] = {}
+        #: The same pods, with the granted resources in place of those that they ask for.
         self._pods: dict[str, core_pb2.Pod] = {}
         self._sizes = checkpoint.load_sizes()
         #: Pods that the API has dropped, until their containers are gone too.

@@ -34,15 +34,16 @@ async def all_metrics(node_name: str, own: str, components: Sequence[Component])
 
 
 def merged(texts: Mapping[tuple[str, str], str | None]) -> str:
-    """Merge several texts into one. Their samples get the labels `job` and `instance` from their keys. A text
-    is None if that component did not answer."""
+    """Merge several texts into one. Each key is a pair of the labels `job` and `instance`, which the text's
+    samples get. A text is None if that component did not answer."""
     up = Exposition()
     # The text format wants the lines of one metric family together, after a single HELP and TYPE line. So
-    # both are collected by family.
+    # those two lines (`heads`) and the samples are collected by family.
     heads: dict[str, dict[str, str]] = {}
     samples: dict[str, list[str]] = {}
     for (job, instance), text in texts.items():
         up.of(job=job, instance=instance).add("h9s_component_up", "Whether it answers.", text is not None)
+        # `label_text` begins with a comma, which is cut off.
         extra_labels, family = label_text({"job": job, "instance": instance})[1:], ""
         for line in (text or "").split("\n"):
             if line.startswith(("# HELP ", "# TYPE ")):

@@ -42,7 +42,7 @@ class MachineFiles:
 
     @property
     def is_worker(self) -> bool:
-        """Whether this machine runs pods, or would."""
+        """Whether this machine is meant to run pods. Only a server can turn that off, in its settings."""
         return not self.is_server or self.settings.worker
 
     @property

@@ -1,8 +1,8 @@
 """Writes a state snapshot of the cluster with its keys to a file.
 
-The file gets its name when it is whole and on disk. The state passes through record by record, so its size
-does not matter. Whatever waits for the disk or computes for long runs in a thread: the caller's event loop
-has leases to keep.
+The file is written under a temporary name, and renamed when it is whole and on disk. The state passes through
+record by record, so its size does not matter. Whatever waits for the disk or computes for long runs in a
+thread, because the caller's event loop must go on renewing leases.
 """
 
 from __future__ import annotations
@@ -46,8 +46,9 @@ async def create_state_snapshot(
 ) -> StateSnapshotSummary:
     """Write this machine's keys and the records of `Client.backup` to `path`, or replace it.
 
-    `rng` must be the system's. Raises what the records raise, DamagedError, DiskFullError, and UsageError if
-    a file cannot be read or written; `path` is then unchanged.
+    `rng` must be the system's secure generator, because the encryption of the keys uses it. Raises what the
+    records raise, DamagedError, DiskFullError, and UsageError if a file cannot be read or written; `path` is
+    then unchanged.
     """
     async with aclosing(records):
         writer = await asyncio.to_thread(_Writer, path, layout=layout, rng=rng, free_bytes=free_bytes)
@@ -103,7 +104,7 @@ class _Writer:
             self._file.write(encode_frame(record))
 
     def finish(self) -> StateSnapshotSummary:
-        """Give the whole file its name."""
+        """Complete the file, sync it, and rename it to its final name."""
         summary = self._check.finish()
         with self._explained():
             self._file.seek(0)
@@ -117,7 +118,7 @@ class _Writer:
     def close(self) -> None:
         """Remove the file unless it was finished."""
         self._unfinished.unlink(missing_ok=True)
-        # After an error, closing tries once more to write the rest.
+        # After a failed write, closing tries to write the buffered data again, and may fail again.
         with suppress(OSError):
             self._file.close()
 

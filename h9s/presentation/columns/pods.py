@@ -32,11 +32,13 @@ def pod_status(pod: core_pb2.Pod) -> str:
     initializing = _init_container_state(pod)
     if initializing and not conditions.is_true(status.conditions, "Initialized"):
         return initializing
-    # If several containers have problems, the first one in the spec counts.
+    # If several containers have problems, the first one counts. The loop runs backwards so that it wins.
     for container in reversed(status.container_statuses):
         word = _container_reason(container) or word
     # One container has completed, but another one still runs.
-    if word == "Completed" and any(_is_running(container) for container in status.container_statuses):
+    if word == "Completed" and any(
+        _is_running_and_ready(container) for container in status.container_statuses
+    ):
         ready = conditions.get(status.conditions, "Ready")
         return "Running" if ready is not None and ready.status == "True" else "NotReady"
     return word
@@ -69,15 +71,15 @@ def _container_reason(container: core_pb2.ContainerStatus) -> str:
     return ""
 
 
-def _is_running(container: core_pb2.ContainerStatus) -> bool:
+def _is_running_and_ready(container: core_pb2.ContainerStatus) -> bool:
     return container.ready and container.state.HasField("running")
 
 
 def pod_ready(pod: core_pb2.Pod) -> str:
     """Return the READY column: how many containers are ready, of all that run at the same time."""
     # A lost node cannot update its pods, so their containers count as not ready whatever the status says.
-    statuses = [] if pods.is_on_lost_node(pod) else _running_statuses(pod)
-    ready = sum(_is_running(container) for container in statuses)
+    statuses = [] if pods.is_on_lost_node(pod) else _container_and_sidecar_statuses(pod)
+    ready = sum(_is_running_and_ready(container) for container in statuses)
     return f"{ready}/{len(pod.spec.containers) + len(pods.sidecar_names(pod))}"
 
 
@@ -86,9 +88,9 @@ def pod_restarts(pod: core_pb2.Pod) -> Cell:
 
     Until the pod is initialized, its init containers count too. After that, only sidecars and containers do.
     """
-    is_prepared = conditions.is_true(pod.status.conditions, "Initialized")
+    is_initialized = conditions.is_true(pod.status.conditions, "Initialized")
     every = [*pod.status.init_container_statuses, *pod.status.container_statuses]
-    counted = _running_statuses(pod) if is_prepared else every
+    counted = _container_and_sidecar_statuses(pod) if is_initialized else every
     count = sum(container.restart_count for container in counted)
     ends = [
         container.last_state.terminated.finished_at.seconds
@@ -101,7 +103,7 @@ def pod_restarts(pod: core_pb2.Pod) -> Cell:
     return lambda now: f"{count} ({human_duration(now - last)} ago)"
 
 
-def _running_statuses(pod: core_pb2.Pod) -> list[core_pb2.ContainerStatus]:
+def _container_and_sidecar_statuses(pod: core_pb2.Pod) -> list[core_pb2.ContainerStatus]:
     """Return the statuses of the containers and the sidecars."""
     names = pods.sidecar_names(pod)
     sidecars = [status for status in pod.status.init_container_statuses if status.name in names]

@@ -13,7 +13,7 @@ from h9s.programs.hangs.standstill import Trouble
 
 logger = logging.getLogger(__name__)
 
-#: For so long after its restart, a hang is still reported. The notifier needs some of that time to see it.
+#: A hang is still reported for this long after the restart of its process, so that the notifier sees it.
 REPORTED_SECONDS = 120.0
 
 
@@ -22,6 +22,7 @@ class Hang:
     """A process that stands still now, or that was restarted because it hung."""
 
     process: str
+    #: HUNG means that the process was restarted. With STALLED and BLOCKED, it still stands still.
     trouble: Trouble
     #: When this was found, in seconds since 1970.
     time: float

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-#: The positions of these fields after the program's name; see proc_pid_stat(5).
+#: The indexes of these fields in a `stat` file, counted after the program's name; see proc_pid_stat(5).
 _STATE = 0
 _USER_TICKS = 11
 _SYSTEM_TICKS = 12
@@ -17,14 +17,14 @@ _SYSTEM_TICKS = 12
 class Activity:
     """What some processes are doing at one moment."""
 
-    #: The first thread, which has the event loop, runs or waits for a CPU.
+    #: The main thread, which has the event loop, runs or waits for a CPU.
     is_loop_runnable: bool = False
     #: Any thread runs or waits for a CPU.
     is_runnable: bool = False
     #: A thread sleeps in the kernel and cannot be interrupted. It waits for a disk, for swap, or for a file
     #: server.
     is_blocked: bool = False
-    #: The CPU time that the first thread has used so far.
+    #: The CPU time that the main thread has used so far.
     loop_cpu_seconds: float = 0.0
 
 
@@ -48,7 +48,7 @@ def read_activity(pids: Iterable[int], *, proc: Path = Path("/proc")) -> Activit
 
 
 def _read_threads(folder: Path) -> dict[int, list[bytes]]:
-    """Return the fields of each thread, by its id."""
+    """Return the fields of each thread's `stat` file that follow the program's name, by thread id."""
     try:
         threads = list(folder.iterdir())
     except (FileNotFoundError, ProcessLookupError):

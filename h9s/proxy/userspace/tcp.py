@@ -81,7 +81,7 @@ class _Side(asyncio.Protocol):
         self.other: _Side | None = None
         #: Whether this side's peer has closed its direction, and sends no more.
         self.has_ended = False
-        #: Data from before there was another side: a paused transport may still deliver some.
+        #: Data that arrived before `other` was set. Even a paused transport may deliver some.
         self._early: list[bytes] = []
 
     @property
@@ -105,6 +105,7 @@ class _Side(asyncio.Protocol):
             self.data_received(data)
         if self.has_ended:
             self.eof_received()
+        # If this side was closed before the two were connected, close the other side too.
         if own is None and self.other is not None and (there := self.other.open_transport):
             there.close()
 

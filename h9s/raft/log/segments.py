@@ -40,13 +40,14 @@ class Batch:
         return not self.steps
 
     def advance(self) -> bool:
+        """Do the next step, and return whether there is another one. An error is kept in `error`."""
         try:
             self.steps[0]()
         except Exception as error:  # noqa: BLE001 - raised by `Segments.finish`
             self.error = error
             self.steps.clear()
             return False
-        # Last, because another thread may read the result as soon as no step is left.
+        # Remove the step only after it has run: another thread may read the result once no step is left.
         self.steps.popleft()
         return bool(self.steps)
 
@@ -68,7 +69,8 @@ class Segments:
         self._is_unmarked = True
         #: The size of all segments.
         self.size_bytes = 0
-        #: Calls each sync, on the thread that writes.
+        #: The sync of each batch is passed to this function, which must call it. Replace it to measure the
+        #: syncs. It runs on the thread that writes.
         self.run_sync: Callable[[Callable[[], None]], None] = operator.call
 
     def open(self, found: Sequence[Segment], *, hard_state: bytes) -> None:
@@ -157,7 +159,8 @@ class Segments:
         self._size = len(header)
         self.size_bytes += len(header)
         self._is_unmarked = True
-        # An entry that is replaced in this segment still counts for the previous one.
+        # The new segment has no entries yet. The previous one keeps its own highest index, even if entries
+        # that are written here replace some of its entries.
         self._last_index = 0
 
     def _mark(self, commit_index: int) -> bytes:

@@ -4,9 +4,9 @@ A change is an entry of the log. The leader refuses it until an entry of its own
 are committed (Raft dissertation, section 4.1, with the correction of 2015), and if the voters that it is
 connected with would be no majority afterwards.
 
-The leader makes some changes automatically. It writes the initial members into the log, so that the settings
-do not matter any more. It makes a replica that lost its data a learner, and a voter again once it has caught
-up. And it stores the addresses that members announce.
+The leader makes some changes automatically. It writes the initial members into the log, so that from then on
+they come from the log and not from each replica's settings. It makes a replica that lost its data a learner,
+and a voter again once it has caught up. And it stores the addresses that members announce.
 """
 
 from __future__ import annotations
@@ -34,7 +34,12 @@ _CHECKS_PER_REMINDER = 300
 
 
 class Reconfiguration:
-    """Changes the members on one replica. `refusal` returns why it may not change them now, or None."""
+    """Changes the members on one replica.
+
+    A hello is what a replica says about itself when it connects. `own` is this replica's, and `hellos` has
+    those of the replicas that are connected now, by id. `refusal` returns why this replica may not change the
+    members now, or None.
+    """
 
     def __init__(
         self,
@@ -99,13 +104,13 @@ class Reconfiguration:
 
     def has_caught_up(self, replica_id: str) -> bool:
         """Return whether the member has everything that was committed at the last check. Safety does not
-        depend on this, but with a voter that lacks much a majority may be unable to commit for long."""
+        depend on this, but a new voter that is far behind can hold up commits until it has caught up."""
         return (
             0 < self._recent_commit_index <= self._core.match_index(replica_id) and replica_id in self._hellos
         )
 
     def require_caught_up(self, replica_id: str) -> None:
-        """Raise RefusedError if the replica is a learner that lacks much."""
+        """Raise RefusedError if the replica is a learner that has not caught up."""
         member = self._membership.effective.get(replica_id)
         if member is None or member.voter or self.has_caught_up(replica_id):
             return

@@ -33,8 +33,9 @@ class Peers:
         """Return why a new connection is refused because a replica of this name is connected at another
         address; empty if it is not refused.
 
-        The machine at the address in the configuration is always accepted, so that all replicas choose the
-        same one. So is one that was removed, which has to be told to stop.
+        Two kinds of connection are accepted anyway. One comes from the address in the configuration, so that
+        all replicas choose the same machine. The other comes from a removed replica, which has to be told to
+        stop.
         """
         first = self.hellos.get(name)
         if first is None or hello.peer_address in ("", first.peer_address, self._configured(name)):
@@ -73,17 +74,17 @@ class Peers:
 
     def update(self) -> None:
         """Set the addresses to try: the announced one, the one in the configuration, and the one in the
-        settings. All replicas may have got new addresses while none of them ran."""
+        settings. The last one helps if all replicas have got new addresses while none of them ran."""
         names = [member.id for member in self._membership.effective.members]
         # A replica that is not a member yet also dials the replicas from its settings.
         if self._membership.self_member is None:
             names += [name for name in self._seeds if name not in names]
-        others = {name: self._places(name) for name in names if name != self._membership.replica_id}
+        others = {name: self._addresses_to_try(name) for name in names if name != self._membership.replica_id}
         self._connections.set_peers(others)
 
-    def _places(self, name: str) -> tuple[str, ...]:
-        places = (self.announced(name), self._configured(name), self._seeds.get(name, ""))
-        return tuple(dict.fromkeys(place for place in places if place))
+    def _addresses_to_try(self, name: str) -> tuple[str, ...]:
+        addresses = (self.announced(name), self._configured(name), self._seeds.get(name, ""))
+        return tuple(dict.fromkeys(address for address in addresses if address))
 
     def _configured(self, name: str) -> str:
         member = self._membership.effective.get(name)
