@@ -106,8 +106,11 @@ def without_machines(
     now: float,
     rng: random.Random,
 ) -> StateSnapshot:
-    """Return the state, with a request to restore all volumes and images when so many `nodes` are ready. The
-    target gets the `url` and `keys` with which it has just been read: it may be a copy."""
+    """Return the state without the lost machines, and with a request to restore all volumes and images.
+
+    `nodes` is the number of nodes that must be ready before that restore starts. The BackupTarget gets the
+    `url` and `keys` with which the backup has just been read, since that may be a copy of the old target.
+    """
     name = backup.spec.target_name
     target = state.find(BackupTarget, "", name)
     secret = state.find(Secret, backups.NAMESPACE, backups.secret_name(name))
@@ -179,6 +182,8 @@ def _changed(state: SavedState, backup: ClusterBackup) -> Iterator[ApiObject]:
         sync.spec.awaits_volumes = True
         yield sync
     yield from _claims_without_data(state, backup)
+    # These are the NFS volumes and host paths that the restore has to fill. Until then, a gate holds back the
+    # pods that use them.
     folders = [part for part in backup.status.parts if is_awaited(part)]
     yield from _gated_workloads(state, folders)
     yield from _pods_to_place_again(state, folders)
@@ -230,8 +235,8 @@ def _pods_to_place_again(state: SavedState, folders: Sequence[BackupPart]) -> It
             continue
         pod.spec.ClearField("ephemeral_containers")
         pod.status.CopyFrom(PodStatus(phase="Pending", qos_class=pod.status.qos_class))
-        # Its node may never return, so the scheduler chooses one. If its creator had named the old node, it
-        # stays on the new one in the same way, and is not evicted for good.
+        # Its node may never return, so the scheduler chooses one. `created_with_node` still says whether its
+        # creator had named the old node, so that such a pod stays on the new one and is not evicted for good.
         pod.created_with_node = pods.was_created_with_node(pod)
         pod.spec.node_name = ""
         yield pod

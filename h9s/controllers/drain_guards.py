@@ -36,8 +36,8 @@ class DrainGuardController(Controller[str]):
         if (node := cluster.nodes.get("", key)) is None:
             return NOTHING_TO_DO
         if (drain_guard := cluster.pods.get(drain_guards.NAMESPACE, drain_guards.name_for(key))) is not None:
-            ending = (operations.unchanged(node), operations.delete(drain_guard))
-            return NOTHING_TO_DO if node.spec.unschedulable else Decision(ending)
+            deletion = (operations.unchanged(node), operations.delete(drain_guard))
+            return NOTHING_TO_DO if node.spec.unschedulable else Decision(deletion)
         # A cordoned node needs a guard if it has the primary of a volume, or a copy that no ready and
         # uncordoned node could stand in for.
         records = kept_on(cluster.replicated_volumes.items(), key) if node.spec.unschedulable else []
@@ -45,6 +45,7 @@ class DrainGuardController(Controller[str]):
         if not is_primary and not last_on(records, key, cluster.nodes.items()):
             return NOTHING_TO_DO
         drain_guard = drain_guards.new_drain_guard(node)
+        # The guard's status says that it has succeeded, and takes a write of its own.
         return Decision((operations.create(drain_guard), operations.update_status(drain_guard)))
 
     def _cordoned(self) -> list[str]:

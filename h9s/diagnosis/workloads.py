@@ -1,4 +1,8 @@
-"""Workloads with replicas, Jobs and CronJobs."""
+"""Diagnoses workloads with replicas, Jobs and CronJobs.
+
+Throughout, `own` is all pods of the workload, the newest first, and `active` is those that have not ended and
+are not being deleted.
+"""
 
 from __future__ import annotations
 
@@ -115,7 +119,7 @@ def of_workload(workload: Replicated, snapshot: Snapshot) -> Verdict:
 def _trouble_of_pods(
     workload: Replicated, own: Sequence[Pod], active: Sequence[Pod], counts: Counts, snapshot: Snapshot
 ) -> Verdict | None:
-    """Return the trouble of the active pods, or that of an ending pod which holds their places."""
+    """Return the trouble of the active pods, or that of an old pod which holds up its replacement."""
     suspects = active
     # A pod that cannot leave its lost node is the reason why its replacement is missing, or finds no node.
     if len(active) < len(own):
@@ -145,7 +149,7 @@ def _refusal_of_pods(
 def _as_warning(
     trouble: Verdict, workload: Replicated, active: Sequence[Pod], counts: Counts, snapshot: Snapshot
 ) -> Verdict:
-    """Return the trouble of a workload that still has ready pods. It may be a rollout that is stuck."""
+    """Lower the trouble to a warning, since some pods are ready. If a rollout is stuck, the label says so."""
     # A rollback cannot help if there are no old pods, or if the trouble is a lost node.
     if not counts.old or trouble.state is State.NODE_LOST:
         return trouble._replace(level="warning")
@@ -197,8 +201,8 @@ def _stopped(workload: ApiObject, own: Sequence[Pod]) -> Verdict:
 
 
 def _counts_with_pods(workload: Replicated, own: Sequence[Pod]) -> Counts:
-    """Return the numbers of the status, corrected by the pods. A StatefulSet's status never counts a pod that
-    ends as updated, so the pod's revision must tell."""
+    """Return the numbers of the status, corrected by the pods. A StatefulSet's status counts every ending pod
+    as old, so those that have the current revision are taken out of `old`."""
     counts = counts_of(workload)
     if not (isinstance(workload, StatefulSet) and counts.old):
         return counts
@@ -298,7 +302,7 @@ def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Ver
             )
             return said._replace(level="warning", label="Not started")
         return Verdict("busy", "Updating" if workload.metadata.generation > 1 else "Starting")
-    if old and not _is_held(workload, counts):
+    if old and not _keeps_old_pods(workload, counts):
         return Verdict("busy", "Rolling out", progress)
     if ready < wanted:
         return Verdict(
@@ -371,7 +375,7 @@ def _without_nodes(daemon_set: DaemonSet, snapshot: Snapshot) -> Verdict:
     return Verdict("warning", State.NO_NODES, f"{cause}: {summary}" if nodes else cause, step, nodes=nodes)
 
 
-def _is_held(workload: Replicated, counts: Counts) -> bool:
+def _keeps_old_pods(workload: Replicated, counts: Counts) -> bool:
     """Return whether the strategy leaves the old pods alone."""
     if isinstance(workload, StatefulSet) and (kept := workload.spec.update_strategy.rolling_update.partition):
         return counts.updated >= counts.wanted - kept

@@ -58,7 +58,10 @@ _WORKER_IDLE_SECONDS = 60.0
 
 
 class Router:
-    """The REST API. `client` has the gateway's own identity. `own_api.raft.Raft` explains `kill_command`."""
+    """The REST API. `client` has the gateway's own identity.
+
+    `kill_command` kills and restarts the replica whose name is appended to it. Only a local cluster has one.
+    """
 
     def __init__(self, client: Client, *, clock: Clock, kill_command: Sequence[str] = ()) -> None:
         self._client, self._clock = client, clock
@@ -162,6 +165,7 @@ class Router:
 
     async def _serve_resource(self, request: ApiRequest, verb: str) -> web.StreamResponse:
         resource = request.resource
+        # `absence` is set for a resource that never has any objects in h9s.
         if resource.absence:
             return await absent.serve(request, verb, clock=self._clock)
         addressed = resource.subresources.get(request.subresource, resource)
@@ -221,6 +225,7 @@ def _timeout(text: str) -> float:
     """Return the seconds that a request may take, by its parameter `timeout`, such as `1m30s`."""
     if not text:
         return _REQUEST_SECONDS
+    # The text is valid if nothing is left after removing all parts such as `30s`.
     if text != "0" and _DURATION.sub("", text):
         raise bad_request(f"the parameter timeout must be a duration such as 30s, not {text!r}")
     seconds = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(text))

@@ -45,8 +45,8 @@ def render_data(
     users: Mapping[PasswordSource, Users],
     backend_name: Callable[[ServiceBackend], str],
 ) -> bytes:
-    """Return the file data.lua. `values` has the routes of the scripted hosts, with what a map would have for
-    them."""
+    """Return the file data.lua. `values` has the routes of the scripted hosts, each with the text that it
+    would have in HAProxy's map files if its host needed no script."""
     by_host: dict[str, dict[Match, dict[str, Any]]] = defaultdict(dict)
     for match in sorted(values):
         origin = rules.origins[match]
@@ -123,8 +123,10 @@ def _site(routes: Mapping[Match, dict[str, Any]]) -> dict[str, Any]:
 
 
 def _plain_routes(routes: Mapping[Match, dict[str, Any]], *, lower: bool) -> dict[str, Any]:
+    """Return the exact and the prefix routes by their normalized paths. `depth` is the most slashes in any of
+    them, which limits how many prefixes of a request's path the script tries."""
     found: dict[str, Any] = {"exact": {}, "prefix": {}, "depth": 0}
-    # Of two spellings of one path, the protected one stays.
+    # Of two spellings of one path, the protected one stays, because it sorts last and overwrites the other.
     for match, route in sorted(routes.items(), key=lambda item: item[1]["protects"]):
         path = quote(re.sub(b"//+", b"/", unquote_to_bytes(match.path)), safe="/!$&'()*+,;=:@")
         found["exact" if match.exact else "prefix"][path.lower() if lower else path] = route

@@ -41,8 +41,11 @@ async def await_on_this_machine(
     on_missing: Callable[[str], None] | None = None,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> None:
-    """Wait as `wait_until` does, for `seconds` on a usual machine. A slow one gets more time, and is asked
-    less often."""
+    """Repeat `check`, which returns what is still missing, until it returns "". Raises TimeoutExpiredError.
+
+    The timeout is `seconds` on a usual machine. A slow one gets more time, and is asked less often. `watch`
+    may raise an error to end the wait early, and `on_missing` is told what is missing.
+    """
     begin, factor = clock.monotonic(), 1.0
     missing = ""
 

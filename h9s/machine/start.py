@@ -38,7 +38,7 @@ from h9s.machine_parts.kubeconfigs.user_context import UserContext
 from h9s.machine_parts.layout import Layout
 from h9s.machine_parts.settings import MachineSettings, load_settings
 
-#: How long `--install` waits for a server that answers. After that, the service goes on waiting.
+#: How long `--install` waits for a server to answer. After that, it leaves the waiting to the service.
 _ANSWER_SECONDS = 60.0
 _COMMANDS: dict[Role, str] = {SERVER: "server", WORKER: "agent"}
 
@@ -115,6 +115,7 @@ def _chooses_storage(
     is not, because a kernel without the DRBD module must not cost the cluster a server.
     """
     is_given = bool(options.default_storage)
+    # The setting is pending if it has a value that has not been applied to the cluster yet.
     if default_storage.is_pending(settings.default_storage, layout):
         return is_given or install or not layout.identity.exists()
     return is_given and install
@@ -177,7 +178,10 @@ def _install(request: StartRequest, *, chooses_storage: bool) -> None:
 def _require_possible_change(request: StartRequest, identity: MachineIdentity) -> None:
     """Raise H9sError if a machine that is already in a cluster cannot take the new options."""
     if request.options.ingress:
-        refuse(ingress_findings(request.layout) or asyncio.run(_rivals(request.layout)), role=request.role)
+        refuse(
+            ingress_findings(request.layout) or asyncio.run(_rival_proxy_findings(request.layout)),
+            role=request.role,
+        )
     if request.options.node_name not in ("", identity.node_name):
         raise UsageError(f"this machine has joined as {identity.node_name}, and a node cannot be renamed")
 
@@ -226,7 +230,7 @@ def _await_ready_and_open_firewalls(
     _open_firewalls(identity, settings, layout)
 
 
-async def _rivals(layout: Layout) -> list[Verdict]:
+async def _rival_proxy_findings(layout: Layout) -> list[Verdict]:
     """Return a fault if a stack's proxy already uses the Ingress' ports. If no leader answers, this check is
     skipped, because howbe-ingress repeats it later."""
     if (config := load_client_config(client_configs(layout))) is None:
@@ -264,7 +268,7 @@ def _set_live_restore(layout: Layout) -> None:
 
 async def _set_up_soon(request: StartRequest, tokens: JoinTokens) -> MachineIdentity | None:
     """Set up the machine and return its identity, or None if no server answers."""
-    # A restore and a takeover wait for nobody, and take longer the more there is.
+    # A restore and a takeover get no timeout: they wait for no server, and their time depends on the data.
     waits = request.backup is None and request.takeover is None
     seconds = _ANSWER_SECONDS * slowness() if waits else None
     try:

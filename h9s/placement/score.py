@@ -1,4 +1,4 @@
-"""Scores: which of the suitable nodes is best: one that meets the pod's preferences, then the least loaded.
+"""Scores the suitable nodes for a pod. The best one meets the pod's preferences and has the least load.
 
 Preferences weigh more than load, as with Kubernetes' default weights: a node that meets them is chosen even
 if another one is emptier.
@@ -30,9 +30,12 @@ class Score(NamedTuple):
 
 
 def score(requirements: PodRequirements, node: ObservedNode) -> Score:
-    """Return the load that the node would have with the pod, which is the mean of the requested fractions of
-    its cpu and memory, plus the cost of preferences that it does not meet. Among equals the node with fewer
-    pods is better."""
+    """Return the node's score. Among nodes of equal cost, the one with fewer pods is better.
+
+    The cost is the load that the node would have with the pod, plus the cost of unmet preferences. The load
+    is the mean of the requested fractions of its cpu and memory.
+    """
+    # In the "nonzero" amounts, a pod that requests nothing counts with a small amount.
     held, own = node.nonzero_requested, requirements.nonzero_requests
     cpu = _fraction(held.cpu_millis + own.cpu_millis, node.allocatable.cpu_millis)
     memory = _fraction(held.memory_bytes + own.memory_bytes, node.allocatable.memory_bytes)

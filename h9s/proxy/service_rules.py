@@ -117,7 +117,8 @@ NO_RULES = ServiceRules()
 
 @dataclass(frozen=True, slots=True)
 class ClientPaths:
-    """How clients reach the pods of other machines with their own addresses."""
+    """The ends of the client tunnel, which carries clients' packets to the pods of other machines without
+    changing their source addresses."""
 
     #: This machine's end of the client tunnel; None if it has no pod network.
     own_end: IPv4Address | None = None

@@ -3,6 +3,10 @@
 `howbectl cluster settings`, the options of the commands, the reference and the web page follow from this
 table. A new setting belongs in the object ClusterSettings. The other places are older, and stay so that
 no setting is kept twice.
+
+Each class is a group of settings that are kept together. Its `place` gives the layout of the values, then
+the kind, name and namespace of the object that holds them. Its `command` is another way to set them.
+A setting is declared as `setting(type, default, meaning)`, and the default None makes it required.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@ transaction.
 
 The transactions of an entry are applied one after the other. First all guards of a transaction are checked
 (etcd's compare). Then all its mutations get the same new revision. A transaction that changes nothing makes
-no revision. Renewals of Leases that follow each other in one entry share theirs.
+no revision. Renewals of Leases that follow each other in one entry share one revision.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ class StateMachine:
         self._objects = 0
         self.history = History()
         self.requests = requests if requests is not None else RequestTable()
+        #: `time_ms` dates the history. `ids_ms` never goes back, and decides whether a request id is too old.
         self.clocks = Clocks()
         #: The feature level that every replica has (see `raft/members/feature_levels.py`). It never falls.
         self.feature_level = 1
@@ -56,6 +57,7 @@ class StateMachine:
     @property
     def time_ms(self) -> int:
         """The wall time of the last entry's proposer, in milliseconds since 1970."""
+        # Below TWO_CLOCKS_LEVEL, `time_ms` is 0 and `ids_ms` is the only clock.
         return self.clocks.time_ms or self.clocks.ids_ms
 
     def __len__(self) -> int:
@@ -155,10 +157,11 @@ class StateMachine:
             self.requests.forget_old(now_ms=self.clocks.ids_ms)
             return
         self.requests.forget_old(now_ms=self.clocks.ids_ms, at_most=MAX_FORGOTTEN_AT_ONCE)
+        # Clients take their ids from `ids_ms`, and ids at or below the floor are refused.
         self.clocks = self.clocks.above(self.requests.floor_ms)
 
     def _apply_once(self, transaction: log_pb2.Transaction, editor: KeyspaceEditor) -> Outcome:
-        """Apply a transaction, unless its request was applied before or is too old to know."""
+        """Apply a transaction, unless its request was applied before, or is too old to check that."""
         if not transaction.HasField("request_id"):
             return self._execute(transaction, editor)
         request_id = transaction.request_id

@@ -10,12 +10,12 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 MAX_BYTES = 64 * 1024 * 1024
-#: What an item of a tuple is taken to need.
+#: The estimated size of one item of a tuple.
 _ITEM_BYTES = 256
 
 
 def bounded_cache(entries: int) -> Callable[[F], F]:
-    """Return an `lru_cache` that begins anew when it has been given MAX_BYTES of arguments and results.
+    """Return an `lru_cache` that is emptied each time MAX_BYTES of arguments and results have been added.
 
     Otherwise a thousand requests of a megabyte, even refused ones, would leave a gigabyte behind.
     """

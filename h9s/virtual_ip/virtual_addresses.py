@@ -2,6 +2,9 @@
 
 One healthy machine holds each address; `leases` decides which. A machine that cannot renew its Lease removes
 its addresses before another one may take them. If this process is dead or frozen, the kernel removes them.
+
+There are two kinds of Lease: each address has one that names its holder, and each machine has one that it
+renews. In the kernel, an address has a short lifetime, which is extended after each renewal.
 """
 
 from __future__ import annotations
@@ -52,9 +55,9 @@ _LINK_SECONDS = 0.2
 _API_SECONDS = 1.0
 #: After this many failures of its apiserver in a row, the machine gives the control plane's address up.
 _API_FAILURES = 2
-#: That limit if the apiserver timed out, which is reached in about five seconds. Moving the address breaks
-#: every open connection, also those to Ingresses. So a busy apiserver gets about as long as a machine that
-#: stops renewing its Lease.
+#: This limit applies instead if one of the failures was a timeout. It is reached in about five seconds.
+#: Moving the address breaks every open connection, also those to Ingresses. So a busy apiserver gets about as
+#: long as a machine that stops renewing its Lease.
 _SLOW_API_FAILURES = 3
 #: How long a server leaves the control plane's address to others that would serve it better. If none has
 #: taken it by then, for example because they were installed without it, this server is better than none.
@@ -105,7 +108,7 @@ class VirtualAddresses:
         #: When the last successful renewal began, and when the next one is due (monotonic).
         self._renewed_at = self._renew_at = 0.0
         self._is_connected = True
-        #: Why this machine may hold no address, or not that of the control plane; "": it may.
+        #: Why this machine may not hold the control plane's address, or any address at all; otherwise "".
         self._obstacle = ""
         #: How often in a row the apiserver has failed, and whether it was too slow at any of these times.
         self._api_failures, self._api_was_slow = 0, False
@@ -210,7 +213,8 @@ class VirtualAddresses:
     # -- which addresses
 
     async def _due(self) -> dict[str, float]:
-        """Return the addresses that this machine may hold, and from when on (monotonic)."""
+        """Return the addresses that this machine may hold, each with the monotonic time from which it may be
+        taken. Also update `_is_connected` and `_obstacle`."""
         # If the interface's first address is a virtual one, the machine has lost its own address. That counts
         # as disconnected, or the virtual address would stay in its place.
         own = self._interface.own_address()
@@ -308,7 +312,7 @@ class VirtualAddresses:
     # -- holding them
 
     async def _commit(self, operations: Sequence[Operation]) -> None:
-        """Write Leases. Raises TimeoutExpiredError when the addresses of this machine expire."""
+        """Write Leases. Raises TimeoutExpiredError if that is not done before the held addresses expire."""
         started = self._clock.monotonic()
         # All machines renew at the same moments of the wall clock, so that the leader can store their
         # renewals with one write to disk.

@@ -23,8 +23,8 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END
 def machine_reports(
     settings: ClusterSettings, nodes: Iterable[Node], *, members: Container[str]
 ) -> list[MachineReport]:
-    """Return the reports of the servers that are still `members`, then those of the workers that run
-    howbe-ingress. The machines of `h9s up` have none."""
+    """Return the reports of the servers, then those of the workers that run howbe-ingress. `members` has the
+    names of the servers that still belong to the cluster. The machines of `h9s up` have no reports."""
     servers = [report for report in settings.status.servers if report.name in members]
     workers = (_report_of(node) for node in nodes if node.metadata.name not in members)
     return [*servers, *filter(None, workers)]

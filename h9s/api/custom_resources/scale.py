@@ -26,6 +26,7 @@ def scale_of(version: CustomResourceDefinitionVersion, obj: CustomObject) -> Sca
     """Return the Scale of an object. Raises InvalidError if one of its fields has an invalid value."""
     content = content_of(obj)
     paths = version.subresources.scale
+    # With no old content, every field is checked.
     if field_errors := scale_errors(version, content, {}):
         raise InvalidError(", ".join(map(str, field_errors)), field_errors=field_errors)
     return Scale(
@@ -46,6 +47,7 @@ def only_replicas_differ(
     """Return whether the subresource could have made the content of `new` from that of `old`."""
     if not version.subresources.HasField("scale"):
         return False
+    # Both get the same number of replicas, so that only other differences remain.
     return same(_with_replicas(version, new, 0), _with_replicas(version, old, 0))
 
 

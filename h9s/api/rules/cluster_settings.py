@@ -50,6 +50,7 @@ def _require_fixed_times(text: str) -> None:
     """Raise InvalidError unless the schedule has cron fields with a single minute, or is a shorthand for such
     fields, like `@daily`.
     """
+    # An interval such as `@every 1h` has no fields.
     if cron_schedules.parse(text).fields:
         is_shorthand = text.strip().startswith("@")
         minute = text.split()[0]

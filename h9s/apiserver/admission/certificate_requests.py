@@ -38,7 +38,7 @@ def admit_new(new: CertificateSigningRequest, context: Context) -> None:
 
 
 def without_effect(request: CertificateSigningRequest) -> list[IgnoredField]:
-    """Return what h9s will not do for an admitted request."""
+    """Return a warning for each field of an admitted request that h9s will not honor."""
     spec, ignored = request.spec, []
     if spec.signer_name != CLIENT_SIGNER:
         fate = (
@@ -58,8 +58,8 @@ def admit_update(
     operation: api_pb2.Operation,
     context: Context,
 ) -> list[IgnoredField]:
-    """Keep the spec and complete the status, in place. Return what the caller should be warned of. Raises
-    ForbiddenError and InvalidError."""
+    """Undo changes to the spec and fill in the times of the conditions, in place. Return what the caller
+    should be warned of. Raises ForbiddenError and InvalidError."""
     changes_spec = any(getattr(new.spec, name) != getattr(old.spec, name) for name in _ASKED)
     new.spec.CopyFrom(old.spec)
     if operation.verb == api_pb2.Operation.UPDATE_STATUS:

@@ -7,6 +7,8 @@ with a connection to the howbelet's port:
 - If it is accepted, the node stays ready for a while too, even if the howbelet does not answer. The kernel
   accepts connections even when no program gets the processor.
 - If nothing answers, the node is lost soon.
+
+The grace period is how long a node may go without a heartbeat before it is lost, unless a probe changes that.
 """
 
 from __future__ import annotations
@@ -142,7 +144,7 @@ class NodeHealth:
         node.is_disconnected = node.is_unhealthy = True
 
     def shutting_down(self, name: str, *, now: float) -> None:
-        """Record that the node's machine shuts down. The next heartbeat comes after its start."""
+        """Record that the node's machine shuts down. No heartbeat comes until it has booted again."""
         node = self._node(name, now)
         node.is_disconnected = node.is_shutting_down = True
 
@@ -198,7 +200,8 @@ class NodeHealth:
             # If many nodes are silent although they answer, the cause is probably this replica.
             is_replica_at_fault = result is not ProbeResult.SLOW and self._many_are_silent()
             if not node.is_stopped and not is_replica_at_fault:
-                # Answers to probes keep a node without heartbeats ready only for a limited time.
+                # Answers to probes keep a node without heartbeats ready only for a limited time. It counts
+                # from the last heartbeat, or from this replica's last overload if that was later.
                 latest = node.last_heartbeat + _OVERLOAD_GRACE * self.grace_period
                 since = max(node.last_heartbeat, min(self._held_up_at, latest))
                 deadline = min(deadline, since + _SLOW_GRACE * self.grace_period)
@@ -221,8 +224,8 @@ class NodeHealth:
         return condition if condition is not None and condition[:2] != ready else None
 
     def stable_until(self, now: float) -> float:
-        """Return until when `next_condition` and `nodes_to_probe`, both called at `now`, have no new result,
-        unless something is recorded or a stored condition changes."""
+        """Return the time until which `next_condition` and `nodes_to_probe` need not be called again, if both
+        were called at `now`. This holds only while nothing is recorded and no stored condition changes."""
         return min((self._stable_until(node, now) for node in self._nodes.values()), default=now)
 
     def silence(self, name: str, *, now: float) -> float:

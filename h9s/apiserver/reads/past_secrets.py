@@ -30,8 +30,8 @@ class PresentSecrets:
     def present(self, found: KeyValue) -> KeyValue | None:
         """Return the version of a Secret that is stored now, or None if it was deleted.
 
-        The later pages of a list show this in place of the version at the list's revision. A watch from that
-        revision then sends the same version again.
+        The later pages of a list show this in place of the version at the list's revision. A watch from the
+        list's revision then sends the present version a second time.
         """
         return self._store.view().get(found.key) if found.key.startswith(SECRET.key_prefix) else found
 

@@ -1,4 +1,7 @@
-"""ConversionReviews, and conversion without a webhook. Pure; messages are serialized for workers."""
+"""Converts custom objects to another version, with a webhook's ConversionReview or without a webhook. Pure.
+
+Definitions and objects are passed serialized, so that the functions can run in worker processes.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ _MAX_MESSAGE_LENGTH = 1000
 
 
 def renamed(definition: bytes, objects: Iterable[bytes], api_version: str) -> list[bytes]:
-    """Return the objects in another version by the strategy None."""
+    """Return the objects in another version, for the conversion strategy `None`, which calls no webhook."""
     declared = CustomResourceDefinition.FromString(definition)
     return [
         in_version(declared, CustomObject.FromString(each), api_version).SerializeToString()

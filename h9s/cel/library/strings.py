@@ -1,4 +1,8 @@
-"""Functions of strings, with regular expressions and `format`."""
+"""CEL's functions of strings, with regular expressions and `format`.
+
+An expression may spend a limited number of cost units, its `Budget`. A `metered` function charges the budget
+itself. The others are charged for the length of the strings that they get.
+"""
 
 from __future__ import annotations
 

@@ -86,7 +86,7 @@ def scale_command(
 
 
 def _exchange_replicas(message: Any, kind: Kind, replicas: int) -> int:
-    """Set the wanted number of replicas in place; return the one before."""
+    """Set the desired number of replicas in `message`, and return the number that it had before."""
     # Only a custom kind has a declared version, which says in which field its replicas are.
     version = kind.declared_version
     if version is None:

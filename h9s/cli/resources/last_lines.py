@@ -61,7 +61,7 @@ async def _read(client: Client, namespace: str, log: Log) -> bytes:
 
 
 async def _saved(client: Client, namespace: str, log: Log) -> bytes | None:
-    """Return the end of the newest run that has crashed, or else of the newest run."""
+    """Return the end of the saved log of the newest run that crashed, or else of the newest run."""
     found = await client.find_saved_logs(FindSavedLogsRequest(namespace=namespace, pod=log.pod))
     runs = [each for each in found.logs if each.container == log.container]
     if not runs:

@@ -120,7 +120,7 @@ def _add_status(samples: Samples, status: core_pb2.PodStatus) -> None:
 
 
 def _add_containers(
-    pod: Samples,
+    pod_samples: Samples,
     prefix: str,
     containers: Sequence[core_pb2.Container],
     container_statuses: Sequence[core_pb2.ContainerStatus],
@@ -128,7 +128,7 @@ def _add_containers(
 ) -> None:
     by_name = {status.name: status for status in container_statuses}
     for container in containers:
-        samples = pod.of(container=container.name)
+        samples = pod_samples.of(container=container.name)
         if container.HasField("resources"):
             placed, resources = samples.of(node=node), container.resources
             add_resources(

@@ -1,7 +1,10 @@
 """What is particular to a ClaimRestore that moves a volume. Pure; the functions raise RefusedError.
 
 No write is lost, because the old volume is closed in the store before its pods are stopped and it is read.
-It opens again only when the move can no longer succeed.
+No container may start on a closed volume. It opens again only when the move can no longer succeed.
+
+`state.around` has the claim, its present volume with its record, and all nodes. `state.folder_claim` is the
+claim if it stands for a host folder. `advance` takes the restore to the given phase, or to the next one.
 """
 
 from __future__ import annotations
@@ -51,8 +54,9 @@ def start(state: RestoreState) -> Decision:
         _require_built_in(state, spec.storage_class_name)
     _require_pods_can_follow(state, status.node_name)
     status.volume_name = snapshots.new_volume_name(started)
+    # The files have not been measured yet, so their size is given as 0.
     status.replicated_bytes = new_volumes.size_for(state, 0)
-    # A size of 0 means that the new volume is a local one.
+    # A result of 0 means that the new volume is a local one.
     if not status.replicated_bytes:
         labels = around.nodes[status.node_name].metadata.labels
         if not volume_matching.allows_node(new_volumes.new_class(state), status.node_name, labels):
@@ -121,6 +125,7 @@ def _obstacle(state: RestoreState, pod: core_pb2.Pod, node: core_pb2.Node, claim
 def _start_switch(state: RestoreState, record: ReplicatedVolume) -> Decision:
     """Ask the controller of replicated volumes to move the volume's primary, and with it its whole group."""
     restore, group = state.restore, _group_of(state, record)
+    # A record has `spec.node_name` only while its volume is on its way to that node.
     for each in group:
         if each.spec.node_name:
             raise RefusedError(

@@ -41,7 +41,10 @@ def time_within(window: Window, certificate_id: str) -> float:
 
 
 class Renewals:
-    """Follows the certificates that the Secrets have now."""
+    """Asks the authority when to renew each certificate, and calls `on_change` after each round of questions.
+
+    In the methods, `name` is a certificate's id.
+    """
 
     def __init__(self, connect: Connect, clock: Clock, *, on_change: Callable[[], None]) -> None:
         self._connect = connect
@@ -89,6 +92,7 @@ class Renewals:
     async def _ask_about(self, due: list[str]) -> None:
         pause = _PAUSE_AFTER_ERROR
         try:
+            # An empty key opens a session without an account.
             async with self._connect(b"") as session:
                 while due:
                     await self._ask(session, due[-1])

@@ -85,8 +85,8 @@ def hook_of(pod: core_pb2.Pod, *, is_before: bool) -> Hook | None:
 async def between_hooks(
     runtime: Runtime, pods: Sequence[core_pb2.Pod], warn: Callable[[str], None]
 ) -> AsyncIterator[None]:
-    """Run the pods' first hooks before the block, and their second hooks after it. A pod's second hook runs
-    whenever its first has begun. Raises RefusedError."""
+    """Run the pods' before hooks, then the block, then their after hooks. Once a pod's before hook has begun,
+    its after hook runs even if something fails. Raises RefusedError."""
     hooks = [(pod, hook_of(pod, is_before=True), hook_of(pod, is_before=False)) for pod in pods]
     async with AsyncExitStack() as stack:
         for pod, before, after in hooks:
@@ -107,6 +107,7 @@ async def _run(runtime: Runtime, pod: core_pb2.Pod, hook: Hook, warn: Callable[[
         ids = {each.name: each.id for each in (await runtime.observe(pod.metadata.uid)).running}
         if container is None or hook.container not in ids:
             raise RefusedError(f"no container {hook.container!r} runs")
+        # A command needs no address of the pod, so that is left empty.
         target = ProbedContainer(container, ids[hook.container], "")
         action = probes_pb2.ExecAction(command=hook.command)
         await run_command(runtime, target, action, timeout_seconds=hook.seconds)

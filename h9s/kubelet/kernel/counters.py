@@ -37,8 +37,10 @@ class FileSystem(NamedTuple):
 
 
 def interfaces(process: Path) -> tuple[Interface, ...]:
-    """Return the interfaces in the network namespace of /proc/PID, except loopback. Raises OSError."""
+    """Return the interfaces in a process's network namespace, except loopback. `process` is its folder
+    /proc/PID. Raises OSError."""
     found = []
+    # The first two lines are headings.
     for line in _lines(process / "net/dev")[2:]:
         name, _, rest = line.rpartition(":")
         numbers = [int(word) for word in rest.split()]

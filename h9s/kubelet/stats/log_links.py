@@ -1,4 +1,4 @@
-"""Keeps the links to logs in step with the containers of a node."""
+"""Keeps the symbolic links through which log collectors find logs in step with the containers of a node."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ class LogLinks:
         """Note `everything` that the runtime had a moment ago. The pods whose uids are in `followed` keep the
         state from `follow`, which is newer.
 
-        No link changes before the first call. Until then some pods may be unknown, and a collector would read
-        a log again whose link went and came back.
+        No link changes before the first call. Until then some pods may be unknown. Their links would be
+        removed and made again, and a collector would read those logs a second time.
         """
         self._pods = {**everything, **{uid: pod for uid, pod in self._pods.items() if uid in followed}}
         self._is_complete = self._must_mend = True

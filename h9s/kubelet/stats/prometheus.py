@@ -46,6 +46,7 @@ def cadvisor(node: NodeStats) -> str:
             if container.reason == OOM_KILLED:
                 _of(out, pod.identity, container.name, container.id, container.image).add(*_OOM_EVENTS, 1)
         if pod.sandbox is not None:
+            # The pod's traffic is reported for its sandbox, under the container name "POD".
             samples = _of(out, pod.identity, "POD", pod.sandbox.id, SANDBOX_IMAGE)
             _add_interfaces(samples, node.pod_interfaces.get(pod.identity.uid, ()))
     return out.text()

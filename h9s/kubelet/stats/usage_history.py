@@ -1,4 +1,8 @@
-"""Remembers the last hour's CPU and memory usage of the node and of its containers, in memory."""
+"""Remembers the last hour's CPU and memory usage of the node and of its containers, in memory.
+
+A reading has the total CPU time so far and the memory in use. A point is what is stored: a time, the average
+CPU usage since the previous reading, and the memory in use.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ INTERVAL = 15
 #: How long a point is kept, in seconds.
 RETENTION = 3600
 #: How long a request waits for the present usage. After that, it gets only the stored points.
-_PRESENT_SECONDS = 2.5
+_PRESENT_TIMEOUT_SECONDS = 2.5
 #: The present usage is left out if the last point is younger than this: over so few seconds it would look
 #: like a spike.
 _PRESENT_WINDOW = 5.0
@@ -52,8 +56,9 @@ class Series:
         self._memory = array("I")
 
     def add(self, reading: Reading, *, age: float | None = None) -> None:
-        """Store a point, with the average CPU usage since the last reading. The first point of a run has
-        the average over its `age`; without that, the reading is only the base for the next."""
+        """Store a point, with the average CPU usage since the last reading. A run's first reading has
+        none to compare with, so its average is taken over `age`, the seconds since the run started. If `age`
+        is None, that reading stores no point, and only serves as the start of the next average."""
         if point := self._point(reading, age):
             for column, value in zip((self._times, self._cpu, self._memory), point, strict=True):
                 column.append(value)
@@ -142,7 +147,7 @@ class UsageHistory:
             for pod in self._observed()
             if pod.identity.uid in uids and request.namespace in ("", pod.identity.namespace)
         ]
-        readings = await self._read_containers(pods, _PRESENT_SECONDS)
+        readings = await self._read_containers(pods, _PRESENT_TIMEOUT_SECONDS)
         for pod in pods:
             stored = self._pods.get(pod.identity.uid, {})
             running = {run.name: run for run in pod.running if run.id in readings}

@@ -36,7 +36,7 @@ def first_transport(settings: MachineSettings, address: str) -> str:
 
 def wireguard_findings(transport: str, settings: MachineSettings, *, is_worker: bool) -> Iterator[Verdict]:
     """Yield why this machine cannot connect its pods by this transport. `is_worker` says that pods run
-    here."""
+    here, which may also be true of a server."""
     connects_pods = is_worker and settings.runtime == "docker" and settings.pod_network == "cluster"
     if transport == WIREGUARD and connects_pods and (reason := wireguard.unavailable_reason()):
         yield fault("the cluster's transport is wireguard", reason)

@@ -70,6 +70,7 @@ def disk_findings(disk: DiskFacts, *, reserve_bytes: int) -> Iterator[Verdict]:
     on machines without an apiserver."""
     free = f"{disk.free_bytes // _MIB} MiB are free in {disk.folder}"
     if disk.free_bytes < reserve_bytes:
+        # The apiserver accepts data again only when 5/4 of the reserve is free.
         yield fault(
             f"only {free}, so this server accepts no new data",
             f"free up more than {reserve_bytes * 5 // 4 // _MIB} MiB",

@@ -31,7 +31,7 @@ V = TypeVar("V")
 
 
 class _Member(NamedTuple):
-    """A service of a stack that has pods of its own."""
+    """A member of networks: one service of a stack, as the labels of its pods name it."""
 
     namespace: str
     stack: str
@@ -42,7 +42,8 @@ class _Network(NamedTuple):
     """A network of a stack, or one that stacks share."""
 
     name: str
-    #: The namespace of a stack's own network, which others join as STACK_NETWORK; "" for a shared one.
+    #: The namespace of a stack's own network; "" for a shared one. The name of an own network is made from
+    #: those of the stack and the network, such as `shop_default`.
     namespace: str = ""
 
 
@@ -78,6 +79,7 @@ class SharedNames:
 
     def service_changed(self, old: Service | None, new: Service | None) -> None:
         self.version += 1
+        # Take the old Service out of the indexes, then put the new one in.
         for service, value in ((old, None), (new, new)):
             if service is not None:
                 _put(self._services, _selected(service), key_of(service), value)
@@ -109,6 +111,7 @@ class SharedNames:
     def policy_changed(self, old: NetworkPolicy | None, new: NetworkPolicy | None) -> None:
         if old is not None:
             _put(self._isolated, old.metadata.namespace, key_of(old), None)
+        # The policy of a copy is named `h9s-copy` or `h9s-copy-STACK`.
         if new is not None and f"{new.metadata.name}-".startswith(f"{backups.COPY_POLICY}-"):
             stack = new.spec.pod_selector.match_labels.get(stack_labels.STACK_LABEL, "")
             _put(self._isolated, new.metadata.namespace, key_of(new), stack)
@@ -157,6 +160,7 @@ class SharedNames:
             return frozenset()
         named = self._by_name[name].values()
         near = [each for each in named if _is_of_stack(each) and self._is_on(each, joined)]
+        # In the asker's own namespace, a Service has to be on the network only if the query names one.
         candidates = near if network else named
         if own := [each for each in candidates if each.metadata.namespace == pod.namespace]:
             return frozenset(map(key_of, own))

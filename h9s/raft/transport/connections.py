@@ -3,7 +3,8 @@
 Each pair of replicas has one connection. The replica whose id sorts first dials; the other one dials only if
 it has waited in vain. A certificate proves who the other side is (subject CN, role `h9s:replica`), not its
 address. Any replica of the cluster may connect; whether it is a member is checked elsewhere. This module does
-not read the messages.
+not read the messages, except for the first from each side: the Hello, in which a replica names itself and its
+cluster.
 """
 
 from __future__ import annotations
@@ -125,7 +126,8 @@ class TlsPeerConnections:
             self._contexts[purpose] = self._tls.context(purpose)
 
     def _choose_context(self, connection: ssl.SSLObject, _name: str | None, _context: ssl.SSLContext) -> None:
-        """Give a new connection the certificates that were read last. The listening socket keeps its own."""
+        """Give a new connection the certificates that were read last. Otherwise it would get those with which
+        the listening socket was opened."""
         connection.context = self._contexts[ssl.Purpose.CLIENT_AUTH]
 
     def start(self, handler: PeerHandler) -> None:
@@ -162,7 +164,8 @@ class TlsPeerConnections:
 
     async def _dial(self, name: str) -> None:
         """Keep a connection to the replica `name` for as long as it is a peer."""
-        # `attempt` chooses the address, and grows by one at the end of each turn of the loop.
+        # `attempt` chooses the address. It grows by one at the end of each pass, so `attempt - 1` below
+        # repeats an address, and -1 leads to the first.
         wait, attempt = _RETRY_MIN, 0
         await self._wait_until_should_dial(name)
         while places := self._peers.get(name):
@@ -340,8 +343,8 @@ class _Connection(asyncio.Protocol):
         return not problem
 
     def _introduce(self, message: bytes, name: str, role: str) -> str:
-        """Compare the Hello with the certificate. Return why the connection is refused, or "" if it is
-        accepted."""
+        """Check the Hello against the certificate, and if it fits, offer the connection to the owner. Return
+        why the connection is refused, or "" if it is accepted."""
         try:
             hello = log_pb2.PeerMessage.FromString(message).hello
         except DecodeError as error:
@@ -353,6 +356,7 @@ class _Connection(asyncio.Protocol):
         if hello.protocol_version != PROTOCOL_VERSION:
             return f"it speaks version {hello.protocol_version} of the protocol, not {PROTOCOL_VERSION}"
         try:
+            # A Hello need not announce an address. This replica's own then stands in, so the check passes.
             split_address(hello.peer_address or self._owner.listen)
         except UsageError as error:
             return f"the address that it announces is invalid: {error}"

@@ -24,8 +24,11 @@ from h9s.errors import InvalidError, TooLargeError
 
 
 def mutate(inputs: Inputs, serialized: bytes, position: int, definition: bytes) -> Outcome:
-    """Apply one mutation of a serialized MutatingAdmissionPolicySpec. `jobs.mutate` describes the
-    arguments."""
+    """Apply the mutation at `position` of a serialized MutatingAdmissionPolicySpec.
+
+    The match conditions are evaluated only before the first mutation. `definition` is the serialized
+    CustomResourceDefinition of a custom kind, and otherwise empty.
+    """
     spec = MutatingAdmissionPolicySpec.FromString(serialized)
     environment = Environment(inputs, spec.variables)
     if position == 0:
@@ -34,6 +37,7 @@ def mutate(inputs: Inputs, serialized: bytes, position: int, definition: bytes) 
             return environment.finish(outcome._replace(matches=False))
     try:
         document = _mutated(spec.mutations[position], environment, definition)
+        # An empty document says that the object is unchanged.
         outcome = Outcome(document=b"" if document is environment.object else orjson.dumps(document))
     except ExpressionError as error:
         outcome = Outcome(failures=(Failure(str(error)),))
@@ -57,7 +61,7 @@ def _mutated(mutation: PolicyMutation, environment: Environment, definition: byt
     value = environment.evaluate(mutation.apply_configuration.expression, dict)
     config = cel.to_json(value, environment.budget)
     kind = _kind(document, definition)
-    # Scale and Binding have no lists with keys.
+    # No kind is found for Scale and Binding. They have no lists with keys, so a merge patch is enough.
     return _applied(document, config, object_rule(kind)) if kind else merge_patch(document, config)
 
 
