@@ -26,7 +26,7 @@ _LONGEST_FIELD = 1000
 
 class Fault(StrEnum):
     """The code of something that went wrong. The values are stored and sent between versions, so they never
-    change."""
+    change. The comments below say what the other fields of `Details`, such as `value`, hold for a code."""
 
     #: These are about the object with `kind` and `name`. `value` is the key, or the limits of the quota.
     NOT_FOUND = "NotFound"
@@ -120,7 +120,7 @@ class Details(NamedTuple):
     check: str = ""
     #: The reason with which the container waits because of this.
     waiting: str = ""
-    #: Clauses that are only ever quoted: the cause alone, and what to do.
+    #: Words for people, which programs only quote: `text` is the cause alone, and `advice` is what to do.
     text: str = ""
     advice: str = ""
 

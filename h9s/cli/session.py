@@ -63,6 +63,7 @@ def open_client(
     from h9s.client.connection.transport import CallObserver
     from h9s.client.retry import DEFAULT_POLICY
 
+    # If a server refuses the certificate and the rest cannot be reached, a command does not wait for those.
     policy = replace(DEFAULT_POLICY, deadline=deadline, waits_despite_refusal=False)
     return Client(config, clock=clock, rng=rng, retry=policy, name="howbectl", observer=CallObserver())
 
@@ -93,7 +94,8 @@ class Session:
         self.as_uid = ""
         #: In seconds; 0 means no limit.
         self.request_timeout = DEFAULT_REQUEST_TIMEOUT
-        #: Whether the command prints a plan. Its exit code 2 means changes, so all errors then exit with 1.
+        #: Whether the command prints a plan. Exit code 2 then means that the plan has changes, so all errors
+        #: exit with 1.
         self.plans = False
         #: Values of -R and --skip-unknown, which concern the manifests of -f.
         self.recursive = False

@@ -11,8 +11,9 @@ from typing import BinaryIO
 class Disk:
     """The files of this machine.
 
-    A subclass that limits them replaces the first four methods, which raise OSError. It may also raise
-    InvalidError, and the other methods let that pass.
+    `open`, `status`, `names` and `link_target` raise OSError, and the other methods are built on them. A
+    subclass that allows only some paths overrides these four. It may raise InvalidError for another path,
+    which none of the methods catches.
     """
 
     def open(self, path: str | Path) -> BinaryIO:

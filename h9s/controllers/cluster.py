@@ -29,8 +29,8 @@ from h9s.client.caches.cache import Cache
 from h9s.client.informer import Collection, Index
 from h9s.controllers.secret_metadata import SecretMetadata
 
-#: The garbage collector needs every kind that can be an owner, and these include all that other controllers
-#: need. Secrets have a watch of their own, without their data.
+#: The cached kinds: all that can be owners, because the garbage collector needs those. The other controllers
+#: need no further kinds. Secrets have a watch of their own, without their data.
 CLASSES = tuple(kind.message for kind in KINDS if kind.is_owner and kind.message is not config_pb2.Secret)
 
 #: The label of a Node's zone.
@@ -45,8 +45,11 @@ class ByController(Index[M, str]):
         self._collection = collection
 
     def candidates(self, owner: ApiObject, *, next_name: str = "") -> tuple[M, ...]:
-        """Return the objects that the owner controls, those of its namespace without a controller, and any
-        that already has the name of the next one that it would create."""
+        """Return the objects that the owner controls, and those of its namespace without a controller.
+
+        `next_name` is the name of the object that the owner would create next. If an object has that name
+        already, it is returned too, whoever controls it.
+        """
         namespace = owner.metadata.namespace
         found = (*self.get(owner.metadata.uid), *self.get(_orphans_key(namespace)))
         taken = self._collection.get(namespace, next_name)
@@ -183,7 +186,8 @@ def _controllers(obj: ApiObject) -> Iterable[str]:
 
 
 def _owners(obj: ApiObject) -> Iterable[str]:
-    """Yield the uids of the owners, and the key prefixes of those that are of custom kinds."""
+    """Yield the uids of the owners, and for an owner of a custom kind also that kind's `key_prefix`, such as
+    `/example.com/Widget/`."""
     for reference in obj.metadata.owner_references:
         yield reference.uid
         group = reference.api_version.rpartition("/")[0]

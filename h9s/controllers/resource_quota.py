@@ -55,6 +55,7 @@ class ResourceQuotaController(Controller[Key]):
             self._counted.pop(key, None)
             return NOTHING_TO_DO
         now = self._clock.monotonic()
+        # A quota that this process has never counted is due at once.
         due = now - self._counted.get(key, now - RECOUNT_SECONDS) >= RECOUNT_SECONDS
         decision = decide(quota, due=due)
         if decision.operations:

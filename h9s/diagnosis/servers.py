@@ -8,7 +8,7 @@ from h9s._pb.cluster_pb2 import ClusterStatusResponse, LatencySample, Replica
 from h9s.diagnosis.hangs import of_hangs
 from h9s.diagnosis.verdict import Subject, Verdict
 
-#: The kind of their subjects. Servers are not stored as objects.
+#: The kind in the Subject of a verdict on a server. No stored object has this kind.
 SERVER = "Server"
 #: The rules need the servers' activity of this many seconds.
 RECENT_SECONDS = 120
@@ -23,7 +23,7 @@ _READY = Verdict("ok", "Ready")
 
 
 def best_informed(answers: Iterable[ClusterStatusResponse]) -> ClusterStatusResponse:
-    """Return the answer of the leader, or else that of the server which has heard the latest."""
+    """Return the answer of the leader, or else that of the server with the newest term and commit index."""
     return max(answers, key=lambda each: (each.term, each.role == "leader", each.commit_index))
 
 
@@ -76,6 +76,7 @@ def _of_answer(answer: ClusterStatusResponse) -> Verdict:
 def _takes_part(member: Replica, witness: ClusterStatusResponse) -> bool:
     """Return whether a member works although it has not answered, according to the server `witness`. A user
     may reach only some of the servers."""
+    # Only the leader knows who has caught up. For another witness, it is enough that it knows of a leader.
     return member.connected and (member.caught_up if witness.role == "leader" else bool(witness.leader_id))
 
 

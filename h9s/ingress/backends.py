@@ -44,8 +44,8 @@ class Backend:
 def backend_of(
     service: services_pb2.Service, number: int, slices: Iterable[services_pb2.EndpointSlice]
 ) -> Backend:
-    """Return the backend of a Service's port. If no endpoint is ready, it has those that are terminating but
-    still serving."""
+    """Return the backend of the Service's TCP port `number`. If no endpoint is ready, it has those that are
+    terminating but still serving."""
     tcp = (port for port in service.spec.ports if port.protocol in ("", "TCP"))
     port = next((port for port in tcp if port.port == number), None)
     if port is None:
@@ -89,8 +89,8 @@ class ServerSlots:
     def with_addresses(self, addresses: Iterable[Address]) -> ServerSlots:
         """Return the slots with exactly these addresses.
 
-        A new address never gets a slot that has just become free. If the other free slots are too few, the
-        number of slots is doubled.
+        A new address never gets a slot that has just become free, because `slot_commands` enables new servers
+        before it disables old ones. If the other free slots are too few, the number of slots is doubled.
         """
         wanted = dict.fromkeys(addresses)
         present = set(self.addresses)

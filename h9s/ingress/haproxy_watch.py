@@ -37,13 +37,14 @@ async def watch_haproxy(haproxy: Haproxy, *, records: HangRecords | None, clock:
             await _watch_one(haproxy, watch)
         finally:
             watch.end()
-            haproxy.set_hang("")
+            haproxy.set_hang("")  # No hang is reported any longer.
 
 
 async def _watch_one(haproxy: Haproxy, watch: HangWatch) -> None:
     """Return when the HAProxy that runs now has ended, or has been killed."""
     master = haproxy.master
-    # This HAProxy has answered before. With this many beats, the watch no longer treats it as starting.
+    # `master` is set only after HAProxy has begun to serve. So the count begins at the number of beats with
+    # which the watch no longer treats a process as starting.
     answers = STARTING_BEATS
     question = asyncio.create_task(haproxy.is_answering())
     try:

@@ -131,7 +131,7 @@ class _KernelDevice:
     def read(self) -> Configuration:
         configuration = Configuration()
         with _doing(f"read {self._name}"), closing(WireGuard()) as kernel:
-            # A long list comes in several messages, which may divide a peer.
+            # A long answer comes in several messages, and the ranges of one peer may be spread over them.
             for message in kernel.info(self._name):
                 if private_key := message.get_attr("WGDEVICE_A_PRIVATE_KEY"):
                     configuration.private_key = private_key.decode()
@@ -182,6 +182,7 @@ class _ProgramDevice:
         self._name = name
 
     def read(self) -> Configuration:
+        # A line `public_key` begins a peer, and the lines after it are about that peer. `key` is its key.
         configuration, key = Configuration(), ""
         for name, value in self._exchange("get=1"):
             peer = configuration.peers.get(key, WireGuardPeer())

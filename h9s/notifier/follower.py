@@ -1,4 +1,7 @@
-"""Runs the notifier on a server while the cluster has the setting of `howbectl notify --save`."""
+"""Runs the notifier on a server while the cluster has a setting for notifications.
+
+The setting is a Secret, which `howbectl notify --save` writes.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,8 @@ class Follower:
         """Run until cancelled. Failures are logged and retried."""
         saved = self._copy.load()
         changed = asyncio.Event()
-        # Begin with the copy, until the cluster answers.
+        # Begin with the copy, until the cluster answers. The handler is called at once for a restored Secret,
+        # so the loop below starts the notifier without waiting for the cluster.
         self._secrets.restore([saved] if saved else [])
         self._secrets.add_handler(lambda old, new: changed.set() if old != new else None)
         async with asyncio.TaskGroup() as group:

@@ -1,4 +1,8 @@
-"""What goes with a machine besides its pods: the majority, only copies, and addresses. Pure."""
+"""Finds what is lost with a machine besides its pods. Pure.
+
+That can be the majority of the servers, the only copy of some data, or an address. In a plan, a verdict with
+the level "error" is shown as an outage, and one with the level "idle" as a notice.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +46,7 @@ class Machines:
         self.voters = [(self._machine_of(each), each.connected) for each in replicas if each.voter]
         self.names = sorted({*self._nodes, *map(self._machine_of, replicas)})
         members = {each.id for each in replicas}
+        #: The entries of the present servers in the status of the ClusterSettings.
         self._servers = [each for it in settings for each in it.status.servers if each.name in members]
         self._copies = Copies(
             cluster.nodes.items(),
@@ -72,7 +77,7 @@ class Machines:
 
     def _machine_of(self, replica: cluster_pb2.Replica) -> str:
         """Return the name of a replica's machine. A server and its node have one name, unless they were set
-        up by hand."""
+        up by hand. If no node has the replica's name, the only node with its address is taken instead."""
         host = replica.peer_address.rpartition(":")[0].strip("[]")
         found = [name for name, node in self._nodes.items() if host in _addresses_of([node], "InternalIP")]
         return (
@@ -111,7 +116,10 @@ class Machines:
                 yield from self._folders(pod, paths)
 
     def _folders(self, pod: core_pb2.Pod, paths: list[str]) -> Iterator[PlanFinding]:
-        """Yield the findings about those host paths of a pod that no claim of a host folder covers."""
+        """Yield the findings about the host paths that a pod writes to.
+
+        A path is left out if a claim ties its folder to the pod's node, or if it is shared between machines.
+        """
         namespace, labels = pod.metadata.namespace, pod.metadata.labels
         for claim in filter(
             None, (self._cluster.claims.get(namespace, it) for it in host_folders.possible_claims(pod))

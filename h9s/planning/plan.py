@@ -1,4 +1,4 @@
-"""Answers a request for a plan."""
+"""Answers a request for a plan, by trying the change or the loss of machines on a copy of the cluster."""
 
 from __future__ import annotations
 
@@ -28,7 +28,8 @@ from h9s.presentation.plans import PREEMPTED, SEVERITIES, STARTS, title
 from h9s.syntax.suggestions import suggestion
 
 _Op = api_pb2.Operation
-#: In a cluster with more pods than this, a plan for the loss of each machine uses the `Shortcut`.
+#: In a cluster with more pods than this, a plan for the loss of each machine uses the `Shortcut`, which
+#: replaces simple replicas without running their controllers, and is much faster.
 FEW_PODS = 150
 CONTESTED = (
     "Several workloads compete for the remaining capacity. Which of their pods get it can depend on timing."
@@ -55,6 +56,8 @@ class Planner:
         """Return the plan for the request. With `any_node`, `share` selects the machines whose loss is tried.
         Raises H9sError if an operation is refused, or a machine is unknown."""
         response = PlanResponse()
+        # `refusals` has the objects that a component has failed to change in the copy, by uid. `crashes` has
+        # those for which the error was unexpected.
         refused_before = set(self._copy.refusals)
         if request.operations:
             response.change.CopyFrom(self._change(request.operations))
@@ -120,6 +123,7 @@ class Planner:
             if (found := self._copy.view.get(object_key(kind, key.namespace, key.name))) is None:
                 return None
             self._copy.commit([_Op(verb=operation.verb, key=key, allow_last_copy=operation.allow_last_copy)])
+            # With the revision 0, the object gets no resourceVersion.
             return decode(kind, found.value, 0)
         obj = from_any(operation.object)
         obj.metadata.resource_version = ""
@@ -174,6 +178,7 @@ class Planner:
 
     def _note_contest(self, outcome: PlanOutcome) -> None:
         """Remember whether some pods get room while those of another workload lack it."""
+        # The index `pending` has the pods without a node, all under the key True.
         short = filter(self._lacks_room, self._copy.pending.get(True))
         losers = {title(self._workloads.of(pod).key()) for pod in short}
         losers |= {

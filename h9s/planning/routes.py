@@ -50,6 +50,7 @@ class Routes:
     def __init__(self, copy: ClusterCopy, namespaces: Collection[str]) -> None:
         self._copy, self._cluster, self._namespaces = copy, copy.cluster, namespaces
         self._before = {key_of(service): backing for service, backing in self._backings()}
+        #: The problems that Ingresses had before the change. They are not reported.
         self._known = set(self._ingress_problems())
 
     def findings(self) -> Iterator[PlanFinding]:
@@ -73,6 +74,8 @@ class Routes:
 
     def _backings(self) -> Iterator[tuple[Service, _Backing]]:
         """Yield each Service with a selector in the namespaces, and what that selector finds."""
+        # An index of the pods and templates by namespace and single label. It holds all labels of each, and
+        # whether it is a ready pod. A selector is compared only with those that have its rarest label.
         by_label: defaultdict[tuple[str, tuple[str, str]], set[tuple[_Labels, bool]]] = defaultdict(set)
         for namespace, labels, is_ready in set(self._labelled()):
             for label in labels:
@@ -106,7 +109,8 @@ class Routes:
             for error in why_unserved(ingress, classes, names):
                 cause = f"is not served: {error.message}"
                 yield key, Verdict("error", "Blocked", cause, f"change {error.path}")
-            # A plan does not run other controllers, and assumes that they would write their address.
+            # A plan does not run third-party ingress controllers. It assumes that they would write their
+            # address into the Ingress.
             if lacks_controller(ingress, classes, nodes, has_address=True):
                 cause = "is not served: no ingress controller is known to be working"
                 yield key, Verdict("warning", "Blocked", cause, START_CONTROLLER)

@@ -17,6 +17,7 @@ from h9s.errors import UsageError
 from h9s.syntax.patterns import possessive
 
 _WORD = possessive(r"[^\s.\[\]{}()'\"*@$,=!<>?|&\\]|\\.", least=1)
+#: A quoted text. Its content is in group 1 if it has single quotes, and in group 2 if it has double ones.
 _QUOTED = "'({})'|\"({})\"".format(possessive(r"[^'\\]|\\."), possessive(r"[^\"\\]|\\."))
 _NAME = re.compile(rf"\.({_WORD})")
 _INDEX = re.compile(r"\[\s*(-?\d{1,9})\s*\]")
@@ -25,7 +26,7 @@ _KEY = re.compile(rf"\[\s*(?:{_QUOTED})\s*\]")
 _ALL = re.compile(r"\[\s*\*\s*\]|\.\*")
 _LITERAL = re.compile(rf"{_QUOTED}|(-?\d+(?:\.\d+)?)|(true|false)\b")
 _OPERATOR = re.compile(r"\s*(==|!=|<=|>=|<|>)\s*")
-#: How deeply ranges and filters may be nested.
+#: How deeply ranges may be nested, and how many filters a path may have, whether nested or not.
 _MAX_DEPTH = 16
 #: Each `..` that searches the results of another one multiplies the time.
 _MAX_SEARCHES = 3
@@ -248,7 +249,8 @@ def _parse_path(text: str, position: int) -> tuple[Path, int]:
             position += 1
         step, end = _parse_step(text, position)
         if end == position:
-            # A single dot means the whole document.
+            # No step begins here. That is valid only for a dot that stands alone, as in `{.}`, and means the
+            # value at which the path starts. Only a blank, `)` or the end of the text may follow it.
             if text[position] != "." or steps or recursive or text[position + 1 : position + 2].strip(" \t)"):
                 raise _syntax_error(text)
             return Path((), from_root=from_root), position + 1

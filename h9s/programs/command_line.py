@@ -28,7 +28,7 @@ def _is_at_terminal() -> bool:
     return all(each is not None and each.isatty() for each in (sys.stdin, sys.stdout, sys.stderr))
 
 
-class Duration(click.ParamType):  # type: ignore[type-arg]  # it takes none before click 8.4
+class Duration(click.ParamType):  # type: ignore[type-arg]  # it is not generic before click 8.4
     """A duration such as `90s` or `5m`, converted to seconds."""
 
     name = "duration"
@@ -86,7 +86,7 @@ def run_command(command: click.Command, *, name: str, interrupted: str) -> int:
 
 
 def _print_error(message: str) -> None:
-    # Not at the top: `--help` should not wait for logging.
+    # These are imported here so that `--help` does not have to load the logging module.
     from logging import ERROR
 
     from h9s.programs.journal import with_priority

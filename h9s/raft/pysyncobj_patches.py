@@ -60,6 +60,7 @@ class LibraryNode(Node):  # type: ignore[misc]
     def __init__(self, name: str) -> None:
         super().__init__(name)
         # Python's hash of a string differs between processes, and with it the order of the library's sets.
+        # The last seven bytes of the name give a number that is the same everywhere, and fits into a hash.
         self._hash = int.from_bytes(name.encode()[-7:], "big")
 
     def __hash__(self) -> int:

@@ -31,7 +31,7 @@ Committing (5.3, 5.4.2)
   h9s      What the leader may commit: `may_commit`. The library's loop in `_onTick` has the same conditions,
            except that it counts the leader's copy before that is on disk. It gets an entry from
            `__getEntries` only if `may_commit` holds, so that alone decides.
-  h9s      A follower commits no further than the message has verified its log: `CoreTransport.receive`.
+  h9s      A follower commits only entries that the message shows to match: `CoreTransport.receive`.
   library  Committed entries are applied once, in order: `__applyLogEntries`. h9s stops at an error there.
 
 The library's own way to do each of these is unused:
@@ -53,7 +53,8 @@ def may_commit(index: int, *, entry_term: int | None, leader_term: int, on_disk:
     """Return whether the leader may commit the entry at `index`.
 
     The leader commits an entry of its own term once a majority of the voters has it on disk. All entries
-    before it are committed with it; one of an earlier term never is by its copies alone.
+    before it are committed with it. An entry of an earlier term is committed only in that way, even if a
+    majority has it.
 
     `on_disk` has, for each voter, the leader included, the last entry that it is known to have synced.
     """

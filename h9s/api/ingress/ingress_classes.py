@@ -52,7 +52,7 @@ def is_ours(ingress: Ingress, classes: Iterable[IngressClass], nodes: Iterable[N
 def serves(node: Node) -> bool:
     """Return whether howbe-ingress works on the node.
 
-    Its condition stays as it was while the node is not ready.
+    The node must be ready too, because howbe-ingress's condition keeps its last value while it is not.
     """
     return all(conditions.is_true(node.status.conditions, each) for each in (READY, INGRESS_CONTROLLER_READY))
 

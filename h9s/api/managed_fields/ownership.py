@@ -8,6 +8,8 @@
 - a field of a union, such as the source of a volume, removes the others;
 - entries that others have added to a nodeSelector or to a Service's selector stay;
 - a list may have two items with the same key.
+
+Paths are in Kubernetes' format FieldsV1: `("f:spec", "f:replicas")` is the field `spec.replicas`.
 """
 
 from __future__ import annotations
@@ -103,7 +105,8 @@ def apply_document(
     for name in SERVER_METADATA:
         config["metadata"].pop(name, None)
     applier = Applier(live, config, kind, Manager(options.manager, APPLY), options.now)
-    # --prune must also find an object whose manifest has only a name.
+    # --prune finds objects by the manager's entry, so the entry is stored even if it owns no field, as for a
+    # manifest that has only a name.
     applier.entry.keep_empty = True
     applier.extra_paths = _selector_entries(applier.wanted, kind)
     # Only the default manager takes over what client-side apply, rollbacks and `replace` have written.
@@ -112,6 +115,7 @@ def apply_document(
     if is_default_manager and live is not None:
         last_applied = last_applied_values(live, kind)
         applier.entry.paths |= applied_paths(last_applied) | _selector_entries(last_applied, kind)
+        # LAST_APPLIER is a stand-in manager that owns the fields of the last-applied annotation.
         if LAST_APPLIER in applier.others:
             applier.entry.paths |= applier.others.pop(LAST_APPLIER).paths
     if options.server_side:
@@ -171,7 +175,8 @@ def _take_over_restored_fields(applier: Applier, kind: Kind) -> None:
     """Count the fields that a rollback or `replace` has written as applied by the applier's manager."""
     restored = {manager: _restored_paths(manager, entry, kind) for manager, entry in applier.others.items()}
     own_paths = with_parent_fields(applier.entry.paths) | applier.wanted.keys()
-    # Somebody else's sidecar must not lose its image because a rollback has changed it.
+    # Nothing is taken over inside a struct that only others own. For example, a rollback may have changed the
+    # image of a sidecar that somebody else has added. The manifest lacks that image, so it would be removed.
     foreign_structs = {
         path
         for manager, entry in applier.others.items()

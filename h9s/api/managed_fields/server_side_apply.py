@@ -167,7 +167,8 @@ class Applier:
         after = object_values(result, self._manager.subresource, self._kind)
         applied = applied_paths(self.wanted) | self.extra_paths
         added = after.keys() - before.keys()
-        # An updater can still name a field that a controller has removed without recording it.
+        # A controller may have removed a field without recording it, so that an updater's entry still lists
+        # the field. If this apply adds it again, that outdated entry must not cause a conflict.
         updaters = {manager: entry for manager, entry in self.others.items() if manager.operation == UPDATE}
         release(updaters, added)
         changed = changed_paths(before, after)

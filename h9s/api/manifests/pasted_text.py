@@ -14,7 +14,8 @@ import yaml
 _ODD = "[\xa0\xad\u1680\u180e\u2000-\u200f\u202a-\u202f\u205f-\u2064\u3000\ufeff]"
 _ANY_ODD = re.compile(_ODD)
 #: Matches a line up to an odd character that is in the indentation, around a key or its colon, or at either
-#: end of a value of one word.
+#: end of a value of one word. The four alternatives are: the indentation (the empty one), before a key's
+#: colon, after the colon, and after the value.
 _MISPLACED = re.compile(
     rf"""[ -]*+ (?:
         | [\w./"'-]++ (?={_ODD}++\ *+:)
@@ -46,7 +47,8 @@ def needs_quotes(text: str) -> bool:
 
 def stray_character(text: str, loader: Any) -> tuple[int, str] | None:
     """Return the first line with a Markdown fence, or with an invisible character that changes how YAML is
-    read, and what is wrong. In quotes and in `|` and `>` texts, both count as intended."""
+    read, and what is wrong. In quotes and in `|` and `>` texts, both count as intended. `loader` is the
+    PyYAML class that scans the text."""
     has_fence = "```" in text or "~~~" in text
     after_byte_order_mark = 1 if text[:1] == "\ufeff" else 0
     if not has_fence and not _ANY_ODD.search(text, after_byte_order_mark):

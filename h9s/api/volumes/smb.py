@@ -20,7 +20,8 @@ LOGIN_KEYS = {
     **dict.fromkeys(("password", "pass"), "password"),
 }
 
-#: With the login, the options must fit into the 4096 bytes that the kernel reads.
+#: The first limit is for the source, and for all options together. The second is for each of the user, the
+#: domain and the password. The options and the login must fit into the 4096 bytes that the kernel reads.
 _MAX_LENGTH, _MAX_LOGIN_BYTES = 1024, 512
 _SOURCE = re.compile(r"//(\w[\w.-]*|\[[0-9a-fA-F:.]+\])/[^/\x00-\x1f][^\x00-\x1f]*", re.ASCII)
 #: Linux's mount options, without the ones that sign in with the node's own keys: Kerberos and `multiuser`.
@@ -57,7 +58,7 @@ def share_of(volume: volumes_pb2.Volume) -> Share:
 
 
 def has_shares(spec: core_pb2.PodSpec) -> bool:
-    """Return whether one of the pod's volumes is a share."""
+    """Return whether one of the pod's volumes is a share. Validation allows no other CSI driver."""
     return any(volume.HasField("csi") for volume in spec.volumes)
 
 
@@ -69,8 +70,8 @@ def source_problem(source: str) -> str:
 
 
 def options_problem(options: dict[int, str]) -> str:
-    """Return why a share cannot be mounted with these options, or "" if it can. The answer names options by
-    their positions."""
+    """Return why a share cannot be mounted with these options, or "" if it can. `options` maps the
+    position of each option to its text, and the answer names an option by that position."""
     if len(",".join(options.values())) > _MAX_LENGTH:
         return f"the options must have at most {_MAX_LENGTH} characters"
     for number, option in options.items():

@@ -84,9 +84,9 @@ _Either = TypeVar("_Either", bound=SnapshotOrRestore)
 
 
 def mode_of(restore: ClaimRestore) -> str:
-    """Return the only valid value of `spec.mode`.
+    """Return the restore's mode, which follows from the other fields of its spec.
 
-    Use this instead of the field, which is empty in a restore that 0.3.0 or earlier has stored.
+    Use this instead of `spec.mode`, which is empty in a restore that 0.3.0 or earlier has stored.
     """
     spec = restore.spec
     if spec.backup_restore_uid:
@@ -170,6 +170,7 @@ def nodes_of(snapshot: ClaimSnapshot) -> list[str]:
     """Return the nodes that keep the snapshot once it is ready, the volume's own first."""
     if snapshot.status.phase in (PENDING, FAILED):
         return []
+    # The status names the volume's node, and the spec may name another node that keeps the snapshot too.
     return list(dict.fromkeys(filter(None, (snapshot.status.node_name, snapshot.spec.node_name))))
 
 

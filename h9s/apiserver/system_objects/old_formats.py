@@ -42,10 +42,11 @@ async def complete_network(store: Store, committer: Committer) -> None:
 
 
 class NetworkLists:
-    """Lists the shared networks that a namespace uses, if 0.4.0 or earlier has confined it.
+    """Adds the list of allowed shared networks to each namespace that 0.4.0 or earlier has confined.
 
-    A list that exists is never changed. This waits until the last server is upgraded, because a leader of
-    0.4.0 would still admit other networks.
+    The list is the annotation `SHARED_NETWORKS`, and is filled with the networks that the namespace already
+    uses. A list that exists is never changed. This waits until the last server is upgraded, which raises
+    the feature level to `LEVEL`, because a leader of 0.4.0 would still admit other networks.
     """
 
     def __init__(self, store: Store, committer: Committer) -> None:
@@ -59,7 +60,7 @@ class NetworkLists:
         if self._is_done or not self._store.leadership().ready or self._store.cluster_level() < LEVEL:
             return
         lacking = [each for each in self._namespaces.at(self._store.view()) if lacks_list(each.metadata)]
-        # At this level, admission lets no further namespace go without a list.
+        # Admission now gives a list to each namespace that becomes confined, so no more work can come up.
         self._is_done = not lacking
         for namespace in lacking:
             await self._add(copy.deepcopy(namespace))

@@ -52,8 +52,11 @@ class _Link:
 
 
 class _PacedStream:
-    """A connection whose reads wait for a turn of the budget, as long as it has one. The costly step of a
-    handshake is the one after the server's answer, and many answers can come at once."""
+    """A connection that spreads the steps of TLS handshakes over several turns of the event loop.
+
+    The costly step of a handshake is the one after the server's answer, and many answers can come at once. So
+    each read waits until `budget` allows another step. After the handshake, `budget` is set to None.
+    """
 
     def __init__(self, connection: Connection, budget: TurnBudget) -> None:
         self._connection = connection
@@ -197,7 +200,7 @@ class WebhookClient:
                     return await tls.connect(partial(self._connect, endpoint, host), now=self._clock.wall())
             except (H9sError, TimeoutError):
                 pool.failed.add(endpoint)
-                # A failure need not have waited for anything.
+                # An attempt can fail without ever waiting, so other tasks get their turn here.
                 await asyncio.sleep(0)
         return await tls.connect(partial(self._connect, last, host), now=self._clock.wall())
 

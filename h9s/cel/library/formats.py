@@ -57,6 +57,7 @@ _PROBLEMS: dict[str, _Problem] = {
     "uri": _unless(succeeds(parse_url), "invalid URI"),
     "uuid": _unless(_UUID.fullmatch, "does not match the UUID format"),
     "byte": _unless(_BASE64.fullmatch, "invalid base64"),
+    # A date alone, such as 2024-01-31, has 10 characters.
     "date": _unless(lambda text: len(text) == 10 and _is_timestamp(text), "invalid date"),
     "datetime": _unless(lambda text: len(text) > 10 and _is_timestamp(text), "invalid datetime"),
 }

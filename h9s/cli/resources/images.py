@@ -38,8 +38,9 @@ async def load_and_wait(
     """Load an archive, and wait for the nodes. Raises CommandError unless all ready nodes have its images.
 
     `read` gives the archive; with `can_repeat` it is called again if an apiserver is lost. `source` is what
-    messages call the archive. `name` and `size_bytes` are passed to `load_archive`. With `quiet`, only
-    warnings are printed. `outlook` is the end of the error if a node lacks an image.
+    messages call the archive. `name` replaces the image names in the archive, and `size_bytes` is the
+    archive's length, if known. With `quiet`, only warnings are printed. `outlook` is the last sentence of the
+    error if a node lacks an image.
     """
     from h9s.client.images import UploadBrokenError, load_archive
 

@@ -40,13 +40,14 @@ _TIMEOUT_SECONDS = 5.0
 
 
 class MemberDiscovery:
-    """The upkeep of one client's list of apiservers. `config` returns the client's present configuration."""
+    """Keeps one client's list of apiservers current. `config` returns the client's present configuration."""
 
     def __init__(self, calls: Calls, config: Callable[[], ClientConfig]) -> None:
         self._calls = calls
         self._config = config
         self._members = load_members(config())
-        #: The configured servers and the addresses when the file was last written; None before that.
+        #: What the file was last written for: the configured servers, and the stored addresses. It is None
+        #: until the first write.
         self._written: tuple[Sequence[str], Sequence[str]] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._query: asyncio.Task[None] | None = None
@@ -100,6 +101,7 @@ class MemberDiscovery:
         if self._timer is None:
             self._query_in(_FIRST_SECONDS)
         elif is_urgent and self._timer.when() > asyncio.get_running_loop().time() + 2 * _URGENT_SECONDS:
+            # The factor 2 exceeds the jitter, so a query that is already urgent is never put off again.
             self._timer.cancel()
             self._query_in(_URGENT_SECONDS)
 

@@ -47,7 +47,10 @@ class SharedCommitStream:
         self._session: _StreamSession | None = None
 
     def accepts(self, request: api_pb2.CommitRequest) -> bool:
-        """Return whether to `send` this Commit, instead of making a separate call. This records its time."""
+        """Return whether to `send` this Commit, instead of making a separate call.
+
+        Call this once for each Commit. It records the time, on which the answer for the next one depends.
+        """
         before, self._last_commit_at = self._last_commit_at, self._clock.monotonic()
         is_next = self._is_open() or self._last_commit_at - before < _NEXT_SECONDS
         return is_next and request.ByteSize() <= _COMMIT_BYTES

@@ -67,7 +67,8 @@ class TlsClient:
         ):
             return None
         context = _client_context(certificate, credential=self._credential)
-        # The certificate must not become an authority for others.
+        # `get_ca_certs` lists the certificate only if it is marked as an authority. Such a one is refused,
+        # because the new context would also trust whatever it has signed.
         return None if context.get_ca_certs() else context
 
 
@@ -122,7 +123,7 @@ def _unchecked_context() -> ssl.SSLContext:
 
 
 class TlsStream:
-    """A TLS client's ByteStream inside another.
+    """A ByteStream that speaks TLS as a client, and sends the encrypted bytes through another ByteStream.
 
     Without a context, the server's certificate is not checked. Raises H9sError.
     """

@@ -1,6 +1,7 @@
 """Rebalances once whenever a node has been ready and not cordoned for as long as the setting says.
 
-The moment from which a node is ready and not cordoned is called its return. The setting's ConfigMap records
+The setting is the ConfigMap that `howbectl rebalance --auto` writes. The moment from which a node is ready
+and not cordoned is called its return, and a return is due `after` seconds later. The ConfigMap also records
 which return is being dealt with, and its number of moves. The commit that requests a move also updates that
 record, so two controllers never request two moves at once.
 """

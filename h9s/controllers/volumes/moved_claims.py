@@ -28,6 +28,7 @@ def decide(
 ) -> Decision:
     """Return one commit that deletes the pods which a claim has left behind. `volume` is its new volume, and
     `candidates` are the pods of its namespace."""
+    # The creation of the new volume counts as the time of the move.
     latest = volume.metadata.creation_timestamp.seconds + _LATEST_SECONDS
     # A local volume names its node in a label, and a replicated one the nodes of its copies in its affinity.
     terms = volume.spec.node_affinity.required.node_selector_terms

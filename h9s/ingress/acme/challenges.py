@@ -39,7 +39,10 @@ def answers_in(lease: coordination_pb2.Lease) -> dict[str, str]:
 
 
 def answered_annotation(class_names: Collection[str]) -> str:
-    """Return the name of the Node's annotation. A machine may have a howbe-ingress for each class."""
+    """Return the name of the Node's annotation for the howbe-ingress that serves these IngressClasses.
+
+    A machine may have a howbe-ingress for each class, so the name has a hash of the alphabetically first one.
+    """
     return _ANSWERED_PREFIX + hashlib.sha256(min(class_names).encode()).hexdigest()[:8]
 
 
@@ -97,6 +100,7 @@ class ChallengeResponder:
     async def read(self) -> None:
         """Update `answers`. They stay as they are while the apiservers are unavailable."""
         try:
+            # `user` is only the name under which the reader reports later changes of the Lease.
             lease = await self._objects.get(
                 coordination_pb2.Lease, NAMESPACE, CHALLENGE_LEASE, user=CHALLENGE_LEASE
             )

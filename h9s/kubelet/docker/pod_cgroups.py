@@ -51,7 +51,8 @@ class PodCgroups:
         """Find the cgroups of the last run. The call blocks.
 
         `driver` is the engine's cgroup driver, systemd or cgroupfs. With `below_all_pods`, new cgroups are
-        inside that of all pods. `components` returns `DockerClient.components`.
+        inside that of all pods. `components` returns the version of each of the engine's parts, such as runc,
+        by its name.
         """
         self._mount, self._units, self._run, self._components = mount, units, run, components
         self._is_systemd, self._below_all_pods = driver == "systemd", below_all_pods
@@ -76,6 +77,7 @@ class PodCgroups:
         try:
             for name in names:
                 await asyncio.to_thread(slices.exempt, name, self._units)
+            # "yes" means that systemd has not read the exemption of one of the slices yet.
             if "yes" in await self._systemctl("show", "--value", "--property=DefaultDependencies", *names):
                 await self._systemctl("daemon-reload")
         except OSError as error:
@@ -205,6 +207,7 @@ def cpu_weight(shares: int, components: Mapping[str, str]) -> int:
     these components uses for its containers, because the pod's cgroup competes with them."""
     if not _converts_along_curve(components):
         return 1 + (shares - 2) * 9999 // 262142
+    # This curve leads from 2 shares to the weight 1, from 1,024 (one CPU) to 100, and from 262,144 to 10,000.
     bits = math.log2(shares)
     return math.ceil(math.pow(10, (bits - 1) * (bits + 126) / 612))
 

@@ -61,6 +61,7 @@ class Reports:
         """Write this node's report about an image if it differs, and return whether the status is up to date
         now."""
         image = self._images.get("", name)
+        # A report's `name` is that of its node, which is this one.
         report = None if image is None else self.get(image)
         if image is None or report is None or report == report_of(image, report.name):
             return True

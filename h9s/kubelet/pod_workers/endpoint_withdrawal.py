@@ -105,6 +105,7 @@ class ApiEndpointWithdrawals:
                 metadata.name,
                 error.message,
             )
+        # The worker is woken in the next turn, when this task is done and `is_over` returns True.
         asyncio.get_running_loop().call_soon(self._wake, metadata.uid)
 
 

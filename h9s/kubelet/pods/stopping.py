@@ -44,6 +44,7 @@ def stop(
     The `grace` seconds count from `since`, or else from the first action. `hook_address` is the pod's
     address, if the container has a preStop hook. With `is_crash`, the end counts for the back-off.
     """
+    # What has been done so far to stop this container, or None if nothing has.
     known = sync_state.stops.get(container.id)
     least = min(_LEAST_GRACE_SECONDS, grace)
     # The stop has not begun. It begins with the hook if there is time for one, and else with the signal.

@@ -74,8 +74,8 @@ class TerminationMessages:
         return self._folder / f"{self._uid}.{container}.{attempt}"
 
     async def _message(self, container: core_pb2.Container, run: ObservedContainer) -> str:
-        # The runtime has a message of its own, such as why the program could not start. It is replaced if it
-        # could quote the value of a Secret.
+        # The runtime may have a message of its own, such as why the program could not start. If that could
+        # quote the value of a Secret, `discreet_reason` returns a text to show instead.
         if run.message:
             return discreet_reason(container) or run.message
         file = self._file(run.name, run.attempt)

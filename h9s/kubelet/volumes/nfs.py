@@ -105,8 +105,9 @@ class NfsMounts:
         timeout_seconds: float = 2.0,
         limit_seconds: float = 60.0,
     ) -> None:
-        """Create the object. Callers wait for `timeout_seconds`; if a pod's mounts take longer, `on_change`
-        is called with its uid when they end. A child process is killed after `limit_seconds`."""
+        """`prepare` and `remove` wait for at most `timeout_seconds`, and the work then goes on in the
+        background. If a pod's mounts take that long, `on_change` is called with its uid when the attempt
+        ends. A child process is killed after `limit_seconds`."""
         self._folder = folder.resolve()
         self._on_change = on_change
         self._timeout = timeout_seconds
@@ -132,13 +133,17 @@ class NfsMounts:
 
     @asynccontextmanager
     async def borrowed(self, export: Export) -> AsyncIterator[Path]:
-        """Mount an export without a pod, always at the same path. After the block, `uids` lists it like a pod
-        that is gone. Raises VolumeError."""
+        """Mount an export without a pod, always at the same path. Raises VolumeError.
+
+        The end of the block does not unmount it. Instead, `uids` then lists its folder like that of a pod
+        that is gone, so that it is cleaned up in the same way.
+        """
         name = f"borrowed-{hashlib.sha256(repr(export).encode()).hexdigest()[:16]}"
         self._borrowed.append(name)
         try:
             if name in self._removals:
                 await asyncio.wait([self._removals[name]])
+            # The export is treated as the only volume of a pod, used whole by a container without a name.
             await self._prepare(name, "", {"content": export}, (Use(0, "content", ""),))
             yield self.path(name, "content")
         finally:
@@ -155,8 +160,8 @@ class NfsMounts:
         if attempt is None:
             attempt = asyncio.create_task(self._prepare(uid, container, exports, uses), name=f"NFS of {uid}")
             self._attempts[key] = attempt
-            # Nobody may come back for the result. This keeps its error from ending the howbelet, and cancels
-            # nothing.
+            # It is possible that nobody fetches the result. `abandon` keeps an error of the attempt from
+            # ending the howbelet, and lets the attempt run on.
             abandon(attempt)
             await asyncio.wait([attempt], timeout=self._timeout)
             if not attempt.done():
@@ -248,6 +253,8 @@ class NfsMounts:
             raise VolumeError(explain(said, has_program=program is not None))
 
     async def _check(self, uid: str, container: str, uses: tuple[Use, ...]) -> dict[int, Source]:
+        """Have the helper check each use's server and bind-mount its subPath. Return the sources."""
+        # The helper takes three words for each use: the volume's path, the subPath, and the source's path.
         words: list[str] = []
         paths = []
         for use in uses:
@@ -261,7 +268,7 @@ class NfsMounts:
 
     async def _remove(self, uid: str) -> None:
         try:
-            # A mount that was cancelled has been killed by then.
+            # A cancelled attempt releases this lock only after its mount process has been killed.
             async with self._locks[uid]:
                 if (self._folder / uid).exists():
                     await self._run_helper("remove", str(self._folder / uid))

@@ -96,7 +96,7 @@ def _differs(
 
 
 def _serves(machine: MachineReport) -> bool:
-    """Return whether the machine serves Ingresses."""
+    """Return whether the machine serves Ingresses. One that runs no pods runs no howbe-ingress either."""
     return machine.worker and machine.shared.ingress
 
 

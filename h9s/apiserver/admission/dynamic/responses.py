@@ -39,6 +39,7 @@ def read_response(name: str, is_mutating: bool, envelope: Envelope, answer: byte
     warnings = _texts(field_of(response, "response.warnings", list), "response.warnings")
     annotations = field_of(response, "response.auditAnnotations", dict)
     keys = (f"{name}/{key}" for key in annotations)
+    # `_texts` keeps only the first `_MAX_TEXTS` values, so there may be more keys than values.
     pairs = zip(keys, _texts(annotations.values(), "response.auditAnnotations"), strict=False)
     is_allowed = field_of(response, "response.allowed", bool)
     return Response(

@@ -204,7 +204,8 @@ def deploy_command(
             surroundings,
             externals=await read_externals(client, stack, project),
         )
-        # No image is built yet. This conversion gives the warnings and the order of the services.
+        # The map of built images is empty, because none is built yet. This conversion of the project into
+        # objects gives the warnings and the order of the services.
         conversion = deployment.conversion({})
         _print_warnings(conversion)
         volumes.warn_of_changes(conversion)

@@ -36,7 +36,8 @@ _RESOLVE_SECONDS = 10.0
 
 
 class ZoneClient:
-    """Implements `Zones` with real name servers and the configured provider."""
+    """Implements `Zones` with real name servers and the configured provider. That protocol, in zones.py,
+    says what each public method promises."""
 
     def __init__(self, settings: DnsSettings, *, port: int = DNS_PORT) -> None:
         """Choose the way to the provider. `port` is where the servers of NS records listen."""
@@ -85,6 +86,7 @@ class ZoneClient:
         aliases = await self._resolve(name, "CNAME")
         if not aliases:
             return ""
+        # If a made-up name beside this one has the same CNAME, the CNAME comes from a wildcard.
         unused_sibling = f"{_UNUSED_LABEL}.{name.partition('.')[2]}"
         if aliases == await self._resolve(unused_sibling, "CNAME"):
             return ""
