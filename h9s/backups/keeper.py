@@ -1,4 +1,4 @@
-"""Looks after one target: opens it, mirrors its backups as objects, and makes, tries and removes them.
+"""Looks after one target: keeps an object for each of its backups, and makes, tests and removes backups.
 
 The invariants: one backup is made at a time, with at most one trial restore beside it. No data is removed
 while either runs or a restore reads the target, and nothing that another cluster has stored is ever removed.
@@ -45,7 +45,8 @@ _NODE_SECONDS = 5.0
 _CHECK_SECONDS = 3600.0
 #: How soon that check is repeated if this server or a ready node could not open the target.
 _RETRY_SECONDS = 300.0
-#: The name of the task that always runs. The other tasks are named by the uids of their backups.
+#: The name of the task that always runs, and records who holds locks on the target. The other tasks are named
+#: by the uids of their backups.
 _HOLDERS = "holders"
 
 
@@ -93,12 +94,13 @@ class Keeper:
                 due_in = schedule.next_backup_time(self.target.record) - self._client.clock.wall()
                 pause = _NODE_SECONDS if self._failed_nodes else _ROUND_SECONDS
                 if -1 < due_in < pause:
-                    # Wake up in time for the next scheduled backup.
+                    # Wake up in time for the next scheduled backup. One that is overdue by a second or more
+                    # waits for something else, and does not shorten the pause.
                     pause = max(due_in, 1)
                 await is_set_within(self.woken, pause)
 
     async def _round(self, tasks: Tasks) -> None:
-        """Start whatever is due. A backup in the making, and a removal, keep the later steps waiting."""
+        """Start whatever is due. The round ends early if a backup is being made or a removal was tried."""
         target, clock = self.target, self._client.clock
         # This is read before the objects, or a task that ends meanwhile would be started again.
         busy = tasks.running()
@@ -130,7 +132,8 @@ class Keeper:
             return
 
         # Remove old backups and start a trial, if no backup or trial runs. Both come before the next
-        # scheduled backup, which is always due if each takes longer than the schedule allows.
+        # scheduled backup. If backups take longer than the schedule's interval, one is always due, and in
+        # the other order these two steps would never run.
         if busy == {_HOLDERS}:
             if await self._clean_up(all_backups, own):
                 self.woken.set()
@@ -188,6 +191,7 @@ class Keeper:
         self.target.record = await change_status(self._client, self.target.record, edit)
 
     async def _note(self, **fields: object) -> None:
+        """Replace these fields in the target's stored status."""
         self.target.record = await records.note(self._client, self.target.record, **fields)
 
     async def _schedule(self) -> None:
@@ -283,8 +287,9 @@ class Keeper:
         gone."""
         all_backups = await self._backups()
         stored = {each.id: each for each in await self.target.repository().snapshots() if each.tag(UID_TAG)}
+        # If a backup in `expected` is gone, its object is marked as failed. Any other just loses its object.
         # Old backups of an append-only target are meant to be removed from outside, so only the newest is
-        # missed there.
+        # expected there.
         own = [each for each in self._own(all_backups) if each.status.snapshot]
         expected = own[:1] if self.target.record.spec.append_only else own
         for backup in all_backups:
@@ -374,7 +379,10 @@ class Keeper:
     async def _try_to_remove(
         self, doomed: Sequence[ClusterBackup], all_backups: Sequence[ClusterBackup]
     ) -> None:
-        """Remove the doomed backups if the target still has `all_backups`, and store any failure."""
+        """Remove the doomed backups, and store any failure in the target's status.
+
+        They were chosen from `all_backups`, so nothing is removed if that list has changed since.
+        """
         self._may_clean_again = False
         try:
             async with self.target.cleaning:

@@ -1,4 +1,8 @@
-"""CEL's values: those of JSON as Python has them, bytes, and the classes here. Their equality and order."""
+"""CEL's values, with their equality and order.
+
+A value is what Python makes of JSON (such as a dict, a list or None), or bytes, or an instance of a class
+in `TYPE_NAMES`. The functions charge their work to `budget`, which limits the cost of an evaluation.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +41,11 @@ NONE = Optional(object())
 
 
 class UnorderedList(list[Any]):
-    """A list of `x-kubernetes-list-type` set, or map with `keys`: its order does not count in `==`, and
-    `+` is a union."""
+    """A list whose schema has the `x-kubernetes-list-type` "set" or "map".
+
+    Its order does not count in `==`, and `+` is a union. For "map", `keys` are the fields that identify an
+    item.
+    """
 
     def __init__(self, items: Iterable[Any], keys: Sequence[str] = ()) -> None:
         super().__init__(items)
@@ -159,6 +166,7 @@ def check_comparable(function: str, values: Sequence[Any], budget: Budget) -> No
         # The error names each type once.
         raise no_overload(function, *{type(value): value for value in values}.values())
     if kinds & {str, bytes}:
+        # Sorting n values compares each with about log2(n) others, which is the bit length of n.
         for value in values:
             budget.charge_comparisons(value, len(values).bit_length())
 

@@ -42,8 +42,9 @@ from h9s.pki import BACKDATE_SECONDS, make_csr
 
 logger = logging.getLogger(__name__)
 
-#: After this many closed connections in a row, the port is taken for one that requires client certificates,
-#: and so for no join address. A server that is stopping closes connections too, but not that often.
+#: A port that requires client certificates closes the connections of a machine that has none. After this
+#: many closed connections in a row, the client concludes that the address is not a join address. A server
+#: that is stopping closes connections too, but not that often.
 _CLOSED_IN_A_ROW = 10
 #: The timeout for testing an address with a TCP connection. It allows for one lost packet.
 _CONNECT_SECONDS = 2.0
@@ -66,12 +67,13 @@ async def join(
     )
 
 
+#: A function that gets this machine's time minus the cluster's, in seconds, and may raise to stop the join.
 CheckClock = Callable[[float], None]
 
 
 @dataclass(frozen=True)
 class JoinedNode:
-    """A node's client configuration, whose certificate is also the one of its own server."""
+    """The result of a join. The node uses the certificate in `config` both as a client and as a server."""
 
     config: ClientConfig
     #: Empty if an older apiserver has answered.
@@ -146,6 +148,7 @@ class JoinClient:
         key, request = make_csr(node_name)
         answer = await self.join(pinned, node_name=node_name, certificate_signing_request=request)
         trusted = answer.trusted_ca_pem or answer.ca_pem
+        # The first CA of a list is the one that signs. The cluster that answered must trust the token's.
         if infos(pinned.ca)[0] not in infos(trusted):
             raise UnauthenticatedError(f"{self._names} belongs to another cluster than the token")
         servers = await self._reachable_addresses(answer.api_addresses)
@@ -155,8 +158,9 @@ class JoinClient:
     async def _reachable_addresses(self, members: Sequence[str]) -> tuple[str, ...]:
         """Return the addresses at which this machine reaches the apiservers.
 
-        Normally these are `members`. If the apiservers are behind a NAT, their own addresses are unreachable.
-        Then the result combines the hosts of the join addresses with the members' ports.
+        `members` are the addresses that the apiservers report for themselves, and normally the result. If the
+        apiservers are behind a NAT, these are unreachable. Then the result combines the hosts of the join
+        addresses with the members' ports.
         """
         hosts = [address.rpartition(":")[0] for address in self._addresses]
         joins_at_member = any(member.rpartition(":")[0] in hosts for member in members)

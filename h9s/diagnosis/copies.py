@@ -54,8 +54,11 @@ class Copies:
         return not names.isdisjoint(lost) and self._ready.isdisjoint(names.difference(lost))
 
     def only_on(self, lost: Collection[str]) -> Iterator[tuple[ApiObject, Verdict]]:
-        """Yield each claim, or volume without one, whose data would go with these nodes. The cause is worded
-        to follow the object's name."""
+        """Yield each claim, or volume without one, whose data would be lost with the nodes in `lost`.
+
+        The verdict's cause continues a sentence that starts with the object's name, such as "has its only
+        copy there". "There" means those nodes.
+        """
         for volume in (volume for volume, holders in self._local if self.is_only_on(lost, holders)):
             claim = self._claims.get((volume.spec.claim_ref.namespace, volume.spec.claim_ref.name))
             if claim is None or not storage.refers_to(volume, claim):

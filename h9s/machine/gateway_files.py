@@ -45,9 +45,9 @@ class GatewayFiles:
     def add_context(self, is_wanted: bool | None, *, is_new: bool, taken_over: Path | None = None) -> str:
         """Add the context to the user's kubeconfig, once. Return a sentence about that, or "".
 
-        `is_wanted` is the choice on the command line. `is_new` says that the server has just been set up,
-        perhaps from the cluster in `taken_over`. Otherwise another context stays the current one, unless the
-        user asks.
+        `is_wanted` is the choice on the command line; None keeps the earlier choice, which at first is yes.
+        `is_new` says that the server has just been set up, perhaps from the cluster in `taken_over`. The new
+        context replaces another as the current one only if `is_new` or `is_wanted` is true.
         """
         context = UserContext(self.layout.etc)
         if is_wanted is None and not is_new and context.record_file.exists():

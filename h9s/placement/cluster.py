@@ -90,7 +90,7 @@ class Cluster:
         self.counts.forget()
 
     def add(self, key: Key, pod: ObservedPod, name: str) -> None:
-        """Put a pod that is on no node on this one."""
+        """Put a pod on the node `name`. The pod must not be on any node yet."""
         self.node_of[key] = name
         self._pods.setdefault(name, {})[key] = pod
         self.counts.add(key, pod.info, name)

@@ -12,6 +12,7 @@ _LIBC = ctypes.CDLL(None)
 _IS_GNU = hasattr(_LIBC, "gnu_get_libc_version")
 #: See mallopt(3).
 _M_ARENA_MAX = -8
+#: What `malloc(1)` takes from the heap.
 _SMALLEST_BLOCK_BYTES = 32
 _TRIM_SECONDS = 30.0
 #: Trimming a larger process could hold up its event loop for a tenth of a second.
@@ -46,9 +47,10 @@ def prepare_for_forks() -> None:
 
 
 def trim_regularly(loop: asyncio.AbstractEventLoop) -> None:
-    """Return free pages to the system until the process has grown large for the first time.
+    """Return free pages to the system every `_TRIM_SECONDS`.
 
-    Without this, it keeps all the memory that it needed at its busiest.
+    Without this, the process keeps all the memory that it needed at its busiest. The trimming stops for good
+    once the process has reached the size `_LARGEST_TRIMMED_KIB`.
     """
     if _IS_GNU and resource.getrusage(resource.RUSAGE_SELF).ru_maxrss < _LARGEST_TRIMMED_KIB:
         _LIBC.malloc_trim(0)

@@ -66,7 +66,8 @@ class LocalApi:
     ) -> None:
         """Prepare the listener.
 
-        `own` are this machine's gateways, which are asked first while they are listed, and else last.
+        `own` are this machine's gateways. They are asked first while they are listed, and else last. A
+        gateway is listed if `set_gateways` has named it as ready.
         """
         self._address = (LOCAL_API_HOST, port)
         self._own = own
@@ -199,7 +200,8 @@ async def _ask(gateway: Address, hello: bytes) -> _Answer | None:
 
 
 async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, answer: _Answer) -> None:
-    """Copy in both directions. The end of one closes its receiver's connection, which ends the other."""
+    """Copy between the client and the gateway. When one side closes, the connection to the other side is
+    closed too, which ends the copying in both directions."""
     try:
         await _send(writer, answer.data)
         await asyncio.gather(_copy(reader, answer.writer), _copy(answer.reader, writer))
@@ -208,7 +210,8 @@ async def _forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, a
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    # Either side may reset its connection at any time. TLS tells the other that something is missing.
+    # Either side may reset its connection at any time. The error need not be passed on, because TLS lets the
+    # other side notice that the data was cut off.
     with suppress(OSError):
         while data := await reader.read(_BUFFER_BYTES):
             await _send(writer, data)

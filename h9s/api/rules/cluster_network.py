@@ -86,7 +86,7 @@ def _service_errors(spec: network_pb2.ClusterNetworkSpec, services: IPv4Network)
         dns = int(ip_address(spec.dns_address))
     except ValueError:
         return check.error("spec.dnsAddress", f"{spec.dns_address!r} is not an IP address")
-    # The first address belongs to the apiserver's Service.
+    # The address right after the network address belongs to the apiserver's Service.
     if not int(services.network_address) + 1 < dns < int(services.broadcast_address):
         return check.error(
             "spec.dnsAddress", f"{spec.dns_address} is not an assignable address in serviceCIDR"

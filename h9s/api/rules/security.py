@@ -1,4 +1,8 @@
-"""Rules for the security contexts of pods and containers."""
+"""Rules for the security contexts of pods and containers.
+
+`check.recent` marks the errors of a rule that earlier releases did not have. Such an error does not refuse an
+update if the stored object has it too.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +55,8 @@ def security_errors(context: security_pb2.SecurityContext, path: str) -> FieldEr
         place = f"{path}.allowPrivilegeEscalation"
         if context.privileged:
             errors += check.error(place, "cannot be false where privileged is true")
-        # Kubernetes refuses only this spelling. Published manifests have SYS_ADMIN, which must stay valid.
+        # Like Kubernetes, refuse only the spelling with "CAP_". Published manifests add "SYS_ADMIN" in this
+        # case, and they must stay valid.
         if "CAP_SYS_ADMIN" in context.capabilities.add:
             errors += check.error(place, "cannot be false where the capability CAP_SYS_ADMIN is added")
     return errors

@@ -2,6 +2,10 @@
 
 An object is checked in the version in which it was sent, and stored in the storage version. Its definition is
 guarded, so nothing is stored that was checked against an older schema, or after the definition's deletion.
+
+`index` is the position of an operation in the Commit. Slow checks run in a worker process. Building a
+transaction cannot wait for one, so a method raises AnswerPendingError instead, and the transaction is built
+again when the answer is there.
 """
 
 from __future__ import annotations
@@ -133,7 +137,8 @@ class CustomResources(KindSteps):
     def accept(
         self, kind: Kind, sent: ApiObject, stored: ApiObject | None, index: int, *, status_only: bool = False
     ) -> None:
-        """Raise InvalidError or ForbiddenError unless objects can be written in the version of this one."""
+        """Check that objects can be written in the version of `sent`, and then normalize it in place. Raises
+        InvalidError or ForbiddenError."""
         definition, api_version = _definition(kind), _custom(sent).api_version
         version = version_of(definition, api_version)
         # gRPC clients read an object in the version in which it is stored, and write it back so.
@@ -235,6 +240,7 @@ class CustomResources(KindSteps):
         return obj if obj.api_version == kind.api_version else self._in_version(kind, obj, kind.api_version)
 
     def _in_version(self, kind: Kind, obj: CustomObject, api_version: str) -> CustomObject:
+        """Return a copy of the object in `api_version`. The conversion webhook is called if it is needed."""
         definition = _definition(kind)
         if versions.needs_webhook(definition, obj, api_version):
             key = ("convert", definition.metadata.generation, encode(obj), api_version)

@@ -33,10 +33,11 @@ _UPDATE = api_pb2.Operation.UPDATE
 
 
 def fill_token_secrets(draft: Draft, operations: Sequence[api_pb2.Operation]) -> Iterator[None]:
-    """Fill the token Secrets that the operations write, or warn why not. Yield after each Secret.
+    """Fill the token Secrets that the operations write, or add a warning that says why not.
 
-    Raises InvalidError if a filled one changes its account, and in place of a warning if the request is
-    strict.
+    It yields after each Secret, so that the caller can pause there. Raises InvalidError if an update names
+    another account for a Secret that already has a token. In a strict request, each warning is an
+    InvalidError too.
     """
     for index, (kind, key) in enumerate(draft.results):
         if kind is not _SECRET or key.value is None or operations[index].verb not in (_CREATE, _UPDATE):
@@ -62,7 +63,8 @@ def _fill(draft: Draft, index: int, key: TrackedKey, secret: Secret) -> str:
     if filled is not None:
         _keep_account(secret, filled, index)
         key.value = encode(secret)
-    # The token in a copy of a filled Secret is bound to the original.
+    # A new Secret that already names its account's uid is a copy of a filled one. Its token is bound to the
+    # original Secret, so it needs a new one.
     is_copy = old is None and ACCOUNT_UID_ANNOTATION in metadata.annotations
     if _token_of(secret) and not is_copy:
         return ""
@@ -128,6 +130,7 @@ def _belong_to(secret: Secret, account: ApiObject) -> None:
     the first is gone."""
     metadata = secret.metadata
     owners = metadata.owner_references
+    # Replace the owners if there is none, or only the account that the Secret was filled for before.
     if [owner.uid for owner in owners] in ([], [metadata.annotations.get(ACCOUNT_UID_ANNOTATION)]):
         del owners[:]
         owners.add(

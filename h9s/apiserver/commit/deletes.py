@@ -1,4 +1,8 @@
-"""The verbs that name an object by its key: DELETE, EVICT and CHECK. Pure."""
+"""The verbs that name an object by its key: DELETE, EVICT and CHECK. The functions do no I/O.
+
+Each adds one operation of a Commit to `draft`, the transaction that is being built. `index` is the position
+of the operation in the Commit.
+"""
 
 from __future__ import annotations
 
@@ -59,6 +63,7 @@ def add_check(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     if obj is not None:
         require_preconditions(kind, obj, key, operation, index)
     elif preconditions.mod_revision:
+        # The client expects a revision, but the object does not exist. The 0 tells the error so.
         raise errors.revision_conflict(kind, operation.key.namespace, operation.key.name, 0)
     elif preconditions.HasField("mod_revision") and not preconditions.uid:
         # The precondition of revision 0 asks that the object does not exist, and it holds.

@@ -18,7 +18,8 @@ from h9s.store.protocol import View
 
 #: An operation above this is too much for the event loop. A pod with its status weighs a few hundred.
 HEAVY = 2500
-#: What one step of lighter operations may weigh.
+#: A large commit is built in steps, between which the event loop runs. This is the most that the operations
+#: of one step may weigh together.
 STEP_WEIGHT = 4 * HEAVY
 #: A text or message with fewer bytes than this counts as short.
 _SHORT = 32
@@ -45,6 +46,7 @@ def _weight(value: bytes) -> int:
     length, so all bytes below `_SHORT` are counted. That counts some other bytes too.
     """
     long = len(value) // _SHORT
+    # `translate` deletes the bytes below `_SHORT`, so the difference in length is their number.
     return long if long > HEAVY else long + len(value) - len(value.translate(None, _SHORT_LENGTHS))
 
 

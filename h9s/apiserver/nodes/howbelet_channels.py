@@ -1,7 +1,7 @@
 """Connections to howbelets.
 
-The apiserver uses its replica's certificate. The howbelet's must have the name `h9s-howbelet`, so that the
-address of a howbelet can change.
+The apiserver uses its replica's certificate. A howbelet's certificate is checked for the fixed name
+`h9s-howbelet` and not for its address, so that the address can change.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from h9s.raft.transport.connections import split_address
 
 #: For each step of a probe: the connection and the TLS handshake.
 _TIMEOUT_SECONDS = 1.0
-#: The wait for the connection is split into so many parts.
+#: The wait for the connection is split into this many parts. `_connect` explains why.
 _WAITS = 10
 #: TLS handshakes at the same time: each takes about a millisecond of processor time.
 _HANDSHAKES = 32
@@ -142,8 +142,11 @@ async def _connect(host: str, port: int) -> asyncio.StreamWriter:
 
 
 class HowbeletProbe:
-    """Probes howbelets. The kernel accepts connections for a stopped process too, so only a TLS handshake
-    proves that the process runs, and only a call that its event loop does."""
+    """Probes howbelets in three steps, each of which proves more.
+
+    A TCP connection proves only that the machine is up, because the kernel accepts it for a stopped process
+    too. A TLS handshake proves that the process runs. An answer to a call proves that its event loop runs.
+    """
 
     def __init__(self, channels: HowbeletChannels, *, has_tunnel: Callable[[], bool] = _has_tunnel) -> None:
         self._channels = channels
@@ -160,9 +163,9 @@ class HowbeletProbe:
         for proven in (ProbeResult.HEALTHY, ProbeResult.HUNG):
             if proven in results:
                 return proven
-        # Neither address has proved that the howbelet runs. If this machine has a tunnel, go by the first
-        # address, which leads through it: at the own address of a node behind NAT, another machine may refuse
-        # or accept the connection.
+        # No address has proved that the howbelet runs. With WireGuard, a node has two: the first leads
+        # through the tunnel, and the last is the node's own. Prefer the first if this machine has a tunnel,
+        # because at the own address of a node behind NAT, another machine may answer.
         return results[0 if self._has_tunnel() else -1]
 
     async def _probe_at(self, address: str) -> ProbeResult:
@@ -175,8 +178,9 @@ class HowbeletProbe:
         try:
             host, port = split_address(address)
             writer = await _connect(host, port)
-            # An accepted connection shows that the machine is up, but not at a loopback address. Such nodes
-            # share this machine's kernel, and there a frozen howbelet stands for a lost machine.
+            # An accepted connection shows that the machine is up, which makes the result at least SLOW.
+            # A node at a loopback address is an exception. It shares this machine's kernel, which always
+            # accepts, so a stopped howbelet counts as a lost machine there.
             if not ip_address(writer.get_extra_info("sockname")[0]).is_loopback:
                 so_far = ProbeResult.SLOW
             writer.close()

@@ -76,6 +76,7 @@ def _query(budget: Budget, url: URL) -> dict[str, list[str]]:
 
 
 def _escaped_path(budget: Budget, url: URL) -> str:
+    """Return the path as it was written if it needs no more escapes. Otherwise decode and escape it again."""
     budget.charge_text(len(url.path))
     if quote(url.path, safe="/$&+,:;=@!'()*[]%") == url.path:
         return url.path
@@ -123,6 +124,7 @@ def _is_global_unicast(ip: IP) -> bool:
     """Return whether the address is global unicast. As in Go, that includes private addresses."""
     address = ip.address
     special = address.is_unspecified or address.is_loopback or address.is_multicast or address.is_link_local
+    # The broadcast address 255.255.255.255 is excluded too.
     return not special and address.packed != b"\xff" * 4
 
 
@@ -134,6 +136,7 @@ _IP_TESTS: dict[str, Callable[[IP], bool]] = {
     ".isGlobalUnicast": _is_global_unicast,
 }
 
+#: A name that starts with a dot is a method. Its receiver is the first parameter.
 OVERLOADS = [
     Overload("url", (str,), URL, parse_url),
     Overload("isURL", (str,), bool, succeeds(parse_url)),

@@ -51,15 +51,15 @@ class Related:
     limit_ranges: Sequence[config_pb2.LimitRange] = ()
     #: For a Service: its slices. For an Ingress: all slices of the namespace.
     endpoint_slices: Sequence[services_pb2.EndpointSlice] = ()
-    #: For a Service: all pods of its namespace, and, if it selects none of them, other namespaces with pods
-    #: that match.
+    #: For a Service: all pods of its namespace.
     namespace_pods: Sequence[core_pb2.Pod] = ()
+    #: For a Service that selects none of those pods: other namespaces with pods that match its selector.
     other_namespaces: Sequence[str] = ()
     #: For a Service: whether it has the address of the cluster's DNS.
     is_dns: bool = False
-    #: For a Service: nodes whose howbe-proxy is silent, each with the message that explains it; and events by
-    #: the uid of their pod.
+    #: For a Service: nodes whose howbe-proxy is silent, each with the message that explains it.
     silent_proxies: Mapping[str, str] = field(default_factory=dict)
+    #: For a Service: the events of the pods in its namespace, by the uid of the pod.
     pod_events: Mapping[str, Sequence[core_pb2.Event]] = field(default_factory=dict)
     #: For an Ingress: what exists in its namespace.
     services: Sequence[services_pb2.Service] = ()
@@ -106,7 +106,7 @@ class _Reader:
         self, cls: type[M], *, namespace: str = "", labels: str = "", fields: str = ""
     ) -> list[M]:
         """List objects, by default in the namespace of the described object. If the user may not list them,
-        note that."""
+        add the resource to `forbidden` and return an empty list."""
         found = await self._try_list(
             cls, namespace or self._message.metadata.namespace, labels=labels, fields=fields
         )
@@ -123,7 +123,7 @@ class _Reader:
         fields: str = "",
         metadata_only: bool = False,
     ) -> list[M] | None:
-        """List objects that a description can do without; None if the user may not."""
+        """List objects, by default in all namespaces. Return None if the user may not list them."""
         try:
             listing = await self._client.list(
                 cls,

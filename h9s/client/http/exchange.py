@@ -46,7 +46,7 @@ class Exchange:
     async def read_head(self, *, is_final: bool = True) -> h11.Response | h11.InformationalResponse:
         """Return the final response, or the one that switches protocols.
 
-        Without `is_final`, return the next response.
+        With `is_final=False`, return the next response even if it is informational, such as 100 Continue.
         """
         while True:
             event = await self._next_event()
@@ -81,6 +81,8 @@ class Exchange:
     def prepare_next(self) -> bool:
         """Make the connection ready for another request, and return whether it can take one."""
         http = self._http
+        # `trailing_data` is a pair: the bytes that came after the response, and whether the server has closed
+        # the connection. Either one rules out another request.
         if http.our_state is not h11.DONE or http.their_state is not h11.DONE or any(http.trailing_data):
             return False
         http.start_next_cycle()

@@ -50,7 +50,8 @@ def choose_pods(name: str, node_pods: Sequence[Pod], draining: DrainOptions) -> 
 
 
 def problems_when_off(plan: PlanResponse) -> list[PlanFinding]:
-    """Return what else would go wrong if the drained machines were turned off."""
+    """Return the problems that arise only when the drained machines are also turned off: the loss of the
+    quorum or of an address."""
     return [each for each in plans.problems(*plan.losses) if each.reason in ("NoMajority", "AddressLost")]
 
 
@@ -72,7 +73,10 @@ async def check_copies(client: Client, name: str, draining: DrainOptions) -> Cop
 
 
 async def claims_switching_over(client: Client, name: str, draining: DrainOptions) -> str:
-    """Return the claims whose volumes can leave the node but have not left yet, as a text for a message."""
+    """Return the claims whose volumes still wait for their switchover, as a text for a message.
+
+    Such a volume can do without the node and no pod there uses it, but its primary is still on the node.
+    """
     copies = await check_copies(client, name, draining)
     staying = await pods_on(client, name)
     used = {(pod.metadata.namespace, claim) for pod in staying for claim in storage.claim_names(pod)}

@@ -28,7 +28,7 @@ class Build:
 
 
 def builds(project: Project, *, stack: str) -> list[Build]:
-    """Return the builds of the services, in their order."""
+    """Return the builds of the services, each after those of the services that it depends on."""
     services = Keys(project.services, ("services",), project.places)
     named = (name for name in project.order if "build" in project.services[name])
     return [build_of(services.section(name), name, stack) for name in named]

@@ -1,4 +1,10 @@
-"""Marks a stack's proxy for the nodes, records it for later deploys, and warns about the routing."""
+"""Marks a stack's proxy for the nodes, records it for later deploys, and warns about the routing.
+
+A stack's Traefik labels either become Ingresses, or are left to a Traefik that runs (`routing.by_proxy`).
+`routing.own` is the Traefik that the stack itself defines, if any.
+
+`peek` reads a key of the Compose file. `note` warns about a key, and `lose` warns of a lost function.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +32,7 @@ def mark_proxies(services: Mapping[str, Service]) -> None:
         routing, host = service.stack.routing, host_of(service, services)
         # `host` is the service whose pod this one runs in. That is the service itself unless it has
         # `network_mode: service:NAME`.
+        # A service "is proxied" if it has labels for a Traefik that runs.
         host.is_proxied |= service.is_proxied
         has_web_ports = any(each.get("published") in ("80", "443") for each in host.keys.peek("ports") or ())
         host.has_proxy_ports |= name in routing.proxy_services or (name in routing.readers and has_web_ports)

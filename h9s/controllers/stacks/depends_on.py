@@ -1,5 +1,8 @@
 """Lets the pods of a stack be scheduled when the services that they depend on are started, healthy or done.
 
+A pod that waits has a scheduling gate, which keeps the scheduler from placing it. This controller lets the
+pod through by removing the gate.
+
 As in Compose, this orders a start and nothing later: once a pod of a workload's revision was let through,
 those that replace it or are added do not wait. So a lost machine holds up only the pods that need it.
 """
@@ -46,7 +49,7 @@ class ObservedStack:
 
 def decide(observed: ObservedStack) -> Decision:
     """Remove the gate of pods that need not wait; tell the others what they wait for, once."""
-    # The revisions of which a pod was let through already. A pod has dependencies only until then.
+    # The revisions of which a pod was let through already. `dependencies` is empty once the gate is gone.
     started_revisions = {revision_of(pod) for pod in observed.pods if not stack_labels.dependencies(pod)}
     reasons: dict[tuple[str, str], str] = {}
     released, notes = [], []

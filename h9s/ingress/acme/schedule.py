@@ -31,7 +31,7 @@ _MAX_ORDERS_FOR_RETRY = 125
 _MAX_ORDERS_OF_NAMESPACE_FOR_RETRY = 50
 #: The authority allows 5 certificates a week for the same hosts. This many are ordered without a delay.
 _QUICK_DUPLICATES = 3
-#: The time between further ones. With it, only 2 more fit into the week.
+#: The time between further ones. Only 2 such gaps fit into the 168 hours of a week, which makes 5 in all.
 _DUPLICATE_GAP = 60 * HOUR
 #: The least time between two renewals, as a fraction of the certificate's lifetime. Without it, a machine
 #: with a wrong clock would find each new certificate due at once.
@@ -65,8 +65,8 @@ class Backoff(NamedTuple):
         return max(failure.time + delay, failure.retry_after)
 
 
-#: The authority allows 5 failed validations of a host in an hour, and blocks one that fails more than daily
-#: for long.
+#: The authority allows 5 failed validations of a host in an hour. It also blocks a host that keeps failing
+#: more than once a day over a long time.
 HOST_BACKOFF = Backoff(5 * MINUTE, DAY, 30 * MINUTE)
 #: For all other failures.
 ERROR_BACKOFF = Backoff(MINUTE, HOUR, MINUTE)
@@ -106,8 +106,13 @@ def next_step(
     now: float,
     suggested: float | None = None,
 ) -> Step:
-    """Return the next step for a certificate. `Demand` explains `versions`. `suggested` is when the authority
-    wants the stored one renewed."""
+    """Return the next step for a certificate.
+
+    `stored` is what its Secret holds now, and `wanted.secret` is that Secret's namespace and name. `versions`
+    has a hash of each host's configuration: a host that has failed is retried sooner when its hash changes.
+    The account's `email` does the same for a failure of the authority. `suggested` is when the authority
+    wants the stored certificate renewed.
+    """
     if stored.is_foreign:
         return Step()
 

@@ -1,6 +1,9 @@
 """Watches the machine's resources, reports pressure, and has pods evicted before the kernel acts.
 
 Eviction needs no apiserver, because the machine that runs short may be the one that has the apiserver.
+
+A signal is one measured resource, such as memory or the inodes of a disk. It is short if less than its
+threshold is available. A condition of the node, such as DiskPressure, covers one or more signals (`SIGNALS`).
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ _STATES = {
     DISK_PRESSURE: ("DiskPressure", "NoDiskPressure"),
     PID_PRESSURE: ("InsufficientPID", "SufficientPID"),
 }
-#: How often the disk limits of pods are checked, and a shortage that no pod can end.
+#: How often the disk limits of pods are checked. If no eviction can end a shortage, it is examined again
+#: after the same time.
 _AGAIN_SECONDS = 10.0
 #: After the files of pods were counted, the pause is at least this many times as long as the counting took.
 _REST_FACTOR = 20
@@ -104,7 +108,7 @@ class EvictionManager:
         self._losses = {condition: Counter[str]() for condition in SIGNALS}
         #: By condition that holds: the UIDs of the pods that were evicted to relieve it.
         self._victims = {condition: set[str]() for condition in SIGNALS}
-        #: By signal that is short: what each pod used at the start.
+        #: By signal that is short: what each pod used at the start of the shortage, by the pod's uid.
         self._baselines: dict[Signal, dict[str, int]] = {}
         self._admitted: set[str] = self._file.load() or set()
         self._saved = set(self._admitted)
@@ -212,7 +216,7 @@ class EvictionManager:
                 # they had.
                 if not memory.is_short or self._empty_dirs.room is None:
                     known = filter(None, map(self._context.desired.get, self._workers))
-                    # A tmpfs may grow until half of the threshold is left.
+                    # A tmpfs may grow until the available memory is down to half of the threshold.
                     room = max(memory.available, memory.threshold) - memory.threshold // 2
                     await self._empty_dirs.fit(known, room=room)
                 problem = ""
@@ -259,7 +263,8 @@ class EvictionManager:
             )
 
     async def _until_changed(self, condition: str, seconds: float) -> None:
-        """Wait until the shortage has ended or become worse, but at most `seconds`."""
+        """Wait until the shortage has ended or become worse, but at most `seconds`. It is worse when the
+        available amount has fallen by more than a tenth of the threshold."""
         known = self.reading.levels
 
         def has_changed() -> bool:
@@ -294,7 +299,7 @@ class EvictionManager:
             await self.measure()
 
     async def _evict_one(self, condition: str) -> PodWorker | None:
-        """Free what costs no pod and, if that is not enough, evict one pod. Return the worker of that pod.
+        """Free what can go without an eviction, and then evict one pod if needed. Return that pod's worker.
 
         A disk is freed of saved logs first, then of staging copies, and then of unused images.
         """

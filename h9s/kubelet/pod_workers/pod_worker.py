@@ -1,7 +1,8 @@
-"""Keeps one pod as specified: observe, compute the actions, execute them, repeat. `compute_pod_actions`
-decides.
+"""Keeps one pod as specified: observe, compute the actions, execute them, repeat. One such round is a
+reconciliation, and `compute_pod_actions` makes its decisions.
 
-The worker never relies on what it has done before, only on what the runtime reports now.
+The worker never assumes that an action has worked, but asks the runtime again. What the runtime cannot tell,
+such as the results of probes, is kept in the sync state (`PodSyncState`).
 """
 
 from __future__ import annotations
@@ -192,7 +193,8 @@ class PodWorker:
         pod = self._context.desired.get(self.uid)
         sizes = self._context.desired.sizes(self.uid)
         hold = hold_on(pod, self.claims, self._context.holds)
-        # The containers are paused, or their volume hangs. So the probes stop, and nothing is done until the
+        # A pod is on hold while one of its claims is held, for example for a capture. FROZEN means that the
+        # containers are paused, or that their volume hangs. So the probes stop, and nothing is done until the
         # end of the hold wakes the worker.
         if hold is Hold.FROZEN:
             self._probe_manager.follow(pod or core_pb2.Pod(), {})
@@ -224,7 +226,8 @@ class PodWorker:
             # Other nodes wait for its replicated volumes, and removing many sandboxes takes a while.
             await self._context.run_options.release_replicated(self.uid)
         if self._sync_state.eviction is not None and not self.observed.running:
-            # This does not wait until the API knows the end, because the apiserver may need what it frees.
+            # Release the volumes without waiting until the API has stored the pod's end. An apiserver on this
+            # machine may need the freed space before it can store anything.
             await self._context.run_options.release(self.uid)
             if self.observed.is_empty:
                 self.cleared.set()
@@ -232,8 +235,8 @@ class PodWorker:
         return await self._act(pod, pod_actions, now)
 
     def _consider_resize(self) -> None:
-        """Grant what the pod asks for, or note why not. This never awaits, so no two pods get the same
-        room."""
+        """Grant the resize that the pod asks for, or store why it has to wait. This never awaits, so two
+        workers cannot grant the same free CPU or memory of the node."""
         desired = self._context.desired
         pending = None
         was_pending = self._sync_state.resize_pending
@@ -273,8 +276,9 @@ class PodWorker:
         """Return why the pod must not start yet, or None if it may. Only two kinds of pods wait: new ones,
         and those that are known only from before the machine went down."""
         is_down = observed.sandbox is None and not observed.running
-        # The pod is known only from the checkpoint. If it must never run twice (`runs_once`), it has to wait,
-        # because its replacement may run on another node.
+        # Until the apiservers have listed the node's pods (`complete`), a pod may be known only from the
+        # checkpoint. If it must never run twice (`runs_once`), it has to wait, because its replacement may
+        # run on another node.
         if is_down and not self._context.desired.complete and runs_once(pod):
             return Waiting("ContainerCreating", "no apiserver has confirmed that the pod was not replaced")
         has_run = any(known.last is not None for known in sync_state.containers.values())
@@ -372,6 +376,7 @@ class PodWorker:
             if isinstance(result, BaseException):
                 failures.append(result)
             else:
+                # The outcome of an action is a function that returns the updated sync state.
                 self._sync_state = result(self._sync_state)
         # Report an error in h9s before one of the runtime.
         failures.sort(key=lambda failure: isinstance(failure, RuntimeFailureError))

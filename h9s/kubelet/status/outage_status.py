@@ -28,8 +28,11 @@ _STUCK = "the pod does not work, and the node's container runtime is not respond
 
 
 def last_seen(pod: core_pb2.Pod, observed: ObservedPod) -> ObservedPod:
-    """Return what ran when the runtime last answered. A howbelet that has started since goes by the pod's
-    status."""
+    """Return the containers that ran when the runtime last answered.
+
+    `observed` is that last answer. It is empty if the howbelet has started during the outage. The running
+    containers are then taken from the pod's status.
+    """
     runs = list(observed.running)
     if observed.is_empty:
         for status in pods.container_statuses(pod.status):
@@ -37,7 +40,7 @@ def last_seen(pod: core_pb2.Pod, observed: ObservedPod) -> ObservedPod:
             if run is not None and run.state is State.RUNNING:
                 is_checked = stack_labels.health_check(pod, status.name) is not None
                 runs.append(replace(run, health=STARTING if is_checked and not status.ready else ""))
-    # This stands in for the real sandbox. Probes need only its address.
+    # This stands in for the real sandbox. Probes need only its address, so its id is "" and its attempt 0.
     sandbox = ObservedSandbox("", 0, ready=True, address=pod.status.pod_ip)
     return ObservedPod(observed.identity, (sandbox,), tuple(runs))
 
@@ -74,8 +77,8 @@ def outage_status(
 def has_failed(
     pod: core_pb2.Pod, status: core_pb2.PodStatus, living: ObservedPod, sync_state: PodSyncState
 ) -> bool:
-    """Return whether the pod lacks processes, or fails a probe that needs no runtime. One that only is not
-    ready yet has not failed."""
+    """Return whether the pod lacks processes, or fails a probe that needs no runtime (an `exec` probe needs
+    it). A pod that is merely not ready yet has not failed."""
     if conditions.is_true(status.conditions, "Ready"):
         return False
     for each in (*status.init_container_statuses, *status.container_statuses):
@@ -94,6 +97,6 @@ def has_failed(
 
 
 def give_up(status: core_pb2.PodStatus, *, now: float) -> None:
-    """Say in the status that the pod is better off on another node."""
+    """Set the condition Ready to False, with a reason that says that the pod cannot work on this node."""
     ready = meta_pb2.Condition(type="Ready", status="False", reason=RUNTIME_UNAVAILABLE, message=_STUCK)
     conditions.set_condition(status.conditions, ready, timestamp(now))

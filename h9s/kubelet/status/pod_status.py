@@ -45,8 +45,12 @@ def pod_status(
     runtime_name: str,
     now: float,
 ) -> core_pb2.PodStatus:
-    """Return the status to report. `pod.status` is the previous one: unchanged conditions keep their times,
-    conditions of others stay, and so does what is known of removed containers."""
+    """Return the status to report.
+
+    `pod.status` is the previous one: unchanged conditions keep their times, the conditions of other
+    components stay, and so does what is known of removed containers. `waiting` says, by the name of a
+    container, why it waits.
+    """
     previous = pod.status
     before = {status.name: status for status in pods.container_statuses(previous)}
     source = StatusSource(pod, observed, sync_state, waiting, before, runtime_name)
@@ -75,7 +79,7 @@ def pod_status(
         qos_class=previous.qos_class or pods.qos_class(pod),
     )
     if status.reason == pods.NODE_LOST:
-        # The report comes from the lost node itself, so that is back.
+        # The pod was marked because its node was lost. This report comes from that node, so it is back.
         status.reason = status.message = ""
     if phase == pods.FAILED and not pods.is_terminal(pod) and is_past_deadline(pod, now):
         status.reason = DEADLINE_EXCEEDED
@@ -219,8 +223,8 @@ def _containers_ready(
         reason = "PodCompleted" if phase == pods.SUCCEEDED else "PodFailed"
         return meta_pb2.Condition(type="ContainersReady", status="False", reason=reason)
     sidecars = [status for status in init_statuses if container_roles.is_sidecar(pod, status.name)]
-    # A container of a stack that may end and has succeeded need not be ready. But if that leaves none, all
-    # count again, so that the pod is not ready.
+    # A stack's container with `restart: on-failure` stays ended after a success, and then need not be ready.
+    # But if all main containers have ended in this way, they all count, so that the pod is not ready.
     needed = [
         each for each in main_statuses if not (has_succeeded(each) and stack_labels.may_end(pod, each.name))
     ]

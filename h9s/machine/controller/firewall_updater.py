@@ -31,7 +31,9 @@ _COMPARE_SECONDS = 600.0
 class _Comparison:
     """The last time that a firewall's rules were compared with the needs."""
 
+    #: A value that changes whenever the firewall's saved rules do.
     stamp: Hashable
+    #: What the firewall had to let through.
     needs: Needs
     #: When to compare again even if neither has changed, on the monotonic clock.
     repeat_at: float

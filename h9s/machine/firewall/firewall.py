@@ -1,4 +1,7 @@
-"""What h9s asks of a firewall, and how it runs the firewall's commands."""
+"""What h9s asks of a firewall, and how it runs the firewall's commands.
+
+The "needs" are all the traffic that the firewall has to let through for h9s.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ _COMMAND_SECONDS = 120.0
 
 
 class FirewallError(H9sError):
-    """A command of the firewall has failed. The message quotes the command's own."""
+    """A command of the firewall has failed. The message quotes the command's error."""
 
 
 @dataclass(frozen=True)

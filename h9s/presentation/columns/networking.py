@@ -13,7 +13,7 @@ _HTTP, _HTTPS = "80", "443"
 
 
 def service_address(service: services_pb2.Service) -> str:
-    """Return the cluster IP: `None` for a headless Service, `<none>` if it has no address yet."""
+    """Return the cluster IP. A headless Service has the text "None" there; an empty one is `<none>`."""
     return service.spec.cluster_ip or NONE
 
 

@@ -100,7 +100,7 @@ def _cores(resources: Resources) -> str:
 
 
 def _size(resources: Resources) -> str:
-    """Round the memory, to be easy to read."""
+    """Return the memory as a rounded text, such as `1.5Gi`."""
     count = float(resources.memory_bytes)
     units = ["", "Ki", "Mi", "Gi", "Ti"]
     while count >= 1024 and len(units) > 1:

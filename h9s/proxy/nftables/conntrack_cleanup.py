@@ -1,11 +1,12 @@
 """Deletes entries of conntrack that lead clients to removed endpoints.
 
 conntrack sends every packet of a flow where the first one went. For UDP, as in kube-proxy, the flows to a
-removed endpoint are deleted; and when a Service gets its first endpoint, the flows that went nowhere so far.
+removed endpoint are deleted. When a Service gets its first endpoint, its earlier UDP flows are deleted too,
+because they would go on leading nowhere.
 
 Open TCP connections are left alone: they are for the endpoint to end. But a new connection to a lost machine
-is never answered, and the client repeats its first packet for two minutes. Without the entry, the next
-repetition reaches another endpoint.
+is never answered, and the client repeats its first packet for two minutes. So the entry of an unanswered
+connection is deleted, and the next repetition reaches another endpoint.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The journal's format on disk: segments of checksummed records.
 
-A segment is a header followed by records. Both start with their length and a CRC-32 of the rest, in
-little-endian order; a kind of 0 (space that was reserved and never written) ends the segment.
+A segment is one file: a sequence of records, of which the first is the header. Snapshots have the same
+format. A record has the fields of `_RECORD`, in little-endian order, followed by its payload. A kind of 0
+(space that was reserved and never written) ends the segment.
 """
 
 from __future__ import annotations
@@ -31,7 +32,8 @@ CONFIGURATION = 7
 #: A mark in a journal: everything before this record has been synced. The field `index` has the record's own
 #: offset, and the field `term` has the commit index. Older versions ignore this kind and the next one.
 SYNCED = 10
-#: The first record of a snapshot that got its name when it was complete. Without its end it is damaged.
+#: In a snapshot, right after the header: the file got its name only when it was complete. If such a file has
+#: no END record, it is therefore damaged, and not just unfinished.
 NAMED_WHEN_WHOLE = 11
 
 #: payload length, CRC-32 of what follows it, kind, index, term
@@ -69,7 +71,10 @@ def encode_header(identity: str) -> bytes:
 
 
 def decode_segment(data: Content, *, identity: str, name: str) -> Iterator[Record]:
-    """Yield the valid records up to the end or to the first damaged one. The last record's `end` tells which.
+    """Yield the valid records of a segment, the header first.
+
+    It stops without an error at the end or at the first damaged record. The caller can tell the two apart by
+    what follows the last record's `end`.
 
     Raises JournalCorruptError if the header is not this replica's.
     """

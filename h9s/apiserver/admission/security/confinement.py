@@ -47,7 +47,7 @@ def pod_problems(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> list[str]:
 
 
 def name_server_annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec) -> dict[str, str]:
-    """Return the pod's annotations that name servers, for the whole pod or for one container."""
+    """Return the pod's annotations that set DNS servers, for the whole pod or for one container."""
     return _annotations(pod, stack_labels.DNS)
 
 
@@ -67,8 +67,11 @@ def _annotations(pod: core_pb2.Pod | core_pb2.PodTemplateSpec, name: str) -> dic
 
 
 def claims_of(obj: ApiObject | None) -> frozenset[str]:
-    """Return what only one namespace can have: the hosts of an Ingress, and the ports (`80/TCP`) that a
-    Service may have at the addresses of nodes."""
+    """Return what the object takes that only one namespace can have. These "claims" are unrelated to volumes.
+
+    For an Ingress they are its hosts. For a Service they are the ports (`80/TCP`) that it may have at the
+    addresses of nodes.
+    """
     if isinstance(obj, services_pb2.Service):
         is_outside = uses_builtin_load_balancer(obj.spec) or obj.spec.external_ips
         return frozenset(f"{each.port}/{each.protocol}" for each in obj.spec.ports if is_outside)
@@ -81,7 +84,10 @@ def claims_of(obj: ApiObject | None) -> frozenset[str]:
 
 
 class Confinement:
-    """Judges the Ingresses and Services of one namespace. Its reads are not guarded."""
+    """Judges the Ingresses and Services of one namespace.
+
+    Its reads add no guards to the transaction, so a concurrent change to what it has read goes unnoticed.
+    """
 
     def __init__(self, keys: ReadWriteSet, namespace: str, policies: Mapping[str, Policy]) -> None:
         """Prepare to judge the objects of `namespace`. `policies` has the policies of all namespaces, by

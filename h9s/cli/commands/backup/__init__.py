@@ -180,6 +180,8 @@ def remove(session: Session, name: str, force: bool) -> None:
             raise CommandError(f"{name} is the last complete backup: make another one first, or add --force")
         await _ask(client, name, lambda _: ClusterBackupSpec(remove=True))
         while (left := (await client.look_up(ClusterBackup, name))[0]) is not None:
+            # A running backup may have stored its objects since the check above. An append-only target then
+            # keeps it, and waiting would not end.
             if problem := backups.removal_problem(left, target):
                 raise CommandError(f"it was finished meanwhile, and {problem}")
             await asyncio.sleep(_POLL_SECONDS)

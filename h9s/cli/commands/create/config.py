@@ -145,6 +145,7 @@ def _docker_registry(
 ) -> ApiObject:
     """Create a Secret for pulling images from a registry."""
     if path is not None:
+        # The option may also be written as `--from-file=.dockerconfigjson=PATH`, as for kubectl.
         config = read_file(Path(path.removeprefix(".dockerconfigjson=")))
     elif docker_username and docker_password:
         config = _docker_config(docker_server, docker_username, docker_password, docker_email)

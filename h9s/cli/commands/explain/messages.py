@@ -1,4 +1,4 @@
-"""Explains the fields of a built-in kind by its message. Pure."""
+"""Explains the fields of a built-in kind from its protobuf message. Pure."""
 
 from __future__ import annotations
 
@@ -64,6 +64,7 @@ def _fields(descriptor: Descriptor, *, recursive: bool, seen: tuple[str, ...]) -
 
 
 def _remark(descriptor: Descriptor, field: FieldDescriptor) -> str:
+    """Return why the field has no effect in h9s, or "" if it has one."""
     return IGNORED.get(f"{descriptor.name}.{field.json_name}", "")
 
 

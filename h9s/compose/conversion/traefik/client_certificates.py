@@ -2,6 +2,10 @@
 
 The TLS options named `default` apply to each router that names no others, so no label shows them. Only the
 file provider can define them.
+
+In the functions, `service` is Traefik's service in the Compose project `model`, and `options` are Traefik's
+settings, such as `providers.file.directory`. A mount is marked `local` if its source is on the computer that
+deploys, so that it can be read here.
 """
 
 from __future__ import annotations
@@ -22,8 +26,7 @@ _SUFFIXES = (".yml", ".yaml", ".toml")
 def default_demand(service: Model, model: Model, options: Mapping[str, str]) -> str:
     """Return why the project's files may have `clientAuth` in the default TLS options, or "" if they cannot.
 
-    The files are read as Traefik's file provider reads them. `options` are Traefik's own. Raises InvalidError
-    if a file cannot be opened.
+    The files are read as Traefik's file provider reads them. Raises InvalidError if a file cannot be opened.
     """
     for wanted in _provider_paths(options):
         for name, content in _files_at(wanted, service, model):
