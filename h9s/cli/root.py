@@ -176,6 +176,7 @@ class RootGroup(HowbectlGroup):
         except click.exceptions.NoArgsIsHelpError as error:
             click.echo(error.format_message())
             code = 0
+        # For a command that prints a plan, exit code 2 means that there are changes. So its errors all use 1.
         except click.ClickException as error:
             click.echo(_explain_usage(error), err=True)
             code = 1 if session.plans else error.exit_code

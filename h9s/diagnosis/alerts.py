@@ -38,7 +38,8 @@ def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
     try:
         problem = _judge(obj, snapshot)
         origin = origin_of(obj)
-        # The origin goes in front, since a message cuts a long cause short.
+        # `origin` names the Git commit from which a sync deployed the object. It goes in front, because a
+        # notification cuts off the end of a long cause.
         return (
             problem._replace(cause=f"last synced {origin}: {problem.cause}")
             if problem and origin
@@ -91,7 +92,8 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
     wanted, ready, updated, _ = counts_of(workload)
     own = pods_of(workload, snapshot)
     ready = max(ready - stale_ready_count(own, snapshot), 0)
-    # A DaemonSet's pods cannot move, and the lost node has a message of its own.
+    # A DaemonSet's pods on lost nodes are not counted as missing: they cannot move, and each lost node has a
+    # notification of its own.
     lost_nodes = {
         pod.spec.node_name
         for pod in own
@@ -102,7 +104,8 @@ def _of_replicas(workload: Replicated, snapshot: Snapshot) -> Verdict | None:
     if ready >= wanted - len(lost_nodes) and all(of_pod(pod, snapshot).level == "ok" for pod in active):
         return None
     verdict = (trouble_of(active, snapshot) if lost_nodes else None) or state_of(workload, snapshot)
-    # Prefer the detail, because the cause of a starting workload would repeat the numbers in the summary.
+    # `detail` is the cause without its opening words. For a starting workload, those would repeat the
+    # numbers in the summary.
     cause = verdict.cause if verdict.detail is None else verdict.detail
     summary = readiness_text(ready, wanted - len(lost_nodes))
     if cause:

@@ -25,8 +25,8 @@ class Requirement(NamedTuple):
 
     def is_met_by(self, found: str | None) -> bool:
         """Return whether the label's value (None: there is no such label) meets the requirement. As in
-        Kubernetes, a missing label meets NotIn, Gt and Lt only accept whole numbers, and nothing meets an
-        unknown operator."""
+        Kubernetes, a missing label meets NotIn. Gt and Lt accept only whole numbers. Nothing meets an unknown
+        operator."""
         match self.operator:
             case "In":
                 return found is not None and found in self.values
@@ -101,7 +101,8 @@ def matches_any(terms: Terms, name: str, labels: Mapping[str, str]) -> bool:
 
 
 def named_nodes(terms: Terms | None) -> Iterable[str] | None:
-    """Return the only nodes that can match, if the terms name them as those of a DaemonSet's pod do."""
+    """Return the only nodes that can match, if there is a single term whose one requirement on fields is
+    `metadata.name In (...)`, as in a DaemonSet's pod. Otherwise return None."""
     match terms:
         case (Term(fields=(Requirement(key, "In", names),)),) if key == NAME_FIELD:
             return names

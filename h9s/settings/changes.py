@@ -27,7 +27,7 @@ class Changes:
     """What applying a document would do. No line, warning or error quotes a credential."""
 
     def __init__(self, given: Any, found: InForce) -> None:
-        """Compare the document with the settings in force.
+        """Compare `given`, the parsed document, with `found`, the settings in force.
 
         Raises InvalidError with all mistakes, or RefusedError if the document is out of date.
         """
@@ -88,6 +88,7 @@ class Changes:
         place, section = group.place, group.section
         if place not in self.objects:
             raise InvalidError(f"{self._found.problems[section]}. To apply the rest, leave this section out")
+        # The values in force, by the name of their object. A section with a single object uses the name "".
         current = self._found.values.get(section, {})
         forbids_acme = group is Acme and given == {"allowed": False} and not self._is_printed
         if forbids_acme and not any(ACME_LABEL in each.metadata.labels for each in self.objects[place]):
@@ -191,7 +192,8 @@ def _new_value(field: Field, given: dict[str, Any], before: Group) -> Any:
     # `kept` is what a mapping of options starts from. It is `old`, unless the credentials must be dropped.
     old = kept = before[field]
     written = _value(given, field.name) if field.name in given else shown(field, old)
-    # A stored credential must never go to a new address, or whoever edits the address could obtain it.
+    # `sent_to` names the setting with the address to which this credential is sent. A stored credential must
+    # never go to a new address, or whoever edits the address could obtain it.
     if field.sent_to in given and old and given[field.sent_to] != getattr(before, field.sent_to):
         if written == shown(field, old):
             raise InvalidError(

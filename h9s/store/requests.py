@@ -1,8 +1,9 @@
 """The request table: executes each request at most once, however often it is sent.
 
-Every transaction has the client's request id. The first outcome is remembered, and returned to later
-attempts. Outcomes are forgotten after some time, or if there are too many. Then a floor rises, and an
-unknown id at or below the floor is refused, because it may have been executed.
+Every transaction has the client's request id, which is a nonce and the time at which it was issued. The first
+outcome is remembered, and returned to later attempts. Outcomes are forgotten after some time, or if there are
+too many. The *floor* is the latest issue time of a forgotten id. An unknown id that was issued at or before
+the floor is refused, because it may have been executed.
 """
 
 from __future__ import annotations
@@ -16,8 +17,8 @@ from h9s.store.model import Outcome
 #: These limits are part of the replicated state: every replica must forget the same ids.
 MAX_AGE_MS = 10 * 60 * 1000
 MAX_REMEMBERED = 200_000
-#: The most ids that are forgotten with one log entry, so that a clock that jumps causes no pause. An entry
-#: cannot add as many.
+#: The most ids that are forgotten with one log entry, so that a clock that jumps causes no pause. One entry
+#: always adds fewer ids than this, so forgetting keeps up.
 MAX_FORGOTTEN_AT_ONCE = 5_000
 #: How far a client's clock may be ahead of the state machine's. Small, so that one fast clock cannot raise
 #: the floor above everybody else's ids.
@@ -81,8 +82,8 @@ class RequestTable:
         self.floor_ms = floor_ms
 
     def forget_old(self, *, now_ms: int, at_most: int = 0) -> None:
-        """Forget what is too old or too much, oldest first, and raise the floor; at most `at_most` (0:
-        all)."""
+        """Forget the ids that are too old or exceed the table's size, oldest first, and raise the floor.
+        `at_most` limits how many are forgotten; 0 means no limit."""
         horizon = now_ms - self._max_age_ms
         dropped = 0
         while self._order and (not at_most or dropped < at_most):

@@ -44,6 +44,7 @@ _INTEGERS = frozenset({FieldDescriptor.CPPTYPE_INT32, FieldDescriptor.CPPTYPE_IN
 _KIND_KEYS = frozenset({"apiVersion", "kind"})
 #: How many characters of a wrong value an error shows.
 _MAX_SHOWN = 60
+#: The keys of a custom object that have fields of their own. All other keys are stored together as JSON.
 _OBJECT_KEYS = ("apiVersion", "kind", "metadata")
 
 
@@ -267,6 +268,7 @@ class Reader:
             self.field_error(path, line, f"expected an integer or a string, got {_described(value)}")
 
     def fill_items(self, message: certificates_pb2.ExtraValue, value: Any, path: str, line: int) -> None:
+        """Fill a message that wraps a list in its field `items`. Its JSON is the bare list."""
         self.fill_field(message, _fields(message.DESCRIPTOR)["items"], value, path, line, "")
 
     def quantity(self, value: float, path: str, line: int) -> str | None:

@@ -1,7 +1,7 @@
 """The leader answers approved CertificateSigningRequests, and deletes old ones.
 
-The apiservers do this and no controller, because they have the authority's key and write Users. A certificate
-names its User, which is created if it is missing. So it is revoked like that of any other user.
+This runs in the apiservers instead of a controller, because they have the CA's key and write Users. Each
+certificate names a User, which is created if it is missing, so it can be revoked like any user's certificate.
 """
 
 from __future__ import annotations
@@ -77,6 +77,7 @@ class Signer:
 
     async def check(self) -> None:
         """Do what is due for all requests."""
+        # `group` returns the same object for as long as no request changes, so `is` tells whether one has.
         stored = self._store.view().group(f"{_KIND.key_prefix}/")
         if not self._store.leadership().ready or (stored is self._checked and self._clock.wall() < self._due):
             return

@@ -63,6 +63,7 @@ def login_command(
     if device and (port or no_browser):
         raise UsageError("--device cannot be used with --port or --no-browser")
     before = _present_config(session)
+    # `login` lists the gateways that an earlier sign-in has saved.
     addresses, trusted = before.login, before.ca
     if address is not None:
         address = address.removeprefix("https://").partition("/")[0]
@@ -113,6 +114,8 @@ def _present_config(session: Session) -> ClientConfig:
     if not path.exists():
         return ClientConfig(servers=(), ca=b"", certificate=b"", key=b"", path=path)
     config = ClientConfig.load(load_config(path, session.context).path or path)
+    # A configuration that no sign-in has written gets its rights from its certificate, which would be
+    # overwritten.
     if not config.login:
         raise CommandError(
             f"{config.path} has a certificate that would be lost: specify a new file with --config"

@@ -45,7 +45,8 @@ async def wait_for_services(
 ) -> None:
     """Wait until these services are up; print each change unless `quiet`. Raises CommandError with the causes
     if one has failed, or after `timeout` seconds (0: no limit). `rolled_back` are the services whose rollback
-    happened earlier, and is no failure of this change."""
+    happened earlier, and is no failure of this change. If the command `has_changed` the stack, the services
+    must also stay up for `SETTLE_SECONDS`."""
     began = steady_since = client.clock.monotonic()
     settle = SETTLE_SECONDS if has_changed else 0.0
     before: list[ServiceState] = []
@@ -150,6 +151,7 @@ def _line(state: ServiceState) -> str:
     if state.is_up and not state.problem:
         return f"{state.name}: {state.replicas}, up"
     if state.is_up:
+        # The service matches no node. It counts as up, because a deploy does not wait for such a node.
         word = "not running"
     elif state.has_failed:
         word = "failed"

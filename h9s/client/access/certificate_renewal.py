@@ -154,8 +154,8 @@ class CertificateRenewal:
         logger.info("renewed the certificate: it is valid until %s", date_of(new_end))
 
     def save(self, config: ClientConfig) -> None:
-        """Write the certificate and the CAs into the file, whose other settings may have changed, and use
-        them."""
+        """Write the certificate, its key and the CAs into the file, and use them. The file's other settings
+        are kept as they are now, because somebody may have edited them."""
         try:
             stored = ClientConfig.load(self._path)
             if generations.of_certificate(stored.certificate) > generations.of_certificate(

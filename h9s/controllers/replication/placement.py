@@ -1,4 +1,8 @@
-"""Chooses the node for a new copy, and a volume's port. Pure."""
+"""Chooses the node for a new copy, and a volume's port. Pure.
+
+A volume's *group* is the volume itself and its *siblings*, the volumes that pods use together with it. The
+copies of a group belong on the nodes of its first volume.
+"""
 
 from __future__ import annotations
 
@@ -36,8 +40,14 @@ def obstacle(observed: ObservedVolume, name: str) -> str:
 
 
 def wanted_nodes(observed: ObservedVolume) -> list[str]:
-    """Return where the volume needs copies, so that its pods can run: at a move's destination, on a node that
-    suits them if none of its own does, or where the first volume of its group has them."""
+    """Return the nodes on which the volume needs copies, so that its pods can run.
+
+    The first of these cases that applies decides:
+
+    1. The group is to be created on a node or moved to it: that node.
+    2. No pod of the group is on a node, and no node with a copy suits the pods: one node that suits them.
+    3. Otherwise: the nodes on which the group's first volume has its copies.
+    """
     if observed.destination:
         return [observed.destination]
     pod_nodes = {name for each in observed.group for name in each.pod_nodes}

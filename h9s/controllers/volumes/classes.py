@@ -19,7 +19,8 @@ def decide(name: str, classes: Collection[volumes_pb2.StorageClass]) -> Decision
     new = _BUILT_IN[name]()
     default = storage.default_class(classes)
     if default is not None and default.provisioner == replication.PROVISIONER:
-        # The newest default class wins, so new claims would silently get one copy instead of two.
+        # The user has made a replicated class the default. The newest default class wins, so if the new class
+        # were a default too, new claims would silently get one copy instead of two.
         new.metadata.annotations.pop(storage.IS_DEFAULT_CLASS, None)
     return Decision((operations.create(new),))
 

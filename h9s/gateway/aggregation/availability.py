@@ -88,8 +88,9 @@ class Availability:
     async def failure(self) -> str:
         """Return why the Service is not available, or "" if it is or may be.
 
-        This waits for the first check. Otherwise, a request could reach a server that is just starting, and
-        the next one would be refused because of what the server had answered to the check before.
+        This waits for the first check to end. A server that is just starting may fail that check and yet
+        answer a request a moment later. Without the wait, that request would succeed, and the next one would
+        be refused because of the older failure.
         """
         if not self._is_checked.is_set():
             await is_set_within(self._is_checked, _ANSWER_SECONDS)
@@ -150,7 +151,8 @@ class Availability:
             ready = ready_endpoints(service, endpoints, reference.port)
         except UnavailableError as error:
             return "MissingEndpoints", error.message
-        # Get the certificate outside the `try`, so that a failure of the apiservers is not the Service's.
+        # The connections below need a client certificate, which the apiservers issue. Get it before the
+        # `try`, so that their failure is not reported as a failure of the Service.
         await self._connections.credential()
         try:
             endpoint, body = await self._discover(ready)
@@ -173,7 +175,8 @@ class Availability:
                 raise UnavailableError(f"discovery was answered with the status {status}")
             return endpoint, body
 
-        # Sorted, so that the same failures give the same message, which is then not written again.
+        # If all endpoints fail, the first one's error goes into the condition. Sorting keeps that message the
+        # same from check to check, so that the condition is not written again.
         chosen = sorted(self._connections.client.rng.sample(ready, min(len(ready), _ENDPOINTS)))
         async with running(*map(ask, chosen)) as tasks:
             for finished in asyncio.as_completed(tasks):

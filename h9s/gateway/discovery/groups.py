@@ -206,11 +206,15 @@ def _entries(resources: list[Resource]) -> list[Document]:
                 "name": f"{resource.plural}/{name}",
                 "singularName": "",
                 "namespaced": resource.namespaced,
-                "kind": below.kind or resource.kind,
-                **(group_version_kind(below.api_version, below.kind) if below.api_version else {}),
-                "verbs": below.verbs,
+                "kind": subresource.kind or resource.kind,
+                **(
+                    group_version_kind(subresource.api_version, subresource.kind)
+                    if subresource.api_version
+                    else {}
+                ),
+                "verbs": subresource.verbs,
             }
-            for name, below in sorted(resource.subresources.items())
+            for name, subresource in sorted(resource.subresources.items())
         )
     return entries
 
@@ -219,7 +223,7 @@ def _aggregated(group: str, version: str, entries: Sequence[Document] | None) ->
     """Return a version in aggregated discovery, from the entries of its APIResourceList."""
     resources: dict[str, Document] = {}
     for entry in entries or ():
-        plural, _, below = entry["name"].partition("/")
+        plural, _, subresource = entry["name"].partition("/")
         # An entry names a group and version only if its kind is from another one, as that of a Scale is.
         own = {key: entry.get(key) for key in ("group", "version")} if entry.get("version") else {}
         kind = {"group": own.get("group", group) or "", "version": own.get("version", version)}
@@ -229,8 +233,8 @@ def _aggregated(group: str, version: str, entries: Sequence[Document] | None) ->
         }
         scope = "Namespaced" if entry.get("namespaced") else "Cluster"
         resource = resources.setdefault(plural, {"resource": plural, "scope": scope, **_ONLY_SUBRESOURCES})
-        if below:
-            resource.setdefault("subresources", []).append({"subresource": below, **described})
+        if subresource:
+            resource.setdefault("subresources", []).append({"subresource": subresource, **described})
         else:
             resource |= described | {"singularResource": entry.get("singularName", "")}
             resource |= {key: entry[key] for key in ("shortNames", "categories") if entry.get(key)}

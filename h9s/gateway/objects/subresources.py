@@ -39,7 +39,8 @@ _RESERVED_POD_FIELDS = (
 def restrict(new: ApiObject, live: ApiObject | None, resource: Resource, subresource: str) -> ApiObject:
     """Return `new` without the changes that a write to this subresource ignores; `new` itself may be changed.
 
-    Raises StatusError for a change that is refused.
+    `new` is the client's object, and `live` is the stored one, or None if the write creates it. `subresource`
+    is "" for a write to the object itself. Raises StatusError for a change that is refused.
     """
     if isinstance(resource, CustomResource):
         return _restrict_custom(
@@ -87,7 +88,7 @@ def workload_of(
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the fields of a workload that a Scale sets, and the paths of the Scale's unknown fields.
 
-    With `partial`, a Scale without replicas says nothing about them; otherwise it means 0.
+    A Scale that lacks `spec.replicas` sets them to 0. With `partial`, it leaves them unset instead.
     """
     replicas = field_of(scale, "spec.replicas", int)
     metadata = field_of(scale, "metadata", dict) or {}

@@ -35,8 +35,9 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
         try:
             await request.client.find_saved_logs(FindSavedLogsRequest())
         except InvalidError as error:
-            # The call only checks the permission. InvalidError means that the user has it, but the namespace
-            # is missing. That is only a warning, so that tools which list every resource do not fail here.
+            # Logs cannot be listed without a namespace, so this call is made only to check the permission.
+            # InvalidError means that the user has it, and says that the namespace is missing. That becomes a
+            # warning, so that tools which list every resource do not fail here.
             request.warnings.append(error.message)
         items = []
     else:

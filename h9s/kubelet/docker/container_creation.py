@@ -102,9 +102,9 @@ class ContainerCreator:
     async def _open_files(self, sandbox_id: str) -> tuple[int, int] | None:
         """Return the soft and hard limit of open files to ask for.
 
-        Return None if the engine's `default-ulimits` decide. Also return None if the sandbox's process cannot
-        be seen from here. That process shows the engine's own hard limit, and a container that asks for more
-        than that may not start.
+        A container that asks for more than the engine's own hard limit may not start. That limit is read from
+        the sandbox's process, so the result is None if that process cannot be seen from here. It is also None
+        if the engine's `default-ulimits` set the limit.
         """
         sandbox = await self._cache.get_or_inspect(sandbox_id)
         if sandbox.has_open_files_limit:

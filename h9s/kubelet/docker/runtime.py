@@ -68,7 +68,8 @@ _CLOSE_SECONDS = 2.0
 
 
 def _is_local(address: str, root: str) -> bool:
-    """Return whether the engine runs on this machine. A loopback address may be a tunnel to another."""
+    """Return whether the engine runs on this machine. A loopback address may be a tunnel to another machine,
+    so it counts only if `root`, the engine's data folder, exists here."""
     is_loopback = urlsplit(address).hostname in ("localhost", "127.0.0.1", "::1")
     return "unix://" in address or (is_loopback and os.path.isdir(root))
 
@@ -104,6 +105,7 @@ class DockerRuntime:
         self._pod_cgroups: PodCgroups | None = None
         #: Why a pod's last container was created without the pod's own cgroup, by pod uid.
         self._unbounded: dict[str, str] = {}
+        #: The client for the engine's API. It is not the same as `self.engine` below.
         self._engine = engine
         self._pauses = Pauses(engine, clock=clock)
         self._network = network
@@ -124,6 +126,7 @@ class DockerRuntime:
         )
         self._sandboxes = Sandboxes(engine, self._cache, owner=owner, network=network)
         self._creator = ContainerCreator(engine, self._cache, self._control_groups)
+        #: Pings the engine, and finds and stops containers without its help.
         self.engine = DockerEngine(
             engine,
             self._cache,

@@ -77,7 +77,7 @@ class Gauges:
 
     def _pids(self, memory_bytes: int) -> Level:
         capacity = min(int(read_small(file)) for file in self._pid_limits)
-        # The fourth word is "running/all".
+        # The fourth word of /proc/loadavg, such as "2/815", counts the running threads and all threads.
         available = capacity - int(read_small(self._loadavg).split()[3].partition(b"/")[2])
         if (limit := self._machine.pid_limit()) is not None:
             capacity = min(capacity, limit)
@@ -85,6 +85,7 @@ class Gauges:
         capacity = min(capacity, memory_bytes // _BYTES_PER_PID)
         if self._pods is not None:
             self._pods.pids = capacity - self._policy.reserve("pid", capacity)
+            # One container may take just one pid more than all pods may use before one of them is evicted.
             self._pods.container_pids = self._policy.allocatable("pid", capacity) + 1
             available = min(available, self._pods.pids - (self._pods.pids_used() or 0))
         return self._level(Signal.PIDS, capacity, available)

@@ -174,8 +174,10 @@ class HostDevices:
 
     def apply(self, peer_routes: PeerRoutes, *, pods: IPv4Network) -> None:
         """Make these the only routes in the cluster's pod range, and create the overlay if one is needed.
-        Raises LinkError, also if another node of this host uses the overlay with another address: it can
-        only have one."""
+
+        Raises LinkError if that fails. All nodes of a host share the overlay, which has one local address, so
+        it is also an error if another of them uses the overlay with a different address.
+        """
         self._refuse_shared_overlay(peer_routes.local_peers)
         overlay = self._ensure_overlay(peer_routes.overlay) if peer_routes.overlay is not None else None
         if peer_routes.overlay is None:
@@ -266,8 +268,11 @@ class HostDevices:
     # -- taking it all away
 
     def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
-        """Remove everything of a howbelet with these ranges. Return whether it was the host's last one; then
-        what howbelets share is removed too."""
+        """Remove the devices and addresses of the howbelet whose pod ranges are `own`.
+
+        Return whether it was the host's last howbelet. If so, the bridge, the overlay and the routes within
+        `pods`, the cluster's pod range, are removed too.
+        """
         bridge = self._kernel.link(addresses.bridge_name(self._cluster))
         overlay = self._kernel.link(addresses.overlay_name(self._cluster))
         gateways = {addresses.gateway(one) for one in own}

@@ -47,8 +47,8 @@ class HostPort:
 def ruleset(
     *, cluster: str, node: str, own: NodeRange, peers: Collection[Peer] | None, host_ports: Iterable[HostPort]
 ) -> str:
-    """Return the nft commands that create the first table. `peers` is None if the other nodes are not
-    known."""
+    """Return the nft commands that create the first table. `own` has this node's pod range and the cluster's
+    network settings. `peers` are the other nodes, or None if they are not known."""
     ranges = own.ranges
     bridge = addresses.bridge_name(cluster)
     tunnel = addresses.tunnel_name(cluster, node)
@@ -116,7 +116,8 @@ def _drop_outsiders(
     senders of overlay packets are not checked.
     """
     pods, is_direct = own.ranges.pods, own.transport == DIRECT
-    # A server that holds the virtual address may send from that one.
+    # Collect all addresses from which other nodes send. `sources` are further ones, such as the virtual
+    # address that a server may hold.
     nodes: set[IPv4Address] = set()
     for peer in peers or ():
         nodes.update(one for one in (peer.address, peer.external_address, *peer.sources) if one)
@@ -237,9 +238,14 @@ flush {table}
 
 
 def _hooks(ranges: ClusterRanges, suffix: str, later: int) -> str:
-    """Return the chains that the kernel sends packets through. There are two of each: while new rules replace
-    old ones, a packet may meet parts of both and match neither, but then the second chain has the new
-    rules. Only this machine's own programs reach host ports at a loopback address."""
+    """Return the chains that the kernel sends packets through.
+
+    The table has these chains twice. The second set has a `suffix` in its names, and runs after the first
+    because `later` is added to its priorities. While new rules replace old ones, a packet may meet parts of
+    both in the first chain and match neither. The second chain then has the new rules.
+
+    Only this machine's own programs reach host ports at a loopback address.
+    """
     return f"""\
 \tchain prerouting{suffix} {{
 \t\ttype nat hook prerouting priority {-100 + later}; policy accept;

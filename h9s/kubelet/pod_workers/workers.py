@@ -1,4 +1,4 @@
-"""The workers of a node's pods: makes one for each pod that is woken, and ends all when the machine does."""
+"""Starts a worker for each pod of a node, and ends all pods when the machine shuts down."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ class PodWorkers:
 
     async def end_all(self) -> None:
         """End all pods within the time that the settings allow: first the ordinary ones, then the critical
-        ones. Those that come later are refused."""
+        ones. A pod that arrives after this call is not started."""
         self.wake_all(self._context.desired.uids())
         self._is_shutting_down = True
         critical = [worker for worker in self.by_uid.values() if self._is_critical(worker.uid)]

@@ -3,7 +3,7 @@
 These terms are used in the whole package:
 
 - The *record* is the volume's ReplicatedVolume object. Its *epoch* rises when its copies, roles or link
-change.
+  change.
 - The *note* is the last record that the node has acted on. It is stored beside the copy.
 - An *attachment* lasts from when DRBD gets the copy's files until it gives them back, or the machine reboots.
 - A copy is *proven* while it stays in the attachment in which it was known to have every confirmed write.
@@ -194,5 +194,6 @@ class Commit(NamedTuple):
 
 
 def endpoints_of(record: ReplicatedVolume) -> str:
-    """Return a text that changes when the connection needs other addresses or another secret."""
+    """Return a text that changes when the connection needs other addresses or another secret. The secret is
+    computed from the keys of the two copies, so their ids stand for it."""
     return " ".join(sorted(f"{each.id}@{each.address}" for each in record.status.copies))

@@ -30,7 +30,7 @@ def problem() -> str:
     if missing := sorted({package for name, package in _PACKAGES.items() if not shutil.which(name)}):
         noun = "packages" if len(missing) > 1 else "package"
         return f"it needs the {noun} {' and '.join(missing)}"
-    if not _is_beside_the_kernel():
+    if not _is_in_initial_namespaces():
         return "h9s runs in a container, where the kernel's module drbd cannot be used"
     why = load_module("drbd")
     if why or not has_drbd():
@@ -56,7 +56,7 @@ def load_module(module: str) -> str:
     return ""
 
 
-def _is_beside_the_kernel() -> bool:
+def _is_in_initial_namespaces() -> bool:
     """Return whether this process is in the machine's first namespaces, where DRBD opens its sockets and runs
     its handlers."""
     try:

@@ -1,4 +1,8 @@
-"""What happens to the pods of a volume that is frozen or deposed."""
+"""What happens to the pods of a volume that is frozen or deposed.
+
+A volume is *frozen* while DRBD holds back all its I/O. To *depose* a copy is to kill its pods and make all
+its I/O fail.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,7 @@ class VolumeUsers:
 
     def __init__(self, context: NodeContext, workers: Mapping[str, PodWorker]) -> None:
         self._runtime, self._desired, self._workers = context.runtime, context.desired, workers
-        #: The workers of pods read these holds.
+        #: The claims that are held. The worker of a pod that uses one starts no container.
         self.holds: dict[ClaimKey, Hold] = {}
 
     def endpoints(self, uids: Collection[str]) -> list[str]:
@@ -58,7 +62,8 @@ class VolumeUsers:
         stored. Raises RuntimeFailureError."""
         for uid in uids:
             if (engine := self._runtime.engine) is not None:
-                # Docker signals only the first process, and waits for its end, which waits for the thaw.
+                # `stop` signals all processes itself. Docker would signal only the first one and wait for it
+                # to end, which it cannot do before the thaw.
                 await engine.stop(uid, await self._container_ids(uid), kill=True)
                 continue
             for run in (await self._runtime.observe(uid)).running:

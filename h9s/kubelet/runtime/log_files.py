@@ -57,8 +57,9 @@ async def read_log(
 
 def _tail(lines: Iterator[bytes], formatter: Formatter, options: LogOptions) -> Iterable[bytes]:
     if options.since is not None:
+        # The formatter skips the lines before `since`, so it has to run before the last ones are picked.
         return deque(_formatted(lines, formatter), options.tail_lines)
-    # Only the requested lines are decoded.
+    # Without `since`, the last lines are picked first, so that only they are decoded.
     return list(_formatted(deque(lines, options.tail_lines), formatter))
 
 
@@ -108,7 +109,7 @@ class _RotatedFile:
             while (line := self._file.readline()).endswith(b"\n"):
                 yield line
             if is_newest or (following := self._open_after(self._file)) is None:
-                # This line may still be incomplete.
+                # `line` is empty or still lacks its end. Go back to its start, to read it whole next time.
                 self._file.seek(-len(line), 1)
                 return
             self._file.close()

@@ -1,4 +1,5 @@
-"""Measures and formats what collectors ask a node for, by a kubelet's paths."""
+"""Measures a node and formats the answers for collectors of metrics. The URL paths include those of
+Kubernetes' kubelet, such as /metrics/cadvisor and /stats/summary."""
 
 from __future__ import annotations
 
@@ -89,16 +90,16 @@ class NodeReports:
         # one is reported, or their series would have the same pod labels.
         by_age = sorted(observed, key=lambda pod: pod.sandbox.created_at if pod.sandbox else 0.0)
         pods = tuple({(pod.identity.namespace, pod.identity.name): pod for pod in by_age}.values())
-        sandboxes = {}
+        pod_uid_by_sandbox = {}
         for pod in pods:
             spec = self._context.desired.get(pod.identity.uid)
             if pod.sandbox is not None and spec is not None and not spec.spec.host_network:
-                sandboxes[pod.sandbox.id] = pod.identity.uid
+                pod_uid_by_sandbox[pod.sandbox.id] = pod.identity.uid
         containers = await self._context.runtime.stats(
             [container.id for pod in pods for container in pod.running]
         )
         pod_cpu_nanos = self._pod_cpu.update(pods, containers)
-        interfaces = await self._context.runtime.interfaces(list(sandboxes))
+        interfaces = await self._context.runtime.interfaces(list(pod_uid_by_sandbox))
         return await asyncio.to_thread(
             lambda: NodeStats(
                 name=self._node_name,
@@ -113,6 +114,6 @@ class NodeReports:
                 pods=pods,
                 containers=containers,
                 pod_cpu_nanos=pod_cpu_nanos,
-                pod_interfaces={sandboxes[sandbox]: found for sandbox, found in interfaces.items()},
+                pod_interfaces={pod_uid_by_sandbox[sandbox]: found for sandbox, found in interfaces.items()},
             )
         )

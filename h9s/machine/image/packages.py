@@ -24,7 +24,7 @@ import sys
 from {module} import {function}
 sys.exit({function}())
 """
-#: Where a package was installed from and how, which says nothing about the image.
+#: These files of a package record how it was installed on this machine, so they are not copied.
 _RECORDS = ("RECORD", "direct_url.json")
 
 

@@ -2,7 +2,7 @@
 
 A record in the cluster's directory lists the files to which the context was added. Later updates of the
 certificates, and the removal of the context, use that list, because $KUBECONFIG may have changed by then.
-Without a record, they open no file of the user.
+If there is no record, an update or a removal opens no file of the user.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ class UserContext:
 
     def __init__(self, directory: Path) -> None:
         """Keep the record in `directory`, which is the cluster's own."""
+        #: A kubeconfig's entry for this cluster is marked with this text, which tells it from other entries.
         self._owner = str(directory)
         self.record_file = directory / ".kubeconfig-files.json"
 
@@ -63,7 +64,8 @@ class UserContext:
         self._save(replace(self._load(), postponed=[str(path) for path in files.user_files()]))
 
     def write_own(self, path: Path, config: ClientConfig, address: str, *, name: str) -> None:
-        """Create or update the kubeconfig in the cluster's directory. It may be the user's $KUBECONFIG."""
+        """Create or update the kubeconfig in the cluster's directory. Entries of other clusters are kept,
+        because the user's $KUBECONFIG may point to this file."""
         with files.editing(path) as document:
             document |= entries.with_entries(
                 document, kubeconfig_document(config, {name: address}), self._owner

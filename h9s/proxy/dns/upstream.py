@@ -58,7 +58,8 @@ _SYSTEMD_STUB = Server("127.0.0.53")
 #: neighbour, but waits long for LLMNR before it fails.
 _SHORT_NAME_TIMEOUT = 0.5
 _LOCALHOST = Question(dns.name.from_text("localhost"), A)
-#: The extra wait for a reply that has arrived together with another, because they are read in any order.
+#: How much longer `_ask_stub_briefly` waits for the real reply after the one for `localhost`. If both have
+#: arrived at the same time, they may be read in either order.
 _TOGETHER_SECONDS = 0.01
 
 
@@ -184,6 +185,8 @@ class Upstream:
     async def _find(self, question: Question) -> Answer | UpstreamError:
         servers = self._servers()
         found = await self._ask_each(question, servers)
+        # Ask the servers behind systemd-resolved if a name without a dot was not found, or if the answer is a
+        # loopback address. `_SYSTEMD_STUB` explains both cases.
         if isinstance(found, UpstreamError) or found.rcode == dns.rcode.NXDOMAIN:
             asks_behind = _SYSTEMD_STUB in servers and _is_short(question)
         else:
@@ -200,7 +203,8 @@ class Upstream:
         servers = sorted(servers, key=lambda one: self._avoided_until.get(one, 0.0) > now)
         for server in servers:
             if server in self._avoided_until:
-                # Only this question tests whether the server is back; others need not wait for it.
+                # This server has failed before, and this question tests whether it is back. Keep it last for
+                # all other questions meanwhile, so that they do not wait for its timeout too.
                 self._avoided_until[server] = self._clock.monotonic() + _AVOID_SECONDS
             query = self._query(question)
             try:
@@ -275,7 +279,7 @@ async def ask(query: Message, server: Server, *, timeout: float) -> Message:
 async def _ask_udp(query: Message, server: Server) -> Message:
     loop = asyncio.get_running_loop()
     transport, protocol = await loop.create_datagram_endpoint(
-        lambda: _Waiting(query), remote_addr=(server.host, server.port)
+        lambda: _ReplyReceiver(query), remote_addr=(server.host, server.port)
     )
     try:
         transport.sendto(query.to_wire())
@@ -301,7 +305,7 @@ async def _ask_tcp(query: Message, server: Server) -> Message:
     return reply
 
 
-class _Waiting(asyncio.DatagramProtocol):
+class _ReplyReceiver(asyncio.DatagramProtocol):
     """A socket that waits for the response, and ignores packets that do not match the query."""
 
     def __init__(self, query: Message) -> None:

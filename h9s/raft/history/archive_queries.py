@@ -1,7 +1,12 @@
 """Reads revisions from an archive, over one connection with a consistent view of it.
 
 There are few long statements instead of many short ones, because each has to wait for the interpreter's lock
-when it ends. One object 200,000 revisions ago takes 3 ms, 5,000 objects take 1.3 s (2 cores, 274 MB).
+when it ends. Reading one object as it was 200,000 revisions ago takes 3 ms, and reading 5,000 objects takes
+1.3 s (2 cores, 274 MB).
+
+The table `blocks` holds the revisions, packed into blocks. The table `keys` is the index, which says which
+revisions changed a key. A *span* `(after, up_to)` is the revisions above `after`, up to and including
+`up_to`. A `limit` of 0 means no limit.
 
 Functions raise ArchiveDamagedError.
 """

@@ -1,7 +1,7 @@
 """Regular expressions in the paths of Ingresses. No I/O.
 
-HAProxy rejects a whole configuration for one expression that its library, PCRE, cannot compile. So only a
-syntax is accepted that it always compiles.
+HAProxy rejects a whole configuration for one expression that its library, PCRE, cannot compile. So this
+module accepts only a subset of the syntax, which PCRE always compiles.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 MAX_LENGTH = 512
-#: PCRE writes out a group once for each count of `{n}`, and has a limit for the result.
+#: PCRE compiles `(ab){3}` as three copies of the group, and limits the size of the result.
 _MAX_EXPANDED_LENGTH = 2048
 _MAX_GROUPS = 50
 #: PCRE gives up after this many steps; without the limit, a match can take seconds.

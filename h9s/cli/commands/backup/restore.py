@@ -81,7 +81,9 @@ def restore_command(
     """
     spec = _restore_spec(session, fields, lost=lost, replace=replace, keep_existing=keep_existing)
     runner = click.get_current_context().with_resource(asyncio.Runner())
-    proposed = session.run(lambda client: _propose_restore(client, spec, joins=lost and not dry_run), runner)
+    proposed = session.run(
+        lambda client: _propose_restore(client, spec, joins_running=lost and not dry_run), runner
+    )
     steps = restore_steps.steps_of(proposed.status)
     for step in steps:
         click.echo(printable(step.text))
@@ -124,8 +126,8 @@ def _restore_spec(
         raise UsageError("choose what to restore with --namespace, --stack or --claim, or use --lost alone")
     if replace and keep_existing:
         raise UsageError("--replace and --keep-existing exclude each other")
-    has_pods = bool(spec.copy_to) and not spec.claim_name
-    if spec.reach and not has_pods:
+    is_copy_with_pods = bool(spec.copy_to) and not spec.claim_name
+    if spec.reach and not is_copy_with_pods:
         raise UsageError("--reach is for the copy of a namespace or a stack: it needs --as")
     return spec
 
@@ -148,11 +150,12 @@ def _question(steps: Sequence[RestoreStep]) -> str:
     return printable(f"These claims lose their present data: {', '.join(claims)}. Go on?")
 
 
-async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins: bool) -> BackupRestore:
+async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins_running: bool) -> BackupRestore:
     """Create an unconfirmed restore, and return it once the coordinator has answered.
 
-    A restored cluster begins with a confirmed restore of all namespaces. With `joins`, return that restore
-    instead if it is still under way, and delete it if it has ended.
+    A restored cluster begins with a confirmed restore of all namespaces, which `--lost` would repeat. With
+    `joins_running`, that restore is returned instead if it is under way and does what `spec` asks for. If it
+    has ended, it is deleted before the new one is created.
     """
     await require_supported_server(client)
     if (await client.look_up(ClusterBackup, spec.backup_name))[0] is None:
@@ -160,7 +163,7 @@ async def _propose_restore(client: Client, spec: BackupRestoreSpec, *, joins: bo
             f"there is no backup {spec.backup_name!r}. New backups of other clusters appear within an hour, "
             "or when you run `howbectl backup target set NAME`"
         )
-    others = (await client.list(BackupRestore)).items if joins else []
+    others = (await client.list(BackupRestore)).items if joins_running else []
     for other in others:
         if other.spec.confirmed and not other.spec.namespace:
             is_same = other.spec.backup_name == spec.backup_name and not (

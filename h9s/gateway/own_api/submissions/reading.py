@@ -33,8 +33,11 @@ class Manifest:
 
     @property
     def kind(self) -> Kind:
-        """The object's kind. A built-in kind is not stored here, because it exists only once, and a worker
-        process would send a copy."""
+        """The object's kind.
+
+        A Manifest may be made in a worker process and sent back as a copy. Each built-in Kind must exist only
+        once in a process, so it is looked up here instead of being stored.
+        """
         return self.custom_kind or kind_of(self.message)
 
     @property
@@ -48,7 +51,8 @@ class Manifest:
         return f'{self.kind.kind} "{self.message.metadata.name}"'
 
     def problem(self, severity: str, path: str, message: str, *, at: str = "") -> Problem:
-        """Return a problem on the line of `at`, or else of `path`."""
+        """Return a problem of the field at `path`. It points to that field's line, or to the line of the
+        field `at` if that is given."""
         return Problem(severity, line_of(self.written, at or path), path.removeprefix("."), message)
 
     def problems(self, severity: str, field_errors: Sequence[FieldError]) -> list[Problem]:
@@ -87,8 +91,8 @@ class Reading:
 
 
 def read(text: str, namespace: str, custom: Sequence[Kind]) -> Reading:
-    """Read the objects of a text. `namespace` is for objects that name none. Of equal `custom` kinds, the
-    first counts."""
+    """Read the objects of a text. `namespace` is for objects that name none. If several `custom` kinds
+    have the same apiVersion and kind, the first counts."""
     reading = Reading()
     unknown = list[codec.UnknownKind]()
     try:
@@ -137,7 +141,7 @@ def _documents(text: str) -> list[Any]:
     if not text.lstrip().startswith("{"):
         return documents
     # The JSON parser gives no line numbers. So parse the text as YAML too, and use that result if its values
-    # are the same, which they nearly always are.
+    # are the same, which they nearly always are. The prefix "--- " keeps the JSON parser from being chosen.
     try:
         with_lines = list(yaml_text.documents(f"--- {text}", max_alias_bytes=MAX_BODY_BYTES))
     except InvalidError:
