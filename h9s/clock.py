@@ -1,4 +1,4 @@
-"""Time and randomness, as things that are handed in.
+"""The sources of time and of random numbers, which code receives as arguments.
 
 Nothing else in h9s asks the operating system what time it is or for a random number; everything
 takes a `Clock` and a `random.Random`, so that a whole cluster can run on virtual time from a seed.

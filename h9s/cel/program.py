@@ -50,7 +50,9 @@ class Program:
             if name not in variables:
                 raise EvaluationError(f"no such attribute: {name}")
             frame[slot] = variables[name]
-        # An evaluation may run inside another one, for a field of LazyFields. It has its own limit.
+        # An evaluation is stopped when `budget.left` falls below `budget.floor`, so the floor is set to allow
+        # it EXPRESSION_LIMIT. It may run inside another evaluation, for a field of LazyFields, so the floor
+        # of that outer one is kept.
         outer_floor, before = budget.floor, budget.left
         budget.floor = max(0, before - EXPRESSION_LIMIT)
         try:

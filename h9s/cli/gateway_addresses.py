@@ -73,8 +73,11 @@ def _usual_addresses(replicas: Iterable[cluster_pb2.Replica]) -> dict[Address, s
 
 
 def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_pb2.ClusterNetwork) -> str:
-    """Return the cluster's virtual address (`--vip`), or "" if there is none. Machines also hold the
-    addresses of LoadBalancer Services, so it is the held address that is in none of their pools."""
+    """Return the cluster's virtual address (`--vip`), or "" if there is none.
+
+    The Leases name all addresses that machines hold, including those of LoadBalancer Services. The cluster's
+    address is the one that lies outside the pools for LoadBalancers.
+    """
     pools = cluster_network.ranges_of(network).load_balancers
     held = held_addresses(leases)
     return next(
@@ -85,7 +88,11 @@ def virtual_address(leases: Iterable[coordination_pb2.Lease], network: network_p
 def choose_contexts(
     name: str, ready: Sequence[Address], replicas: Iterable[cluster_pb2.Replica], *, vip: str, local: bool
 ) -> dict[str, str]:
-    """Return the "host:port" of each context, by name. The first one is of a gateway that answers."""
+    """Return the "host:port" of each kubeconfig context, by name. The first one is of a gateway that answers.
+
+    There is one context, called `name`, if a single address reaches all gateways: the machine's local
+    address, which `local` asks for, or the virtual address `vip`. Otherwise each gateway gets a context.
+    """
     usual = _usual_addresses(replicas)
     # Users who start the processes themselves may choose other ports.
     is_usual = usual.keys() >= set(ready)

@@ -47,7 +47,7 @@ class Settings:
 
     @property
     def requests(self) -> IngressSettings:
-        """The settings for which requests howbe-ingress serves, and how."""
+        """The settings that say which HTTP requests howbe-ingress serves, and how."""
         return IngressSettings(self.ingress_classes, self.trusted_proxies, self.max_header_size)
 
     @property
@@ -71,7 +71,7 @@ class RequestedSettings:
     #: Add the gateways. A cluster that has them keeps them.
     gateways: bool = False
     devices: tuple[str, ...] | None = None
-    #: For these three, "" restores the default.
+    #: For these three, an empty argument restores the default. In the tuples it arrives as `("",)`.
     ingress_classes: tuple[str, ...] | None = None
     trusted_proxies: tuple[str, ...] | None = None
     max_header_size: str | None = None

@@ -39,8 +39,11 @@ _EXIT_INTERRUPTED = 130
 
 
 def preload(components: Iterable[Component]) -> None:
-    """Do once what each process would otherwise repeat. A process copies every page of memory in which it
-    uses an object, so even a short step at its start costs it megabytes."""
+    """Do the start-up work in the parent, so that the forked processes need not repeat it.
+
+    Using a Python object changes its reference count, and a forked process gets a private copy of every page
+    that it writes to. So even a short step at its start would cost it megabytes.
+    """
     for component in components:
         # The component's own process tries again, and reports the error.
         with suppress(click.ClickException, H9sError):
@@ -93,6 +96,7 @@ def name_process(name: str, command: Sequence[str]) -> None:
     command line is cut to the length of the real one."""
     ctypes.CDLL(None).prctl(_PR_SET_NAME, name.encode(), 0, 0, 0)
     # The kernel shows the memory between arg_start and arg_end, fields 48 and 49 in proc_pid_stat(5).
+    # The list begins after the process's name, with field 3, so these have the indexes 45 and 46.
     start, end = map(int, Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[45:47])
     words = b"\0".join(map(os.fsencode, command))[: end - start - 1]
     ctypes.memmove(start, words.ljust(end - start, b"\0"), end - start)

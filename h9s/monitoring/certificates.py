@@ -19,9 +19,9 @@ from h9s.errors import InvalidError
 from h9s.monitoring.metrics import PerComponent
 from h9s.pki import UNREADABLE, Credential, is_pair
 
-#: A certificate is renewed when both less than this part of its validity and less than this many seconds are
-#: left. The part alone is not enough: a certificate's validity begins with that of its CA, so even a new
-#: certificate of an old CA can be in its last third.
+#: A certificate is renewed when it is in the last third of its validity and also has less than 122 days
+#: left. The first condition alone is not enough: a certificate's validity begins with that of its CA, so even
+#: a new certificate of an old CA can be in its last third.
 _LAST_PART = 1 / 3
 _LAST_SECONDS = 122 * 86_400
 

@@ -1,4 +1,7 @@
-"""The words of a plan, and its text. Pure."""
+"""Formats a plan as text or JSON. Pure.
+
+A plan has one outcome for the planned change, and one for each *loss*: a simulated failure of some machines.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from h9s._pb.plans_pb2 import PlanFinding, PlanOutcome, PlanResponse
 
 #: The severities of findings, the worst first.
 OUTAGE, DEGRADED, NOTICE = SEVERITIES = ("Outage", "Degraded", "Notice")
-#: The fates of pods.
+#: A pod's *fate* is what would happen to it.
 LOST, PREEMPTED, ENDS, STARTS, PENDING = FATES = ("Lost", "Preempted", "Ends", "Starts", "Pending")
 
 _FATE_WORDS = {LOST: "lost", PREEMPTED: "preempted", ENDS: "to end", STARTS: "to start", PENDING: "pending"}
@@ -31,7 +34,8 @@ def severity_of(*outcomes: PlanOutcome) -> str:
 
 
 def verdict(losses: Sequence[PlanOutcome], *, any_node: bool) -> str:
-    """Return one sentence that says whether the cluster survives the losses."""
+    """Return one sentence that says whether the cluster survives the losses. `any_node` says that the loss of
+    every machine was simulated, one at a time."""
     worst = severity_of(*losses)
     named = _some([" and ".join(each.nodes) for each in losses if severity_of(each) == worst], last=" or ")
     if worst == OUTAGE:

@@ -25,7 +25,7 @@ class Candidate:
     terminating: bool
     #: Whether it is on this machine.
     local: bool
-    #: Whether its node is unknown.
+    #: Whether the EndpointSlice names no node for it.
     has_no_node: bool
 
 

@@ -18,9 +18,9 @@ from h9s.syntax import quantity
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-#: Keys of the Secret. All others are variables for restic.
+#: Keys of the Secret. It may also have keys that match `VARIABLES`, which go into restic's environment.
 PASSWORD, SSH_KEY, KNOWN_HOSTS, CA = "password", "ssh-key", "known-hosts", "ca.crt"
-#: The repository of objects and keys, below the target's URL.
+#: A target has several repositories below its URL. The one of this name has the cluster's objects and keys.
 CLUSTER = "cluster"
 #: The only environment variables that a Secret may set. Other variables could make restic run a program, as
 #: root on every node.
@@ -83,7 +83,8 @@ def ask_for_missing(url: str, data: dict[str, bytes], *, is_new: bool) -> None:
 
 
 def access_to(spec: BackupTargetSpec, data: Mapping[str, bytes], name: str = CLUSTER) -> ResticRepository:
-    """Return the access to one of a target's repositories, with the user's password. Raises UsageError."""
+    """Return the URL and the credentials of the target's repository `name`. `data` is that of the target's
+    Secret. Raises UsageError."""
     texts = {key: value.decode(errors="replace").replace("\0", "").strip() for key, value in data.items()}
     for key in (PASSWORD, *(S3_KEYS if spec.url.startswith("s3:") else ())):
         if not texts.get(key):

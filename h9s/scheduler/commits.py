@@ -1,4 +1,4 @@
-"""The commits that carry out a round. Pure."""
+"""Builds the commits that write the decisions of one round of scheduling. Pure."""
 
 from __future__ import annotations
 
@@ -44,8 +44,8 @@ def leave_pending(
     """Return the commit that says why the pod waits and for which node, and deletes its victims. It is empty
     if there is nothing new to write.
 
-    It fails if any of these pods has changed, so no victim goes for a pod that no longer needs the room. It
-    also fails if one of the healthy pods that a victim's disruption budget needs has changed.
+    The commit fails if the pod or a victim has changed, so no victim goes for a pod that no longer needs the
+    room. It also fails if one of the healthy pods that a victim's disruption budget needs has changed.
     """
     # Without a nomination, the empty name clears the pod's nominated node.
     node, victims, staying = nomination or Nomination("")
@@ -58,7 +58,7 @@ def leave_pending(
 
 def preemption_message(victim: Victim, pod: core_pb2.Pod, node: str) -> str:
     """Return the message for the victim's owners. A pod of another namespace is named by its uid, because
-    they may not be allowed to know the names there."""
+    those owners may not be allowed to know the names there."""
     metadata = pod.metadata
     name = metadata.name if metadata.namespace == victim.pod.metadata.namespace else metadata.uid
     text = f"Preempted by pod {name} on node {node}: "

@@ -1,4 +1,7 @@
-"""The scheduling loop: a round whenever pods are waiting; their bindings are committed concurrently."""
+"""The scheduling loop.
+
+Whenever pods are waiting, a *round* chooses their nodes. The resulting bindings are committed concurrently.
+"""
 
 from __future__ import annotations
 
@@ -59,6 +62,7 @@ class Scheduler:
             async with asyncio.TaskGroup() as group:
                 while True:
                     self._carry_out(self._schedule(), group)
+                    # Let other tasks run, because the wait below does not yield if pods are still waiting.
                     await asyncio.sleep(0)
                     self._wake()
                     await self._wakeup.wait()
@@ -123,6 +127,7 @@ class Scheduler:
                     victim.pod, "Normal", "Preempted", preemption_message(victim, pod, node)
                 )
             return
+        # The commit has failed, so take the preemption back and decide on the pod again.
         self._state.forget_victims(pod)
         self._wake()
 

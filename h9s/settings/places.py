@@ -1,4 +1,8 @@
-"""Finds a group's values in the objects that keep them, and puts changed values back."""
+"""Finds the values of settings in the API objects that keep them, and puts changed values back.
+
+A `Group` is a set of settings that are kept together. Its `Place` names the objects that keep them, and the
+place's `layout` says where in those objects the values are, such as in annotations or in the spec.
+"""
 
 from __future__ import annotations
 
@@ -33,9 +37,11 @@ def places_to_read(group: type[Group]) -> list[Place]:
 
 
 def read(group: type[Group], objects: Sequence[Any]) -> dict[str, Group]:
-    """Return the values in force: by the objects' names if the place `is_plural`, else under "".
+    """Return the values in force. If each object has values of its own, they are keyed by the object's name.
+    Otherwise the only key is "".
 
-    A group that is off has none. Raises InvalidError if its object is wrong.
+    The result is empty if the group is off because its object is missing. Raises InvalidError if the object
+    is wrong.
     """
     place = group.place
     match place.layout:
@@ -91,7 +97,8 @@ def write(values: Group, changed: Sequence[Field], objects: list[Any], name: str
                 raise InvalidError(f"{field.name} is too large")
             message.ClearField(field.attribute)
         if isinstance(values, table.MachineDefaults):
-            # They are compared with the machines' reports, which leave out every default.
+            # Leave a field unset if it has its default value. The message is compared with the machines'
+            # reports, which leave such fields out too.
             changed = [field for field in changed if values[field] != field.default]
         message.MergeFrom(type(message)(**{field.attribute: values[field] for field in changed}))
     elif place.layout == "class annotations":
@@ -109,6 +116,7 @@ def write(values: Group, changed: Sequence[Field], objects: list[Any], name: str
         values.from_data(values.data())
         stored.data.clear()
         stored.MergeFrom(values.as_object())
+        # `resets` names an annotation that every change removes.
         stored.metadata.annotations.pop(place.resets, None)
 
 

@@ -53,7 +53,8 @@ class FakeServers:
         #: The servers' clock, in milliseconds since 1970; request ids more than 10 minutes off are refused.
         #: 0: none are refused.
         self.time_ms = 0
-        #: By server: how often its connections were closed. A connection lives only while this number stays.
+        #: By server: how often its connections were closed. A connection remembers this number as its
+        #: *generation*, and counts as closed once the number has changed.
         self._generation: defaultdict[str, int] = defaultdict(int)
         self._changed = asyncio.Event()
 

@@ -1,4 +1,7 @@
-"""Which data of an application stays at its present state while a restore takes other data back. Pure."""
+"""Which data of an application stays at its present state while a restore takes other data back. Pure.
+
+A *place* is the name of some data in messages, such as `claim db` or `host path /srv/files`.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,12 @@ from h9s.api.workloads import pods
 
 
 def claim_place(name: str) -> str:
-    """Return what `data_of` calls a claim."""
+    """Return the place of a claim."""
     return f"claim {name}"
 
 
 def places_of(part: BackupPart) -> Iterator[str]:
-    """Yield what `data_of` calls a part of a backup. A stack's host folder is both a claim and a path."""
+    """Yield the places of a part of a backup. A stack's host folder is both a claim and a path."""
     # A name with a slash is POD/VOLUME. Any other is that of a claim.
     if "/" not in part.name:
         yield claim_place(part.name)
@@ -29,8 +32,7 @@ def places_of(part: BackupPart) -> Iterator[str]:
 
 
 def data_of(pod: Pod) -> Iterator[str]:
-    """Yield the data that the pod may write to and that outlives the pod, under the names that messages
-    use."""
+    """Yield the places of the data that the pod may write to and that outlives the pod."""
     # A helper pod only mounts volumes for a transfer of files, and runs no application.
     if is_helper(pod):
         return
@@ -52,10 +54,8 @@ def data_of(pod: Pod) -> Iterator[str]:
 
 
 def beside(namespace_pods: Iterable[Pod], restored: Collection[str]) -> set[str]:
-    """Return the other data of the pods that write to any of `restored`, or to a folder in one.
-
-    `restored` and the result have the names that `data_of` gives.
-    """
+    """Find the pods that write to one of the `restored` places, or to a folder in one. Return the places that
+    these pods also write to, and that are not restored."""
     folders = tuple(f"{each.rstrip('/')}/" for each in restored)
     other_data: set[str] = set()
     for pod in namespace_pods:

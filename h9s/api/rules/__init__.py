@@ -77,6 +77,7 @@ def find_rules(cls: type) -> Rules:
     )
 
 
+#: `find_rules` with a cache.
 rules_of: Callable[[type], Rules] = cache(find_rules)
 
 

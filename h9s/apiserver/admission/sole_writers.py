@@ -24,7 +24,8 @@ _MEANT_FOR_ONE = (
 
 
 def warnings(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> Iterator[str]:
-    """Yield the warnings for the caller who writes `new` in place of `old`."""
+    """Yield the warnings for the caller who writes `new` in place of `old`. Other objects are looked up in
+    `keys`."""
     if isinstance(new, Deployment):
         yield from _of_deployment(new, old if isinstance(old, Deployment) else Deployment(), keys)
     elif isinstance(new, HorizontalPodAutoscaler):
@@ -60,8 +61,8 @@ def _of_autoscaler(
 
 
 def _is_sole_writer(deployment: Deployment, keys: ReadWriteSet) -> bool:
-    """Return whether the Deployment's pods keep each other off a machine: by their template, or because
-    admission gives them the claim for the VOLUMEs of their image."""
+    """Return whether the Deployment's pod must be the only writer of its data. Either its template has a
+    writer label, or the claim for the VOLUMEs of its image exists, which admission then gives to the pod."""
     if has_writer_label(deployment.spec.template.metadata.labels):
         return True
     claim = deployment.metadata.annotations.get(IMAGE_VOLUMES)

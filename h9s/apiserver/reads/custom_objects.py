@@ -19,9 +19,10 @@ from h9s.concurrency.tasks import shielded
 from h9s.programs.worker_processes import Workers
 from h9s.store.model import KeyValue
 
-#: The budget of one turn, which takes a few milliseconds. The unit of all costs is the time for parsing one
-#: byte of JSON.
+#: The unit of all costs is the time for parsing one byte of JSON. This is the budget of one turn, which takes
+#: a few milliseconds.
 _TURN_COST = 48 * 1024
+#: Checking an object costs a fixed amount, and more for each requirement of the selectors.
 _OBJECT_COST = 200
 _REQUIREMENT_COST = 20
 #: So many bytes are decoded, or copied into a response and sent, at a cost of 1.
@@ -32,7 +33,7 @@ _WORKER_SECONDS = 10.0
 _MAX_CACHED = 16_384
 _MAX_TEXT_LENGTH = 64
 
-#: A key, its revision, and paths into the content.
+#: An object's key in the store, its revision, and the paths of the wanted fields in its JSON.
 _CacheKey: TypeAlias = tuple[str, int, frozenset[str]]
 #: The values of fields by their paths, as `_shortened` gives them. Empty values are left out.
 _Texts: TypeAlias = dict[str, str]
@@ -128,6 +129,6 @@ def _content_texts(value: bytes, paths: frozenset[str]) -> _Texts:
 
 
 def _shortened(text: str) -> str:
-    """Return a short text that is equal only for equal texts. A field can have a megabyte, which the cache
+    """Return a short text unchanged, and a long one as its hash. A field can have a megabyte, which the cache
     must not hold."""
     return text if len(text) < _MAX_TEXT_LENGTH else hashlib.sha256(text.encode()).hexdigest()

@@ -1,4 +1,5 @@
-"""`howbectl cp`: copies files with tar, in Python here and with the container's own program there."""
+"""`howbectl cp`: copies files as a tar archive. Python handles the local end, and the container's own `tar`
+the other."""
 
 from __future__ import annotations
 

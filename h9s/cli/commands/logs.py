@@ -90,6 +90,8 @@ def logs_command(
     container = _chosen_container(arguments, selector, container, all_containers=all_containers)
     if since is not None and since_time is not None:
         raise UsageError("give --since or --since-time, not both")
+    # With --since-time, the node is asked for a little too much (`since`, a duration in seconds), and the
+    # lines before `start` (seconds since 1970) are dropped here. Without that option, `start` is 0.
     start = 0.0
     if since_time is not None:
         # The time may be from a log, and the clock of its node may be ahead of this one.
@@ -167,7 +169,7 @@ class _Printer:
         self._client = client
         self._session = session
         self._request = request
-        #: Leave out earlier lines; in seconds since 1970.
+        #: The time of --since-time in seconds since 1970, or 0. Earlier lines are left out.
         self._start = start
 
     async def print_past(self, source: Source) -> None:
@@ -211,6 +213,7 @@ class _Printer:
 
     async def _print_saved(self, source: Source, saved: SavedLog) -> None:
         options = self._request
+        # This is the time of --since-time or of --since, or 0 if neither was given.
         since = self._start or (options.since_seconds and self._session.now - options.since_seconds)
         request = ReadSavedLogRequest(
             namespace=options.namespace,

@@ -48,7 +48,7 @@ def evictions_for(spec: MaintenanceSpec, node_pods: Iterable[Pod]) -> DrainSelec
         only_durable_data=True,
     )
     if spec.HasField("not_after"):
-        # A reboot window has ordered this reboot, and not a command.
+        # The reboot window sets `not_after`, so messages must name its setting, and not a command's flag.
         options = replace(options, data_option="the setting rebootWindow.deleteEmptyDirData")
     return select_pods(filterfalse(pods.is_terminal, node_pods), options)
 
@@ -64,7 +64,8 @@ def eviction_refusal(spec: MaintenanceSpec, machine: str, node_pods: Iterable[Po
 async def plan_absence(
     client: Client, spec: MaintenanceSpec, machine: str, node: Node | None
 ) -> PlanResponse:
-    """Plan the loss of a machine, after its drain if it is to reboot. A server without pods has no node."""
+    """Plan the loss of a machine, after its drain if it is to reboot. `node` is None for a server that
+    runs no pods."""
     changes = []
     if spec.action != DRILL and node is not None:
         cordoned = copy.deepcopy(node)

@@ -138,6 +138,7 @@ async def _write(restorations: list[Restoration], revision: int, commit: Commit)
         await commit([write_operation(each.wanted, exists=each.current is not None) for each in changed])
     except InvalidError as error:
         # The message below fits only an update, so the error of a creation stays as it is.
+        # `error.operation` is the index of the operation that was refused.
         if changed[error.operation or 0].current is None:
             raise
         raise InvalidError(

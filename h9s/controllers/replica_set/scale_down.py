@@ -27,9 +27,10 @@ def pods_to_delete(active: Sequence[core_pb2.Pod], count: int) -> list[core_pb2.
     per_node = Counter(pod.spec.node_name for pod in active if pod.spec.node_name)
     chosen: list[core_pb2.Pod] = []
     for _, alike in groupby(sorted(active, key=_deletion_order), key=_deletion_order):
+        # Among pods that are alike, the one on the fullest node goes first. Each pod is ranked by how many
+        # replicas its node has when its turn comes, that is, after the younger ones of that node have gone.
         ranked = []
         for age, pod in sorted(((_age(pod), pod) for pod in alike), key=itemgetter(0)):
-            # When it is this pod's turn, the younger ones of its node have gone.
             ranked.append(((-per_node[pod.spec.node_name], age), pod))
             per_node[pod.spec.node_name] -= 1
         chosen += (pod for _, pod in sorted(ranked, key=itemgetter(0)))

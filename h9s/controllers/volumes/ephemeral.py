@@ -18,8 +18,8 @@ from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 
 
 def decide(pod: core_pb2.Pod, claims: Mapping[str, volumes_pb2.PersistentVolumeClaim]) -> Decision:
-    """Create the missing claims of a pod's ephemeral volumes. `claims` are the existing ones with their
-    names."""
+    """Create the missing claims of a pod's ephemeral volumes. `claims` are the pod's claims that exist, by
+    name."""
     if not pods.is_active(pod):
         return Decision()
     changes, event_notes = [], []
@@ -75,7 +75,7 @@ class EphemeralVolumeController(Controller[Key]):
         old: volumes_pb2.PersistentVolumeClaim | None,
         new: volumes_pb2.PersistentVolumeClaim | None,
     ) -> Iterable[Key]:
-        """Return the pod that needs a claim with the name of the deleted one."""
+        """If a claim was deleted, return the pods whose ephemeral volume needs a claim of that name."""
         if new is not None or old is None:
             return ()
         return [key_of(pod) for pod in self._pods_by_claim.get(key_of(old))]

@@ -56,6 +56,7 @@ def _file(name: str) -> FileDescriptor:
 
 def _describe(message: DescriptorProto, fields: list[Field]) -> None:
     for field in fields:
+        # `shape` is empty for a single value. Lists and maps are both repeated fields.
         label = FieldDescriptorProto.LABEL_REPEATED if field.shape else FieldDescriptorProto.LABEL_OPTIONAL
         value = message.field.add(name=identifier(field.name), number=field.number, label=label)
         if field.shape == MAP:

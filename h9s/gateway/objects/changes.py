@@ -1,4 +1,7 @@
-"""Turns the body of a create, update or patch, and the live object, into the object to store. No I/O."""
+"""Turns the body of a create, update or patch, and the live object, into the object to store. No I/O.
+
+The *live* object is the one that is stored now. It is None if the request creates the object.
+"""
 
 from __future__ import annotations
 
@@ -94,7 +97,7 @@ class Change:
         def read(document: dict[str, Any]) -> ApiObject:
             merged = from_document(document, request.kind).message
             if current is not None:
-                # See `_updated`.
+                # Fields that the client has not changed get their exact stored values back, as in `_updated`.
                 keep_unchanged(merged, current, request.kind.api_version)
             return merged
 
@@ -179,6 +182,7 @@ class Change:
         return pruned
 
     def _metadata(self, document: dict[str, Any]) -> dict[str, Any]:
+        """Return the document's metadata, checked against the URL and with the URL's namespace."""
         request = self._request
         metadata = dict(field_of(document, "metadata", dict) or {})
         if request.content_type == APPLY_PATCH:

@@ -35,8 +35,11 @@ class PageCertificate(NamedTuple):
 
 
 async def follow_page_certificate(client: Client, show: Callable[[PageCertificate | None], None]) -> NoReturn:
-    """Call `show` with each change, until cancelled; it may raise UsageError. `client` has the gateway's own
-    identity. While the apiservers are unavailable, the last certificate stays."""
+    """Call `show` with the certificate, or None if there is none, after each change, until cancelled.
+
+    If `show` refuses a certificate with UsageError, that is logged. `client` has the gateway's own identity.
+    While the apiservers are unavailable, the last certificate stays.
+    """
     while True:
         try:
             await _follow(client.on_behalf_of(_READER), show)

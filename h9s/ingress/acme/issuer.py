@@ -53,10 +53,11 @@ _MAX_NOTICES_OF_INGRESS = 20
 
 
 class _Agenda(NamedTuple):
-    """What there is to do at one look: the orders that are due, the warnings, and when to look again."""
+    """What there is to do now: the orders that are due, the warnings, and when to check again."""
 
     demand: Demand
-    #: The certificates to order now: first those without failures, and of namespaces with few orders.
+    #: The certificates to order now: those with the fewest failures first, and among them those whose
+    #: namespace has placed the fewest orders in the last hours.
     due: list[tuple[Wanted, Step]]
     #: All current warnings by their digest, each with the uid of its Ingress.
     notices: dict[str, tuple[str, Problem]]
@@ -127,6 +128,7 @@ class Issuer:
         self._changed.clear()
         state = state_in(await self._secrets.get(config_pb2.Secret, NAMESPACE, self._account, user="account"))
         agenda = await self._agenda(state)
+        # This is when the next TXT record is to be removed. The `()` says that no order is in progress here.
         removal = removal_time(state, agenda.demand.dns, ())
         has_news = any(name not in state.reported for name in agenda.notices)
         if agenda.due or has_news or removal <= self._clock.wall():
@@ -157,6 +159,7 @@ class Issuer:
         removing: asyncio.Task[None] | None = None
 
         def busy() -> set[Key]:
+            """Return the Secrets whose order is in progress. Their TXT records must stay."""
             # Orders that are due but not yet running count too. The last holder of the Lease may have
             # begun one, and the authority may be validating its records now.
             return {wanted.secret for wanted in (*running.values(), *(one for one, _ in agenda.due))}
@@ -239,6 +242,7 @@ class Issuer:
             ingress = self._tracker.ingresses.get(*key)
             if ingress is not None and counts[key] <= _MAX_NOTICES_OF_INGRESS and len(notices) < _MAX_NOTICES:
                 notices[digest(ingress.metadata.uid, notice)] = ingress.metadata.uid, notice.problem
+        # Count the orders of the last hours by namespace.
         placed = Counter(use.key for use in state.placed)
 
         def precedence(entry: tuple[Wanted, Step]) -> tuple[int, int]:
@@ -267,6 +271,7 @@ class Issuer:
         return {(one.metadata.namespace, one.metadata.name) for one in served}
 
     async def _read(self, name: Key) -> Stored:
+        """Return what this TLS Secret contains. It is parsed again only if it has changed."""
         parsed, stored = self._stored.setdefault(name, (None, Stored()))
         # Let other tasks run between two Secrets.
         await asyncio.sleep(0)

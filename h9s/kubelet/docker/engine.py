@@ -66,6 +66,7 @@ class DockerEngine:
         the engine may have been upgraded."""
         self._client, self._cache, self._reconnect, self._file = client, cache, reconnect, memory_file
         self._connects_pods = connects_pods
+        #: Whether the engine has answered the last ordinary ping. It is False while one is under way.
         self.has_answered = True
         #: Whether the howbelet has ever seen a container's process. Until then, a missing process does not
         #: prove that its container has ended: the engine may be on another machine, or the howbelet in a
@@ -112,12 +113,13 @@ class DockerEngine:
         self.has_answered = True
 
     async def ended(self, container_ids: Collection[str]) -> set[str] | None:
-        # None says that it cannot be seen from here.
+        # None says that this howbelet cannot tell which containers have ended.
         if not self.sees_processes:
             return None
         return await self._ends.get(frozenset(container_ids))
 
     async def stop(self, pod_uid: str, container_ids: Collection[str], *, kill: bool) -> bool:
+        # The result says whether the containers had no process left before any signal was sent.
         processes = await _find(container_ids, pod_uid)
         pids = {each.pid for each in processes}
         if kill:

@@ -75,7 +75,8 @@ class DockerApi:
         self._entries = no_entries()
         self._events: deque[_Event] = deque(maxlen=_MAX_EVENTS)
         self._event_count = 0
-        #: When containers were last listed, by the number of events until then.
+        #: The recent requests to list containers. The key is `_event_count` at the request, and the value is
+        #: its time.
         self._listings: dict[int, float] = {}
         self._changed = asyncio.Event()
         #: The error with which all calls are answered, or None while there is a view.
@@ -105,7 +106,8 @@ class DockerApi:
         self._wake()
 
     def answer(self, method: str, target: str) -> object:
-        """Return text, a value for JSON, or an AsyncGenerator of such values. Raises CallError."""
+        """Answer an HTTP request. `target` is its path with the query. Return text, a value for JSON, or an
+        AsyncGenerator of such values. Raises CallError."""
         if method not in ("GET", "HEAD"):
             raise CallError(
                 HTTPStatus.FORBIDDEN,

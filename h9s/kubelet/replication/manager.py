@@ -3,6 +3,8 @@
 The manager works in rounds. A round observes all volumes, updates the firewall, and starts the next action of
 each volume that has one. The next round begins when a record or a device changes, or an action ends.
 
+A *user* of a volume is a pod, named by its uid, or a job of the howbelet, whose name begins with `JOB`.
+
 All devices and mounts stay when the howbelet stops, and the next one takes them over.
 """
 
@@ -156,6 +158,7 @@ class ReplicationManager:
         return worker.seen.record is not None and self._node in replication.current_nodes(worker.seen.record)
 
     def _has_successor(self, worker: VolumeWorker) -> bool:
+        """Return whether this node is the primary, and its peer has the same data and so can take over."""
         record = worker.seen.record
         return record is not None and record.status.primary == self._node and worker.seen.device.is_level
 
@@ -199,7 +202,8 @@ class ReplicationManager:
     @asynccontextmanager
     async def mounted(self, volume: str, *, seconds: float) -> AsyncIterator[Path]:
         """Acquire the volume for the time of the block, and yield its folder. Raises VolumeError at its end
-        if the copy was deposed: then a write may have seemed to succeed."""
+        if the copy was deposed (its I/O was made to fail), because a write that seemed to succeed may then be
+        lost."""
         user = f"{JOB}{self._context.client.rng.getrandbits(64):x}"
         try:
             folder = await self.acquire(volume, user, seconds=seconds)
@@ -216,7 +220,8 @@ class ReplicationManager:
         earlier one of that volume to end, so enter those of several volumes in the order of their names.
 
         Raises UnsupportedError without dm-snapshot, DiskFullError, another H9sError, OSError. If the snapshot
-        has overflowed or given way, the end raises RefusedError, also in place of such an error of the block.
+        has overflowed or was removed to free disk space, the end of the block raises RefusedError, also in
+        place of such an error of the block.
         """
         async with self._snapshots.setdefault(name, asyncio.Lock()):
             async with self.mounted(name, seconds=_SNAPSHOT_SECONDS):
@@ -280,7 +285,8 @@ class ReplicationManager:
             self._changed.set()
 
     def _is_named(self, record: ReplicatedVolume | None) -> bool:
-        """Return whether the record has a copy on this node, even a retired one, or waits for its note."""
+        """Return whether the record has a copy on this node, even a retired one. A record that has come
+        back with a backup also names the nodes whose report it awaits."""
         if record is None:
             return False
         status = record.status
@@ -288,6 +294,7 @@ class ReplicationManager:
         return self._node in named or (status.restored and self._node in awaited_nodes(record))
 
     def _observe(self) -> None:
+        """Give each worker its record and the state of the devices. Drop workers that have nothing left."""
         devices = self._host.devices() if self._workers else {}
         waiting = self._waiting_for_turn(devices)
         is_copying = any(each.connection in (*SETS_PACE, *FOLLOWS_PACE) for each in devices.values())

@@ -16,7 +16,11 @@ _MAX_STAT_BYTES = 4096
 
 
 class Process(NamedTuple):
-    """A process. Ticks include those of ended children that were waited for."""
+    """A process, as /proc/PID/stat shows it.
+
+    `group` is its process group, and `pages` its resident memory. `ticks` is its CPU time in clock ticks,
+    including that of ended children that it has waited for.
+    """
 
     pid: int
     parent: int

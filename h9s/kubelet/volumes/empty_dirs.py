@@ -17,7 +17,8 @@ from h9s.kubelet.kernel import counters, directories, linux_mounts
 from h9s.kubelet.kernel.directories import DiskUse
 from h9s.syntax import quantity
 
-#: A size follows the memory that is left in steps of this many bytes.
+#: The size that the free memory allows is rounded down to a multiple of this many bytes. A tmpfs is resized
+#: only if its size is off by at least as much.
 _STEP = 8 << 20
 
 
@@ -30,7 +31,8 @@ class EmptyDirs:
         self.room: int | None = None
 
     def tmpfs_size(self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, *, used: int = 0) -> int:
-        """Return the size that the volume should have, or 0 for the kernel's default. Raises InvalidError."""
+        """Return the size that the volume should have, or 0 for the kernel's default. `used` is how many
+        bytes it holds now. Raises InvalidError."""
         limits = [
             each.resources.limits.get("memory") for each in (*pod.spec.init_containers, *pod.spec.containers)
         ]

@@ -1,4 +1,8 @@
-"""Does this machine's part of a Maintenance, and answers for it."""
+"""Does this machine's part of a Maintenance.
+
+A Maintenance goes through steps. In each step it asks some machines, and each of them writes its answer into
+the Maintenance's status. A *cut* is the part of a drill in which firewall rules disconnect the machine.
+"""
 
 from __future__ import annotations
 
@@ -39,9 +43,9 @@ class Participant:
         self._client, self._requests, self._machine = client, requests, machine
         self._system, self._measure = system, measure
         self._changed = asyncio.Event()
-        #: By the uid of a Maintenance: what this machine measures, and its answer if the reboot or cut has
-        #: failed.
+        #: By the uid of a Maintenance: this machine's measurement, and the task that runs it.
         self._measurements: dict[str, tuple[Measurement, asyncio.Task[NoReturn]]] = {}
+        #: By the uid of a Maintenance: the answer to send because the reboot or the cut has failed.
         self._failures: dict[str, MachineAnswer] = {}
         requests.add_handler(self._on_change)
 
@@ -73,7 +77,8 @@ class Participant:
         raise AssertionError("the loop does not end")
 
     async def _follow(self, request: Maintenance) -> None:
-        """Answer the present step. If it asks for a reboot or a cut, agree, do it, and report the return."""
+        """Answer the present step. If it asks for a reboot or a cut, agree, do it, and report when the
+        machine is back."""
         step = request.status.step
         given = answer_of(request, self._machine)
         is_disruptive = step in (words.REBOOTING, words.CUTTING)
@@ -143,7 +148,7 @@ class Participant:
                 await asyncio.sleep(self._client.rng.uniform(0, _RETRY_SECONDS))
             except H9sError as error:
                 if answer.step in (words.REBOOTING, words.CUTTING):
-                    # The answer may be stored all the same, and then the cluster thinks that this one acts.
+                    # The answer may be stored all the same, and then the cluster waits for a reboot or cut.
                     why = f"it did nothing, because the cluster did not confirm its response: {error}"
                     self._failures = {request.metadata.uid: MachineAnswer(refusal=why)}
                 raise

@@ -75,13 +75,13 @@ class LocalClusterTakeover:
 
     @property
     def replaced(self) -> frozenset[int]:
-        """The ids of the processes that end."""
+        """The pids of the local cluster's processes, which the takeover stops."""
         cluster = LocalCluster(self.local, self.found)
         records = (cluster.record(name) for name in cluster.components)
         return frozenset(record.pid for record in records if record is not None)
 
     def options(self) -> machine_pb2.MachineConfiguration:
-        """Return the settings that the machine had."""
+        """Return the local cluster's settings as the configuration of an installed machine."""
         options = machine_pb2.MachineConfiguration(devices=self.found.devices)
         if self.found.base_port != DEFAULT_BASE_PORT:
             options.base_port = self.found.base_port
@@ -142,6 +142,7 @@ class LocalClusterTakeover:
             root = layout.data(HOWBELET) / "local-path"
             directories = {path: root / path.name for path in local_directories(state) if path.exists()}
             _copy(directories)
+            # Containers cannot reach Services that have loopback addresses.
             needs_new_network = has_local_services(state) and settings.runtime == "docker"
             moved = MovedState(state, node=settings.node_name, directories=directories)
             pki = self.local.pki_dir
@@ -182,12 +183,14 @@ class LocalClusterTakeover:
             )
         machine = newest.report.machine
         state = with_revision_gap(machine.capture(), seed=machine.history_hash)
-        # A new cluster begins at feature level 1, which has only one clock. Its leader raises the level.
+        # A new cluster begins at feature level 1, where the store has only the clock `ids_ms`. Its leader
+        # raises the level later.
         return state._replace(feature_level=1, clocks=Clocks(state.clocks.ids_ms))
 
 
 def _copy(directories: dict[Path, Path]) -> None:
-    """Copy volumes with owners, times and holes. Raises UsageError if there is no room."""
+    """Copy each volume's directory from its old path (the key) to its new one, keeping owners, times and
+    the holes of sparse files. Raises UsageError if there is no room."""
     if not directories:
         return
     root = next(iter(directories.values())).parent
@@ -201,7 +204,7 @@ def _copy(directories: dict[Path, Path]) -> None:
         )
     root.mkdir(parents=True, exist_ok=True, mode=0o711)
     for old, new in directories.items():
-        # An interrupted attempt may have left a part.
+        # An interrupted attempt may have left an incomplete copy.
         if new.exists():
             shutil.rmtree(new)
         copy = ["cp", "--archive", "--reflink=auto", "--", str(old), str(new)]

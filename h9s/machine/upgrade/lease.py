@@ -60,7 +60,11 @@ async def reserved_for_upgrades(client: Client) -> AsyncIterator[None]:
 
 @dataclass(frozen=True)
 class MaintenanceLock:
-    """The Lease for Maintenances, which write it in the transactions of their steps."""
+    """Both Leases as they were read at the time `now`, for use by a Maintenance (a round of reboots or a
+    drill).
+
+    It writes nothing itself. It returns operations, which the Maintenance commits together with its steps.
+    """
 
     lease: coordination_pb2.Lease
     reservation: coordination_pb2.Lease
@@ -82,10 +86,12 @@ class MaintenanceLock:
         """Return why the Maintenance of this name cannot have the Lease, or ""."""
         if self.maintenance == maintenance:
             return ""
+        # The empty name matches no holder, so anybody who holds one of the Leases is in the way.
         return refusal(self.lease, "", now=self.now) or refusal(self.reservation, "", now=self.now)
 
     def hold(self, maintenance: str) -> list[operations.Operation]:
-        """Return the operations that take the Lease, or renew it if that is due."""
+        """Return the operations that take the Lease, or renew it if that is due. There are none if somebody
+        else has the Lease or the reservation."""
         is_fresh = abs(self.now - self.lease.spec.renew_time.seconds) < _INTERVAL_SECONDS
         if self.maintenance == maintenance and is_fresh:
             return []
@@ -144,7 +150,8 @@ async def _renew(client: Client, machine: str, name: str) -> None:
 
 
 async def release_lease(client: Client, machine: str, name: str, *, ended: float = math.inf) -> None:
-    """Try to free the Lease if this machine has it, unless it has renewed it after the time `ended`."""
+    """Try to free the Lease if this machine has it. `ended` is when the machine's upgrade ended: a Lease
+    that was renewed later is still in use, and stays."""
 
     async def read() -> coordination_pb2.Lease | None:
         return (await client.look_up(coordination_pb2.Lease, name, NAMESPACE))[0]

@@ -1,4 +1,6 @@
-"""Decides whether a process hangs whose event loop stands still. Pure.
+"""Decides whether a process hangs. Pure.
+
+A process's event loop counts a *beat* every second. A *standstill* is the time since the last beat.
 
 Only time that is the process's own fault counts against it. The watcher looks about once a second, and books
 the time since its last look by the first of these rules that applies:
@@ -74,7 +76,7 @@ class Standstill:
         if activity.is_blocked:
             return replace(self, activity=activity, blocked=self.blocked + seconds)
         if activity.is_loop_runnable:
-            # The sum for several processes falls when one of them ends.
+            # The CPU time may be the sum for several processes, which falls when one of them ends.
             used = max(activity.loop_cpu_seconds - self.activity.loop_cpu_seconds, 0.0)
             return replace(self, activity=activity, computing=self.computing + min(used, seconds))
         if activity.is_runnable:

@@ -25,8 +25,9 @@ _MAX_QUERY_BYTES = 512
 
 
 class _Responses(NamedTuple):
-    """The responses to one query without the id, which is their first two bytes."""
+    """The responses to one query. They are stored without their first two bytes, which are the DNS id."""
 
+    #: The same response several times, each with its records in a random order.
     variants: list[bytes]
     #: How many variants are collected before they are used.
     orders: int
@@ -60,7 +61,7 @@ class PacketCache:
         return wire[:2] + found.variants[self._turn % found.orders]
 
     def put(self, query: bytes, response: bytes, message: Message) -> None:
-        """Store a response if it is authoritative.
+        """Store a response if it is authoritative. `response` is `message` in its serialized form.
 
         Other responses cannot be reused: they depend on who asks, or their TTL decreases.
         """

@@ -28,7 +28,8 @@ class Administration:
             raise InvalidError("a replica to add needs an id, an API address and a peer address")
 
         def decide(before: Configuration) -> Configuration:
-            # `hello` is None until the replica has connected. Only `init --join` gives it an incarnation.
+            # `hello` is what the replica said about itself when it connected, or None before that. It has an
+            # incarnation only if the replica was prepared with `init --join`.
             hello = self._node.peers.hellos.get(replica_id)
             if before.get(replica_id) is None and hello is not None and not hello.incarnation:
                 raise RefusedError(
@@ -102,4 +103,5 @@ class Administration:
             # Only the error of this call is wanted: the last voter cannot be removed.
             self._membership.effective.without(self._membership.replica_id)
         await self.transfer()
+        # This replica no longer leads, so this raises the NotLeaderError.
         self._reconfiguration.require_leadership()

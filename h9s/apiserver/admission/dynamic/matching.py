@@ -15,12 +15,12 @@ from h9s.apiserver.admission.dynamic.request import CONNECT, AdmissionRequest
 
 Rule: TypeAlias = webhooks_pb2.RuleWithOperations | admission_policies_pb2.NamedRuleWithOperations
 
-#: The subresources whose objects are of a kind of their own, without labels.
+#: A request for one of these subresources carries a Scale, a Binding or an Eviction, which has no labels.
 _OWN_KINDS = ("scale", "binding", "eviction")
 
 
 class AdmissionRules(NamedTuple):
-    """The rules of each webhook, or of each bound policy."""
+    """One list of rules for each webhook, or for each policy that has a binding."""
 
     mutating: Sequence[Sequence[Rule]]
     validating: Sequence[Sequence[Rule]]
@@ -145,5 +145,7 @@ def _versions_of(kind: Kind, subresource: str) -> Sequence[str]:
 
 @cache
 def _built_in_versions(kind: Kind) -> tuple[str, ...]:
+    """Return the kind's current API version, and then the old ones that h9s converts. Events also exist in
+    the group events.k8s.io."""
     old = sorted({version for version, name, _ in CONVERTED if name == kind.kind})
     return (kind.api_version, *old, *([events.API_VERSION] if kind.message is core_pb2.Event else []))

@@ -35,7 +35,8 @@ class Standard(NamedTuple):
 
 
 class Policy(NamedTuple):
-    """All that a namespace asks for. `hosts` is None if no hosts are set aside for it."""
+    """All that a namespace asks for. `hosts` are the host names that are reserved for its Ingresses, or
+    None if it lacks that annotation."""
 
     enforce: Standard = Standard()
     audit: Standard = Standard()
@@ -50,15 +51,18 @@ class Policy(NamedTuple):
 
 
 def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
-    """Return the policy that the namespace's labels and annotations ask for. An invalid label, which an
-    earlier version may have stored, enforces the most and warns of nothing."""
+    """Return the policy that the namespace's labels and annotations ask for.
+
+    An earlier version may have stored an invalid level. It counts as restricted for `enforce`, and as
+    privileged for `warn` and `audit`.
+    """
     labels = namespace.labels
 
-    def standard(mode: str, invalid: int) -> Standard:
+    def standard(mode: str, if_invalid: int) -> Standard:
         level = labels.get(PREFIX + mode, "privileged")
         version = _VERSION.fullmatch(labels.get(f"{PREFIX}{mode}-version", ""))
         return Standard(
-            _LEVELS.index(level) if level in _LEVELS else invalid, int(version[1]) if version else _LATEST
+            _LEVELS.index(level) if level in _LEVELS else if_invalid, int(version[1]) if version else _LATEST
         )
 
     enforce = standard("enforce", RESTRICTED)
@@ -68,7 +72,8 @@ def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
         # standards have gaps.
         enforce = Standard(max(enforce.level, BASELINE))
     if f"{PREFIX}warn" not in labels:
-        # Otherwise a workload would be accepted without a word, and never get a pod.
+        # Warn at the level that is enforced. Only pods are refused, so a workload would otherwise be accepted
+        # without a word, and never get a pod.
         warn = warn._replace(level=enforce.level) if f"{PREFIX}warn-version" in labels else enforce
     return Policy(
         enforce,

@@ -24,8 +24,8 @@ class Match(NamedTuple):
     host: str = ""
     path: str = "/"
     is_whole_path: bool = False
-    #: A further condition, which an Ingress cannot test. If set, the rule matches only some of these
-    #: requests.
+    #: The name of a further condition that an Ingress cannot test, such as "Header" or "a negation". If it
+    #: is set, the rule matches only some of the requests with this host and path.
     lacks: str = ""
 
     def covers(self, other: Match) -> bool:
@@ -94,8 +94,8 @@ def _operand(tokens: deque[str], depth: int) -> list[Match]:
 
 def _matcher(name: str, value: str) -> Match:
     if name.lower() in ("host", "hostheader"):
-        # An empty host, as from a variable that is not set, must not mean every host. It gets an invalid
-        # name.
+        # An empty host, as from a variable that is not set, must not mean every host. It gets the invalid
+        # name of two backticks.
         return Match(host=value.lower().removesuffix(".") or "``")
     if name.lower() not in ("path", "pathprefix"):
         return Match(lacks=name)

@@ -26,7 +26,8 @@ from h9s.gateway.status import bad_request, not_found
 _DEFAULT_REVISIONS = 100
 #: The most revisions on one page.
 _MAX_REVISIONS = 200
-#: How many answers of an apiserver one page of revisions may take, if few of their changes are asked for.
+#: The query may filter out most of what an apiserver returns. To fill one page, at most so many calls are
+#: made.
 _MAX_CALLS = 5
 _DAMAGED_TOKEN = "the continue token is damaged: start the list again"
 _DEFAULT_START = "10m"
@@ -34,7 +35,8 @@ _CHANGE_COLUMNS = ("Revision", "Time", "Author", "Verb", "Object", "Fields")
 
 
 async def serve_history(request: ApiRequest) -> web.StreamResponse:
-    """Answer with the revision and time that a name means. The list has `oldest` and `latest`."""
+    """Answer with the revision and time that the request's name stands for, such as `812` or `10m`. Without
+    a name, list those of `oldest` and `latest`."""
     items: list[Document] = []
     names = [request.name] if request.name else [OLDEST, LATEST]
     for name in names:
@@ -50,8 +52,8 @@ async def serve_history(request: ApiRequest) -> web.StreamResponse:
 
 
 async def serve_revisions(request: ApiRequest) -> web.StreamResponse:
-    """Answer with one revision, or a page of them, newest first. Only a list with `from` has further
-    pages."""
+    """Answer with one revision, or a page of them, newest first. A list gets a continue token only if its
+    field selector has `from` (`query.start`); otherwise a warning says that older revisions are left out."""
     query = await Query.of(request)
     wanted = history_pb2.RevisionsRequest(key=query.key, filter=query.filter, newest_first=True)
     if request.name:
@@ -68,6 +70,7 @@ async def serve_revisions(request: ApiRequest) -> web.StreamResponse:
         if query.end:
             wanted.up_to_revision = await find_revision(client, query.end)
     limit = min(max(request.integer("limit") or 0, 0) or _DEFAULT_REVISIONS, _MAX_REVISIONS)
+    # `rest` is the newest revision that this page leaves out, or 0 if there is none.
     items, rest = await _read_revisions(request, query, wanted, limit)
     items = list(filter(query.matches, items))
     metadata = {"continue": f"{wanted.after_revision}-{rest}-"} if rest and query.start else {}
@@ -179,7 +182,8 @@ def _head(
 
 
 def _parse_token(token: str) -> tuple[int, int, str]:
-    """Return the two revisions in a continue token, and the apiserver's own token."""
+    """Split a continue token of the form `FIRST-LAST-REST` into its two revisions and the apiserver's own
+    token."""
     first, _, after_first = token.partition("-")
     last, _, rest = after_first.partition("-")
     if not token.isascii() or not all(text.isdigit() and len(text) < 19 for text in (first, last)):
