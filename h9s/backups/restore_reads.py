@@ -26,7 +26,8 @@ _PASSING_TAINTS = ("/not-ready", "/unreachable", "/network-unavailable")
 
 
 async def read_present(client: Client, restore: BackupRestore, chosen: Sequence[ApiObject]) -> Present:
-    """Return the cluster as the plan for these saved objects has to know it."""
+    """Return what the restore plan needs to know about the cluster as it is now. `chosen` are the objects of
+    the backup that are to be restored."""
     spec = restore.spec
     found = await gather_bounded(current_object(client, spec, saved) for saved in chosen)
     pairs = zip(chosen, found, strict=True)
@@ -63,7 +64,7 @@ async def by_name(client: Client, cls: type[M]) -> dict[str, M]:
 
 
 async def usable_nodes(client: Client) -> list[str]:
-    """Return the names of the nodes that can take data, and whose taints no longer say otherwise."""
+    """Return the names of the nodes that can take data, and have none of the `_PASSING_TAINTS`."""
     names = []
     for name, node in (await by_name(client, Node)).items():
         is_tainted = any(taint.key.endswith(_PASSING_TAINTS) for taint in node.spec.taints)

@@ -23,8 +23,10 @@ def decide(
     """Delete events that last happened more than `ttl_seconds` ago, unless they happen again meanwhile.
 
     Events that are more than `ttl_seconds` in the future are deleted too: a clock was ahead. `now` is in
-    seconds since 1970. Requeues after `requeue_after` seconds, at once if there are more to delete, and
-    later if none will be old by then: a large cluster has very many to list.
+    seconds since 1970.
+
+    The events are deleted in batches, with no wait between them. The next pass follows after `requeue_after`
+    seconds. If no event will be old by then, it follows later, because a large cluster has very many to list.
     """
     old = [event for event in events if abs(now - _last_seen(event)) > ttl_seconds]
     oldest = min([now, *map(_last_seen, events)])

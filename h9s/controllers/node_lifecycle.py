@@ -4,6 +4,8 @@ The apiserver decides whether a node is Ready; this controller waits and evicts.
 monotonic clock, from when it saw the node become not ready, and never from before it led. So clocks need not
 agree, and a failover of the controller manager or of an apiserver does not make a node look silent for longer
 than it was watched.
+
+A pod is *given up* if its howbelet reports that it has failed while the container runtime is unavailable.
 """
 
 from __future__ import annotations
@@ -55,7 +57,7 @@ class NodeLifecycleController(Controller[str]):
         self._bound_since: dict[str, float] = {}
         #: For each node that is not ready, the uids of its pods that were marked not ready.
         self._marked: dict[str, set[str]] = {}
-        #: The same for those whose status says that they are on a lost node.
+        #: For each node that is not ready, the uids of its pods whose status says that the node is lost.
         self._told: dict[str, set[str]] = {}
         #: When each pod was first seen given up by its howbelet, by node and uid.
         self._given_up_since: dict[str, dict[str, float]] = {}
@@ -279,8 +281,8 @@ def _group_of(record: ReplicatedVolume) -> str:
 
 
 def _keys_of_pod(old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> Iterable[str]:
-    """Return the node of a pod that was just bound, deleted or told that its node is lost, or that its
-    howbelet has given up or taken back. Further pods there may be due."""
+    """Return the node of a pod that was just bound, marked for deletion or marked as lost, or that has
+    begun or ceased to be given up. It may then be time to evict further pods of that node."""
     if new is None or not new.spec.node_name:
         return ()
     if old is None or not old.spec.node_name:

@@ -107,8 +107,8 @@ def _selected(service: Service, snapshot: Snapshot) -> list[Pod]:
 
 
 def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
-    """Return why a Service has no ready endpoint. Its pods are asked first. If it selects none, the workloads
-    that would create them are asked, and last the selector is suspected."""
+    """Return why a Service has no ready endpoint. The cause is sought first in its pods. If it selects none,
+    it is sought in the workloads that would create them, and last in the selector."""
     namespace = service.metadata.namespace
     if not service.spec.selector:
         cause = "it has no selector, and no ready endpoint has been added"
@@ -122,13 +122,13 @@ def _without_endpoints(service: Service, snapshot: Snapshot) -> Verdict:
     if not snapshot.sees(Query(Pod, namespace)):
         return Verdict("warning", _NO_ENDPOINTS, f"{_BECAUSE} it has no ready endpoint")
     return (
-        _of_resting_service(service, snapshot)
+        _of_stopped_service_or_job(service, snapshot)
         or _of_workload_without_pods(service, snapshot)
         or _of_unmatched_selector(service, snapshot)
     )
 
 
-def _of_resting_service(service: Service, snapshot: Snapshot) -> Verdict | None:
+def _of_stopped_service_or_job(service: Service, snapshot: Snapshot) -> Verdict | None:
     """Return a verdict if the Service belongs to a stack's service that is stopped or is a Job. These have a
     Service too, and it is normal that it has no endpoints."""
     namespace = service.metadata.namespace

@@ -1,4 +1,5 @@
-"""One HTTP connection: aiohttp's, with limits for the head of a request and a Status for each refusal."""
+"""One HTTP connection: aiohttp's, with limits for the *head* of a request, which is its URL and its headers.
+The body of each refusal is a Kubernetes Status object."""
 
 from __future__ import annotations
 

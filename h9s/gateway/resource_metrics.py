@@ -30,6 +30,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     items = await (_pods(request) if resource.namespaced else _nodes(request))
     if request.name and not items:
         raise not_found(resource, request.name)
+    # `form` is set if the client asks for a Table, or for metadata only, in place of the items themselves.
     kind = accepted.form or resource.kind
     api_version = accepted.form_version or resource.api_version
     if kind == TABLE:
@@ -138,6 +139,7 @@ def _table(items: list[Document], api_version: str) -> Document:
 
 
 def _cells(item: Document) -> list[str]:
+    # A pod's usage is the sum of its containers. A node has no containers, and has its usage itself.
     parts = [each["usage"] for each in item.get("containers", [item])]
     cpu = sum(quantity.cpu_millis(part["cpu"]) for part in parts)
     memory = sum(quantity.byte_count(part["memory"]) for part in parts)

@@ -33,6 +33,7 @@ class OwnAddress:
 
     ip: str
     device: str = ""
+    #: False for a /32 address.
     has_subnet: bool = True
     #: The other addresses that the device had then.
     aliases: Sequence[str] = ()
@@ -41,11 +42,12 @@ class OwnAddress:
     changed_at: float = 0.0
 
     def successor(self, addresses: Sequence[HostAddress], *, vip: str) -> str:
-        """Return the one of these addresses that has replaced this one, or "" if none or several may have."""
+        """Return the one of these addresses that has replaced this one, or "" if none or several may have.
+        `vip` is the virtual address in the machine's settings, which is never chosen."""
         candidates = [
             each.ip
             for each in addresses
-            # The addresses of LoadBalancer Services have no subnet.
+            # Comparing `has_subnet` keeps out the addresses of LoadBalancer Services, which have none.
             if (each.device, each.has_subnet) == (self.device, self.has_subnet)
             and each.ip not in self.aliases
             and is_usable(each.ip, vip)

@@ -38,7 +38,7 @@ class Layout:
 
     @property
     def environment(self) -> Path:
-        """The file with the variables of the service. It may be missing."""
+        """The file with the environment variables of the systemd service. It may be missing."""
         return self.etc / "environment"
 
     @property
@@ -63,8 +63,8 @@ class Layout:
 
     @property
     def identity(self) -> Path:
-        """The file that says what this machine is. It is written last when the machine has founded or joined
-        a cluster."""
+        """The file that has this machine's role, node name and cluster id. It is written last when the
+        machine has founded or joined a cluster."""
         return self.state / "machine.yaml"
 
     @property
@@ -75,7 +75,8 @@ class Layout:
 
     @property
     def set_aside(self) -> Path:
-        """The folder with what this machine had before it became a new one. Only a person removes it."""
+        """The folder with the state that this machine had before it was reset to become a new one, as a
+        clone is. Only a person removes it."""
         return self.state / "set-aside"
 
     @property

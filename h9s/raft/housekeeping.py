@@ -31,7 +31,7 @@ class Housekeeping:
     ) -> None:
         self._node = node
         self._machine = machine
-        self._groups = groups
+        self._group_commit = groups
         self._settings = settings
         self._snapshots = storage.snapshots
         self.disk = storage.space
@@ -86,8 +86,8 @@ class Housekeeping:
             archive_bytes=self.archiver.archive_bytes,
             first_revision=self.archiver.first_revision,
             remembered_requests=len(machine.requests),
-            pending_writes=self._groups.pending,
-            pending_bytes=self._groups.pending_bytes,
+            pending_writes=self._group_commit.pending,
+            pending_bytes=self._group_commit.pending_bytes,
             disk_free_bytes=disk.free_bytes if disk else 0,
             disk_reserve_bytes=disk.reserve_bytes if disk else 0,
             disk_is_short=disk.is_short if disk else False,
@@ -103,9 +103,10 @@ class Housekeeping:
             self._node.background.spawn(self._log_compaction.take())
         # Only a leader that accepts proposals has no refusal.
         if self._node.host.refusal() is None:
+            # This is the revision up to which the history should be dropped.
             horizon = self.archiver.horizon()
             if horizon > self._machine.history.compact_revision:
-                self._groups.compact(horizon)
+                self._group_commit.compact(horizon)
         self._schedule_compaction()
 
     def _schedule_archiving(self) -> None:
@@ -119,6 +120,6 @@ class Housekeeping:
         self.check_disk_space()
         level = self._node.cluster_level()
         if level > self._machine.feature_level and self._node.host.refusal() is None:
-            self._groups.raise_feature_level(level)
+            self._group_commit.raise_feature_level(level)
         self._node.background.spawn(self.archiver.run())
         self._schedule_archiving()

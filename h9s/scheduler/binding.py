@@ -1,4 +1,4 @@
-"""Binds pods to nodes: writes `spec.nodeName`, and for claims what the scheduler has decided."""
+"""Binds pods to nodes: writes `spec.nodeName`, and reserves volumes or nodes for their claims."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def bind_pod(
     pod: core_pb2.Pod, node: core_pb2.Node, claim_bindings: Iterable[ClaimBinding] = ()
 ) -> tuple[api_pb2.Operation, ...]:
     """Return the commit that sets the pod's node and binds its claims. It fails if any of the objects has
-    changed, so a claim that is being deleted never gets a user."""
+    changed, so no pod is bound with a claim whose deletion has begun meanwhile."""
     claim_changes = (
         operation for binding in claim_bindings for operation in _bind_claim(binding, node.metadata.name)
     )

@@ -1,5 +1,8 @@
 """The sorted keys of the groups that were scanned: sorted once, and then kept up to date.
 
+A *group* holds the keys that are equal up to their last slash, such as the pods of one namespace. It is an
+immutable map, so each change makes a new *version* of it.
+
 Sorting 100,000 keys takes some 60 ms, in which the event loop stands still. Following the created and
 deleted keys costs next to nothing.
 """
@@ -21,7 +24,7 @@ Groups = Map[str, Group]
 _REMEMBERED = 16
 #: More changes than this are merged by sorting, which is fast if most keys are in order.
 _FEW = 200
-#: Keys that are sorted at once.
+#: How many keys `sorted_in_runs` sorts in one step.
 _RUN = 4096
 
 

@@ -2,6 +2,9 @@
 
 Values for which an old version has no field are kept as JSON in annotations, under Kubernetes' names.
 A conversion leaves malformed parts as they are, so that `json_mapping` reports them afterwards.
+
+The *source* of a metric is the field that describes it, such as `resource` in
+`{"type": "Resource", "resource": {...}}`. Its *amounts* are `averageUtilization`, `averageValue` and `value`.
 """
 
 from __future__ import annotations
@@ -126,7 +129,8 @@ def _sources(document: Document) -> Iterator[tuple[_Side, str, Document]]:
 def _old_names(side: _Side, source: str) -> dict[str, dict[str, str]]:
     """Return the names that fields had in v2beta1, where they were in the metric's source itself.
 
-    The keys are an object in today's source, and then a field of that object.
+    v2 groups these fields in objects. For example, `result["metric"]["name"]` is "metricName", because v2's
+    `metric.name` was called so.
     """
     return {
         "metric": {

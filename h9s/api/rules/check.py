@@ -1,6 +1,6 @@
 """Checks of single fields, which the rules of all kinds use.
 
-Each check returns a list of errors with the field's path, which is empty if the field is valid. So
+Each check returns a list of errors, each with the field's path. The list is empty if the field is valid. So
 `first(...) or second(...)` makes the second check only if the first has passed.
 """
 

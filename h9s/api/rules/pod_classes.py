@@ -24,6 +24,7 @@ def priority_class_errors(priority: pod_classes_pb2.PriorityClass) -> FieldError
     name = priority.metadata.name
     errors = check.enum("preemptionPolicy", priority.preemption_policy, (PREEMPT_LOWER, NEVER))
     if name.startswith("system-"):
+        # Only a built-in class may have such a name, and only with its built-in value.
         if SYSTEM_CLASSES.get(name) != priority.value:
             errors += check.error("metadata.name", "names that begin with 'system-' are reserved")
     elif priority.value > _HIGHEST_PRIORITY:

@@ -4,7 +4,7 @@ A pod joins a shared network by carrying the network's label, and anybody who wr
 So a confined namespace has a list of networks, which only an administrator can change. Admission refuses a
 label that the list lacks, and the proxies ignore such a label on a pod that already exists.
 
-Admission gives a namespace an empty list when it is confined. A confined namespace without a list therefore
+Admission gives a namespace an empty list on confining it. A confined namespace without a list therefore
 comes from h9s 0.4.0 or earlier. It is not restricted until it gets a list of the networks that it uses, which
 happens at the end of the upgrade, or when it is restored from a backup.
 """

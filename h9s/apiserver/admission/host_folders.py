@@ -28,7 +28,7 @@ def tie(pod: Pod, keys: ReadWriteSet) -> None:
     """Tie a stack's pod to the node of its host folders, in place. Each folder has a claim on that node, and
     the pod gets a volume for the claim.
 
-    The claims are read without guards: a pod that just misses the move of a folder is replaced.
+    The claims are read without guards. If a folder moves at the same moment, the pod is replaced afterwards.
     """
     labels, spec = pod.metadata.labels, pod.spec
     has_data = any(
@@ -63,6 +63,7 @@ def tie(pod: Pod, keys: ReadWriteSet) -> None:
 
 
 def _folder_claims(namespace: str, keys: ReadWriteSet) -> list[PersistentVolumeClaim]:
+    """Return the namespace's claims of host folders. Only those whose bytes contain the mark are decoded."""
     mark = host_folders.FOLDER.encode()
     stored = sorted(each for each in keys.scan_unguarded(_CLAIM, namespace) if mark in each[1])
     return [PersistentVolumeClaim.FromString(value) for _, value in stored]
@@ -111,9 +112,9 @@ def _untied(obj: ApiObject, keys: ReadWriteSet) -> set[str]:
         return set()
     if not (has_one_pod(obj) and any(host_folders.data_paths(pod.spec).values())):
         return set()
-    setting = StorageClass.FromString(keys.peek(_CLASS, "", storage.LOCAL_PATH_CLASS) or b"")
+    local_class = StorageClass.FromString(keys.peek(_CLASS, "", storage.LOCAL_PATH_CLASS) or b"")
     found = untied_paths(obj, pod, _folder_claims(obj.metadata.namespace, keys))
-    paths = {path for path in found if not host_folders.is_shared(path, setting.metadata.annotations)}
+    paths = {path for path in found if not host_folders.is_shared(path, local_class.metadata.annotations)}
     return set() if paths and _selects_one_node(pod.spec, keys) else paths
 
 

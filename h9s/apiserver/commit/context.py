@@ -1,4 +1,4 @@
-"""What the building of a transaction depends on, and what it gives."""
+"""The inputs and the results of building a transaction from the operations of a Commit."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ AuditAnnotations: TypeAlias = dict[int, dict[str, str]]
 
 
 class OperationResult(NamedTuple):
-    """The stored bytes and revisions of one operation's object. A revision of 0 stands for that of the
-    transaction."""
+    """The stored bytes and revisions of one operation's object. A revision of 0 stands for the revision
+    that the transaction will get."""
 
     type_url: str
     value: bytes
@@ -54,7 +54,7 @@ Prepared: TypeAlias = PreparedTransaction | Rejection
 
 
 class Context(NamedTuple):
-    """What a transaction depends on beside the operations and the view."""
+    """What a transaction depends on beside the operations and the view of the store that it is built on."""
 
     caller: Identity
     #: In whole seconds, as in `metadata.creationTimestamp`.
@@ -72,7 +72,8 @@ class Context(NamedTuple):
     cluster_level: Callable[[], int] = lambda: ALL_KINDS_LEVEL
     #: If this is None, there are no custom kinds, webhooks or policies.
     extensions: Extensions | None = None
-    #: The answers of webhooks and workers so far. It is None until a build of this commit has needed one.
+    #: The answers of webhooks and worker processes so far. It is None until a build of this commit has
+    #: needed one.
     calls: DeferredCalls | None = None
     dry_run: bool = False
     #: Signs the tokens for Secrets of service accounts. If this is None, they get none.

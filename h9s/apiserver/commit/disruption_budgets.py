@@ -2,8 +2,8 @@
 
 An eviction lowers `disruptionsAllowed` of the pod's budget in the transaction that deletes the pod. So
 concurrent evictions never exceed the budget. Unlike in Kubernetes, the transaction also counts the healthy
-pods that stay. A machine that fails can take both pods and the active controller manager with it, and the
-budget's status is then outdated until another controller manager has taken over.
+pods that stay. A machine that fails can take some of the budget's pods and the active controller manager with
+it, and the budget's status is then outdated until another controller manager has taken over.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ def protects(budget: policy_pb2.PodDisruptionBudget, pod: core_pb2.Pod) -> bool:
 
 
 def charge(pod: core_pb2.Pod, keys: ReadWriteSet, index: int) -> None:
-    """Charge the eviction to the pod's budget, if it has one.
+    """Charge the eviction to the pod's budget, if it has one. The changed budget is written to `keys`, the
+    keys of the transaction. `index` is the position of the eviction among the Commit's operations.
 
     Raises TooManyDisruptionsError, or RefusedError if several budgets protect the pod.
     """

@@ -177,6 +177,7 @@ class FlowControl:
         return busy[0]
 
     def _run(self, now: float, size: int, write: Callable[[], None]) -> float:
+        """Call `write`, add its duration to the moving average, and return the time at which it ended."""
         write()
         self._ended = self._clock.monotonic()
         took = (self._ended - now) / max(size, 1)

@@ -64,7 +64,8 @@ class PendingCommit:
     #: Whether the log has confirmed, since the request came in, that it was not executed before. An error can
     #: then be reported at once.
     is_confirmed_new: bool = False
-    #: The key in whose queue this commit is the first, or "".
+    #: Commits that write the same store key may be queued. This is the key in whose queue this commit is the
+    #: first, or "".
     queued_key: str = ""
     #: The calls to webhooks and workers. It is None until a build has needed one.
     calls: DeferredCalls | None = None
@@ -82,7 +83,8 @@ class PendingCommit:
 
 
 class PendingCommits:
-    """Tells waiters when their deadline has passed. The commit stays, so that a retry can join it."""
+    """The commits in progress, by their seed. A waiter whose deadline has passed gets an error, but its
+    commit stays, so that a retry can join it."""
 
     def __init__(self, *, clock: Clock) -> None:
         self._clock = clock

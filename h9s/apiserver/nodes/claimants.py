@@ -143,7 +143,8 @@ class Claimants:
 def _holder_of_node(stored: bytes) -> _Holder | None:
     node = core_pb2.Node.FromString(stored)
     try:
-        # An address in the tunnel could lead to the claimant itself.
+        # The last address is the one outside the WireGuard tunnel. One in the tunnel could lead to the
+        # claimant itself.
         address = addresses_of(node)[-1]
     except UnavailableError:
         return None

@@ -107,6 +107,9 @@ async def apply_manifests(
 
     Returns what was done to each object, in the order of the manifests, then what was pruned. If an object
     changes after it was read, everything is read and merged again, unless a manifest has a resourceVersion.
+
+    With `strict`, fields that have no effect are errors instead of warnings. With `if_revision`, raises
+    CommandError if one of the objects has changed since that revision.
     """
     kinds = {identity_of(manifest.message): manifest.kind for manifest in manifests}
     #: The steps that earlier transactions have committed. They are kept across retries.
@@ -190,6 +193,7 @@ def _operation(step: Step) -> api_pb2.Operation:
 
 
 def _result(step: Step, message: ApiObject) -> Step:
+    """Return the step as it has turned out. `message` is the object after the commit."""
     if (
         step.action is Action.UPDATE
         and step.before is not None

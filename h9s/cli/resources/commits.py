@@ -21,8 +21,8 @@ from h9s.errors import H9sError, TimeoutExpiredError, TooLargeError
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-#: The limits of a transaction in the apiserver: operations, and bytes, minus some for what the apiserver
-#: adds.
+#: The apiserver limits the operations and the bytes of a transaction. `_MAX_BYTES` is below its limit, to
+#: leave room for what it adds to the objects.
 _MAX_OPERATIONS = 1000
 _MAX_BYTES = 1400 * 1024
 _NAMESPACE = "/h9s.v1.Namespace"
@@ -49,7 +49,7 @@ async def commit(
     that the change may have been made."""
     written = (from_any(each.object) for each in operations if each.HasField("object"))
     if any(storage.mentions(each, "csi") for each in written):
-        # A server that is too old would silently store an emptyDir in place of an SMB share.
+        # A `csi` volume is an SMB share. A server that is too old would silently store an emptyDir instead.
         await require_supported_server(client)
     try:
         response = await client.commit(operations, dry_run=dry_run, strict=strict)
@@ -121,8 +121,8 @@ async def commit_in_batches(
 def _prerequisites(
     earlier: Sequence[api_pb2.Operation], part: Sequence[api_pb2.Operation]
 ) -> list[api_pb2.Operation]:
-    """Return the operations that write namespaces, the definitions of the kinds in `part`, and the roles of
-    its bindings."""
+    """Return the earlier operations that `part` may depend on: those that write a namespace, the definition
+    of a custom kind in `part`, or a role that a binding in `part` refers to."""
     kinds = {kind_of_any(each.object).resource for each in part if each.HasField("object")}
     sent = (from_any(each.object) for each in part if each.HasField("object"))
     roles = {each.role_ref.name for each in sent if isinstance(each, RoleBinding | ClusterRoleBinding)}

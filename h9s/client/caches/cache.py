@@ -120,7 +120,8 @@ class Cache:
             revision = listing.revision
             listings.append((collection, listing.items))
             if not revision:
-                # The store is empty, and for the next list 0 would mean "now".
+                # The store is empty. The other kinds cannot be listed at revision 0, which means "now" in a
+                # request, but they were empty too.
                 listings = [(each, []) for each in self._collections.values()]
                 break
         if self._has_custom_objects:

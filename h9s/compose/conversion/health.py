@@ -40,6 +40,7 @@ def convert_health_check(service: Service) -> None:
             keys.take(key)
         return
     if not service.is_for_swarm:
+        # Under Compose, a container gets traffic whether it is healthy or not.
         service.annotations[stack_labels.REACH_UNREADY] = "true"
     if not test:
         # The test comes from the image, so the howbelet gets only the settings, in an annotation.
@@ -60,8 +61,8 @@ def convert_health_check(service: Service) -> None:
     probe = {"exec": {"command": command}, "timeoutSeconds": keys.seconds("timeout") or 30}
     start_interval = keys.seconds("start_interval") or min(interval, _START_INTERVAL)
     regular_probe = probe | {"periodSeconds": interval, "failureThreshold": retries}
-    # Only a Swarm service uses this. Under Compose a start may take any time, which satisfies
-    # `start_period` too, so the key is taken in both cases and causes no warning.
+    # Only a Swarm service uses `start_timeout`. Under Compose a start may take any time, which satisfies
+    # `start_period` too. So the key is read in both cases, and causes no warning that it is ignored.
     start_timeout = keys.seconds("start_period") + interval * retries
     if not service.is_for_swarm:
         container["startupProbe"] = probe | {"periodSeconds": start_interval, "failureThreshold": _NO_LIMIT}

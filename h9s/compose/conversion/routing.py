@@ -36,9 +36,9 @@ class Routing:
     by_proxy: bool
     #: The proxies of other stacks.
     others: Sequence[StackProxy]
-    #: Some program reads the view, so the stack describes its services.
+    #: Whether a program in this stack or another reads the view. The stack then describes its services there.
     is_viewed: bool
-    #: Its networks that other stacks can join although they have no `name`.
+    #: The stack's networks that other stacks can join although the Compose file gives them no `name`.
     shared_networks: frozenset[str]
 
     @property
@@ -77,8 +77,8 @@ def choose_routing(project: Project, surroundings: FindProxiesResponse) -> Routi
         _require_access_to_view(own, readers)
     _check_options(options, own, own_runs=own_runs, is_confined=surroundings.confined)
     # If nothing else decides the routing, the labels go to the running Traefik of another stack.
-    has_choice = not (own.names or options.routing or surroundings.has_ingresses or surroundings.confined)
-    if has_choice and any(each.runs for each in surroundings.proxies):
+    is_undecided = not (own.names or options.routing or surroundings.has_ingresses or surroundings.confined)
+    if is_undecided and any(each.runs for each in surroundings.proxies):
         options.routing = "proxy"
     by_proxy = own_runs or options.routing == "proxy"
     is_viewed_by_others = surroundings.has_readers and not surroundings.confined

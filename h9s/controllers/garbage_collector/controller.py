@@ -1,8 +1,8 @@
-"""The watches and the views of the garbage collector.
+"""Watches objects for the garbage collector, and gathers the observed state for its decisions.
 
-There are two sources of objects: the shared cache, and an informer for Secrets. So a view may have Secrets
-from another revision. That deletes nothing wrongly: commits check that an owner is gone, and an owner's
-finalizer is removed only when both sources have reached the revision of its deletion.
+There are two sources of objects: the shared cache, and an informer for Secrets. So an observed state may have
+Secrets from another revision. That deletes nothing wrongly: commits check that an owner is gone, and an
+owner's finalizer is removed only when both sources have reached the revision of its deletion.
 """
 
 from __future__ import annotations
@@ -73,6 +73,8 @@ class GarbageCollector(Controller[OwnerKey]):
             revision = int(owner.metadata.resource_version)
             if self._cluster.cache.revision < revision:
                 return Decision(requeue_after=_CACHE_SECONDS)
+            # `observed.waiting` has the owner, if it is deleted in the foreground, and the objects that wait
+            # for it to go. If there are no other dependents, all that is left is to remove the finalizer.
             is_last_step = all(each.metadata.uid in observed.waiting for each in observed.dependents)
             if is_last_step and self._secrets.revision < revision:
                 decision = await self._wait_for_secrets(owner, observed) or decision

@@ -53,8 +53,8 @@ def growth_obstacle(observed: ObservedVolume, phase: str) -> str:
 
 
 def seconds_until_advice(observed: ObservedVolume) -> int:
-    """Return how long the message keeps quiet about promoting a copy, which may lose writes, because one
-    of the volume's nodes has only just left or returned."""
+    """Return the seconds until the message may advise to promote a copy. A promotion may lose writes, so it
+    is not advised while one of the volume's nodes has only just left or returned."""
     nodes = (observed.nodes.get(each.node_name) for each in observed.record.status.copies)
     return max([0, *(give_up_time(node) - observed.now.seconds for node in nodes if node)])
 
@@ -87,8 +87,9 @@ def _phase(observed: ObservedVolume) -> tuple[str, str]:
 def _phase_in_use(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCopy | None) -> tuple[str, str]:
     """Return the phase and its cause for a volume that has data and a current copy.
 
-    Two linked copies, and a takeover that is under way, come first, because nobody should promote a copy
-    then. After them, a silent primary comes before what its report says, since that report is out of date.
+    The first checks are whether the two copies are linked, or the peer is about to become the primary,
+    because nobody should promote a copy then. The next is whether the primary's node is silent, which means
+    that it no longer reports. Its last report is then out of date, and must not be used.
     """
     status, name = observed.record.status, primary.node_name
     if peer is not None and _is_replicating(observed, peer):
@@ -101,6 +102,8 @@ def _phase_in_use(observed: ObservedVolume, primary: VolumeCopy, peer: VolumeCop
         return UNAVAILABLE, f"{text}: wait for it, or {_way_out(observed, primary, peer)}"
     if primary.report.mounted:
         return DEGRADED, f"only the copy on {name} is up to date: {_about_peer(observed, primary, peer)}"
+    # The record names the attachment in which the copy had every confirmed write. If the node reports another
+    # one, for example after a reboot, that knowledge no longer holds.
     if primary.attachment != primary.report.attachment and status.link != replication.CLOSED:
         other = "its peer" if peer is None else peer.node_name
         text = f"the copy on {name} cannot tell whether it is up to date until it has connected to {other}"

@@ -1,4 +1,4 @@
-"""Sends documents that are not stored as an object, a list or a Table."""
+"""Answers requests for resources that are not stored, with a single document, a list or a Table."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ class Row(NamedTuple):
 def metadata_filter(
     request: ApiRequest, own_fields: Sequence[str] = (), *, own_labels: bool = False
 ) -> Callable[[Document], bool]:
-    """Return a function that tells whether the request's selectors match an item without labels. Tools send
-    them to every resource.
+    """Return a function that tells whether the request's selectors match an item. Items count as having no
+    labels, but tools send selectors to every resource.
 
-    `own_fields` are left to the caller, and with `own_labels` so is the label selector. Raises StatusError
-    for other fields, and InvalidError.
+    The function checks the name and the namespace. The caller checks the fields in `own_fields` itself, and
+    with `own_labels` also the label selector. Raises StatusError for other fields, and InvalidError.
     """
     matches_labels = own_labels or Selector.parse(request.query.get("labelSelector", "")).matches({})
     fields = FieldSelector.parse(request.query.get("fieldSelector", "")).requirements
@@ -66,6 +66,7 @@ async def send_items(
     accepted, resource = negotiate(request.http.headers.get("Accept", "")), request.resource
     if accepted.media_type == PROTOBUF:
         raise StatusError(406, "NotAcceptable", f"{resource.kind} has no protobuf encoding: accept JSON")
+    # `form` is set if the client asks for a Table, or for metadata only, in place of the items themselves.
     kind = accepted.form or resource.kind
     api_version = accepted.form_version or resource.api_version
 

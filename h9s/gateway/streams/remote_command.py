@@ -60,7 +60,8 @@ async def _serve_websocket(http: web.BaseRequest, command: _RemoteCommand) -> we
         await first_output.write(b"")
         await command.run(channels, socket.protocol)
 
-    # Before version 5, closing is a client's only way to end its input.
+    # Before version 5, closing is a client's only way to end its input. With `flush`, the command still gets
+    # the last input after that.
     await connection.serve(work(), flush="stdin" in channels and "resize" not in channels)
     return socket.response
 

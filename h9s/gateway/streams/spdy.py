@@ -123,6 +123,7 @@ class SpdyConnection(Multiplexer):
         if frame.headers.get("streamtype") == "error":
             self._error_streams.add(number)
             channel.end_input()
+        # A block of headers begins with their number in four bytes, which is 0 here.
         no_headers = self._compressor.compress(bytes(4)) + self._compressor.flush(zlib.Z_SYNC_FLUSH)
         await self._transport.write(control_frame(FrameType.SYN_REPLY, number, rest=no_headers))
         self._opened.put_nowait((channel, frame.headers))
@@ -131,7 +132,7 @@ class SpdyConnection(Multiplexer):
         if self._client_has_closed:
             return
         if cause:
-            # GOAWAY has no room for a text.
+            # The client has broken the protocol. GOAWAY has no room for a text, so the error streams get it.
             for number in self._error_streams & self._writable:
                 await self.send(number, self._format_error(cause))
             await self._transport.write(control_frame(FrameType.GOAWAY, self._last_stream, _PROTOCOL_ERROR))

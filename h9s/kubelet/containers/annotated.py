@@ -1,4 +1,4 @@
-"""What the annotations of `h9s.api.stacks.stack_labels` ask for a container. The functions are pure."""
+"""Reads the container settings that stacks give in pod annotations, such as ulimits and devices. Pure."""
 
 from __future__ import annotations
 

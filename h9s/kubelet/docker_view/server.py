@@ -22,7 +22,8 @@ _HEADERS = [("Api-Version", API_VERSION), ("Ostype", "linux"), ("Server", "h9s")
 
 
 async def serve(listener: socket.socket, api: DockerApi) -> NoReturn:
-    """Answer calls until cancelled, and then close all connections. Raises OSError if none can be accepted.
+    """Answer calls until cancelled, and then close all connections. Raises OSError if accepting a connection
+    fails.
 
     The event loop's own server is not used. It would look for the socket's file at the address to which the
     socket was bound, and that path, through /proc/self/fd, is no longer valid.
@@ -113,6 +114,7 @@ class _Connection:
                 async for event in events:
                     await self._send(h11.Data(_line(event)))
 
+        # The read returns when the client closes the connection or sends more. Either ends the stream.
         tasks = asyncio.create_task(send_all()), asyncio.create_task(self._reader.read(1))
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -1,4 +1,8 @@
-"""Removes unused images when the disk that holds them fills up."""
+"""Removes unused images when the disk that holds them fills up.
+
+Removal begins at the policy's high threshold, and goes on until the low one is reached. A high threshold of
+100 percent turns it off. A *standby image* is one that the node has pulled in advance, as a standby node.
+"""
 
 from __future__ import annotations
 
@@ -210,9 +214,12 @@ class ImageGarbageCollector:
     async def _collect(
         self, missing: Callable[[DiskUsage], int], standby_percent: float
     ) -> tuple[DiskUsage, list[str] | None]:
-        """Remove images until no bytes are missing. Standby images go only while the disk is at least
-        `standby_percent` full. Return the usage after that, and None if enough was freed, or else the
-        messages with which the engine has refused removals, of which there may be none."""
+        """Remove images until `missing`, which returns how many bytes are still to be freed, returns 0.
+        Standby images go only while the disk is at least `standby_percent` full.
+
+        Return the usage after that, and a second value. It is None if enough was freed. Otherwise it lists
+        the messages with which the engine has refused removals, and may be empty.
+        """
         async with self._removal_lock:
             return await self._remove(await self._store.disk_usage(), missing, standby_percent)
 

@@ -1,7 +1,7 @@
-"""The archives that a node keeps, as files named by their SHA-256.
+"""The archives of loaded images that a node keeps, as files named by their SHA-256.
 
 `HEX.tar` is a whole archive. `HEX.new` marks one that was uploaded and waits for its LoadedImage.
-`N.partial` is being written.
+`N.partial`, where N is a counter, is being written or is about to be deleted.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _DEVICE_ERRORS = (errno.EIO, errno.ENXIO, errno.ENODEV)
 
 
 def disk_error(error: OSError) -> H9sError:
-    """Return what to tell users about a failed file operation."""
+    """Return what to tell users about a failed file operation. In the messages, "it" is the node."""
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
         return DiskFullError("its disk is full")
     if error.errno in _DEVICE_ERRORS:

@@ -119,8 +119,10 @@ def observed_container(
     shim_is_alive: bool | None,
     clock: Clock,
 ) -> ObservedContainer:
-    """Return one run of a container, as its directory shows it. `shim_is_alive` was determined before, and is
-    None if no shim had started by then.
+    """Return one run of a container, as its directory shows it.
+
+    The caller determines `shim_is_alive` before this reads the directory, because a shim writes the exit code
+    before it ends. It is None if no shim had started by then.
 
     If the shim has died without writing an exit code, kill the container and write one.
     """

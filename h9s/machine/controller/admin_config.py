@@ -22,8 +22,8 @@ class AdminConfigUpdater:
     reaches the cluster even if some servers fail."""
 
     def __init__(self, client: Client, path: Path, *, virtual_address: str = "") -> None:
-        """Put `virtual_address`, that of the API as "host:port", first in the file. It is empty if there is
-        none."""
+        """Create the updater. `virtual_address` is the API's virtual address as "host:port", or "" if there
+        is none. The file lists it before the apiservers."""
         self._client = client
         self._path = path
         self._virtual_address = virtual_address

@@ -1,4 +1,7 @@
-"""Asks this machine's operating system, reboots it, and cuts it off."""
+"""Carries out maintenance on this machine: checks that it is possible, and reboots or disconnects it.
+
+A *cut* is the time for which a drill disconnects the machine with nftables rules.
+"""
 
 from __future__ import annotations
 
@@ -58,7 +61,8 @@ class System:
         self.boot_id = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
     async def examine(self, action: str) -> MachineAnswer:
-        """Say whether the machine can undergo the action. "" stands for only observing a drill."""
+        """Say whether the machine can undergo the action. `action` is "" if the machine only observes the
+        drill of another one."""
         return MachineAnswer(
             refusal=await asyncio.to_thread(self._refusal, action) if action else "",
             reboot_reason=await asyncio.to_thread(reboot_reason),
@@ -119,7 +123,7 @@ class System:
         await asyncio.sleep(_FINISH_SECONDS - _ACCEPT_SECONDS)
 
     async def cut_off(self, seconds: int) -> None:
-        """Begin a cut, which the kernel ends."""
+        """Disconnect the machine. The kernel ends the cut by itself after `seconds`."""
         await _nft(await asyncio.to_thread(self._cut_rules, seconds))
 
     async def has_cut_rules(self) -> bool:
@@ -161,7 +165,8 @@ def reboot_reason(root: Path = Path("/")) -> str:
 
 
 def ssh_ports(listeners: Iterable[Listener], socket_units: str) -> set[int]:
-    """Return 22 and the ports of SSH servers. `socket_units` says where systemd listens for one."""
+    """Return 22 and the ports of SSH servers. `socket_units` is what `systemctl show` prints as the
+    property Listen of SSH's socket units."""
     found = (it.port for it in listeners if it.protocol == TCP and it.process in ("sshd", "dropbear"))
     return {22, *found, *map(int, re.findall(r":(\d+) \(Stream\)", socket_units))}
 

@@ -35,12 +35,12 @@ class DiskSpace:
     def __init__(
         self, *, free_bytes: Callable[[], int], reserve_bytes: int, monotonic: Callable[[], float]
     ) -> None:
-        self._measured_free_bytes = free_bytes
+        self._measure_free_bytes = free_bytes
         self._monotonic = monotonic
         self._measured_at = 0.0
         self.reserve_bytes = reserve_bytes
         self.free_bytes = 0
-        #: Whether less than the reserve is free, or was until recently.
+        #: True from when less than the reserve is free until `_HYSTERESIS` times the reserve is free again.
         self.is_short = False
         self._measure()
 
@@ -52,7 +52,7 @@ class DiskSpace:
     def _measure(self) -> None:
         self._measured_at = self._monotonic()
         try:
-            self.free_bytes = self._measured_free_bytes()
+            self.free_bytes = self._measure_free_bytes()
         except OSError as error:
             log.error("cannot determine the free disk space, so the disk is treated as full: %s", error)
             self.free_bytes = 0

@@ -49,8 +49,8 @@ class LogComparison:
 
     @property
     def has_all_committed(self) -> bool:
-        """Whether the most up-to-date log has every committed entry: each majority includes one of the
-        replicas."""
+        """Whether the most up-to-date log has every committed entry. That is certain if fewer than half of
+        the voters are missing, since every majority then includes a voter whose data is left."""
         return bool(self.voters) and 2 * len(self.missing_voters) <= len(self.voters) - 1
 
     def uncommitted(self, replica: ReplicaLog) -> int:

@@ -49,8 +49,8 @@ def change_and_report(
     dry_run: str = "none",
     subresource: str = "",
 ) -> None:
-    """Change each object and print the result: `deployment.apps/web image updated`. Raises CommandError if
-    there are no objects."""
+    """Change each object and print the result: `deployment.apps/web image updated`, where "image" is the
+    `subject`. Raises CommandError if there are no objects."""
     objects = read_existing(session, workloads, selector)
     done = f"{subject} updated"
     unchanged = f"{subject} unchanged"

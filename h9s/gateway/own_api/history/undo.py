@@ -1,4 +1,5 @@
-"""The handler of undos: makes objects as they were, in one transaction. An Undo itself is not stored."""
+"""The handler of undos: returns objects to their state at an earlier revision, in one transaction. An Undo
+itself is not stored."""
 
 from __future__ import annotations
 
@@ -36,7 +37,7 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
     spec = field_of(document, "spec", dict) or {}
     _require_known(request, spec, "spec", _SPEC_FIELDS)
     to_undo = await _objects_to_undo(request, field_of(document, "spec.objects", list) or [])
-    revision = await find_revision(client, _point(request, document))
+    revision = await find_revision(client, _requested_revision_or_time(request, document))
     status: Document = {"toRevision": revision}
 
     async def commit(operations: Sequence[api_pb2.Operation]) -> api_pb2.CommitResponse:
@@ -65,7 +66,7 @@ async def serve_undo(request: ApiRequest) -> web.StreamResponse:
     return respond(request, {**head, "metadata": {"name": name}, "spec": spec, "status": status}, 201)
 
 
-def _point(request: ApiRequest, document: Document) -> str:
+def _requested_revision_or_time(request: ApiRequest, document: Document) -> str:
     revision = field_of(document, "spec.toRevision", int)
     time = field_of(document, "spec.to", str)
     if (revision is None) == (time is None):

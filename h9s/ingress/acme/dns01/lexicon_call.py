@@ -31,6 +31,8 @@ _GANDI_KEY_LENGTH = 24
 def _change(
     provider: str, options: Mapping[str, str], ttl: int, zone: str, records: Sequence[list[str]], remove: bool
 ) -> None:
+    """Create the TXT records, each given as [name, value], or with `remove` delete them."""
+    # This begins as the provider's defaults, and the given options replace them.
     known = options_of(provider, options)
     if provider == "gandi" and len(options.get("auth_token", "")) > _GANDI_KEY_LENGTH:
         # Lexicon defaults to the XML-RPC API, which takes no personal access tokens.
