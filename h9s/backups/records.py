@@ -23,7 +23,7 @@ R = TypeVar("R", BackupTarget, ClusterBackup, BackupRestore)
 _FIRST_REPORT_SECONDS = 1.0
 _REPORT_SECONDS = 15.0
 _SLOWDOWN = 1.1
-#: An object has room for about a megabyte.
+#: The most lines in one list of a status, such as its warnings. The whole object has to fit in about 1 MB.
 _MOST_LINES = 1500
 
 
@@ -61,5 +61,5 @@ async def showing(client: Client, obj: R, progress: Callable[[], str]) -> AsyncI
 
 
 def at_most(lines: Sequence[str], count: int = _MOST_LINES) -> list[str]:
-    """Return the first lines, and the number of the others."""
+    """Return the first `count` lines. If there are more, add a line such as "and 7 more"."""
     return [*lines[:count], f"and {len(lines) - count} more"] if len(lines) > count else list(lines)

@@ -1,7 +1,7 @@
-"""Kills a replica of a local cluster for a gateway, and starts it again a few seconds later.
+"""Kills a replica of a local cluster when a gateway asks for that, and starts it again a few seconds later.
 
-A process of its own waits and starts the replica, so that happens even if the gateway is gone by then. It has
-a record like a component, so `h9s down` stops it.
+A separate process, the *restarter*, waits and starts the replica, so that happens even if the gateway is gone
+by then. Like a component, the restarter is recorded in a file, so `h9s down` finds and stops it.
 """
 
 from __future__ import annotations

@@ -33,9 +33,10 @@ from h9s.programs.runner import run_blocking
 #: The checkout or the wheel that contains this module.
 _OWN_SOURCE = Path(__file__).parents[2]
 _NOT_SOURCE = shutil.ignore_patterns(".*", "__pycache__", "*.egg-info", "build")
-#: In the folder of a version: the packages that the user had added to an earlier one, and that it lacks.
+#: A file in the folder of a version. It lists the packages that the user had added to an earlier version, and
+#: that pip failed to install into this one.
 MISSING_FILE = "h9s-missing-packages"
-#: For later versions, some of the libraries have no wheels yet.
+#: For later versions of Python, some of the libraries that h9s needs have no wheels yet.
 NEWEST_PYTHON = (3, 14)
 _TOO_NEW = (
     "Not all libraries of h9s have wheels for this Python. Install python{0}.{1}-venv, and use "

@@ -31,7 +31,7 @@ _WORKLOADS = (apps_pb2.Deployment, apps_pb2.ReplicaSet, apps_pb2.ReplicationCont
 CLASSES: tuple[type[Any], ...] = (*state.CLASSES, *_WORKLOADS)
 REST_SECONDS = 3600
 #: A node is clearly better if it costs this much less, where 1 is the cost of a fully loaded node. Any gain
-#: will do if it has at least two pods of the workload fewer.
+#: is enough if the pod's present node has at least two more of the workload's pods than that node.
 _CLEAR_GAIN = 0.1
 _SHARED_MODES = frozenset({"ReadWriteMany", "ReadOnlyMany"})
 
@@ -168,8 +168,8 @@ class Rebalancer:
         # The node must have been ready for `after` seconds.
         if self._setting.after and since + self._setting.after > self._now:
             return ""
-        left = (each for each in replicas if each.metadata.annotations.get(MOVED_FROM) == name)
-        return "" if any(self._rests(each, name) for each in left) else name
+        moved_away = (each for each in replicas if each.metadata.annotations.get(MOVED_FROM) == name)
+        return "" if any(self._rests(each, name) for each in moved_away) else name
 
     def _move(self, pod: core_pb2.Pod, destination: str, replicas: list[core_pb2.Pod]) -> Move | None:
         """Return the pod's move to `destination` if that node is clearly better, and otherwise None."""

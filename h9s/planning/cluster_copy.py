@@ -1,4 +1,8 @@
-"""A copy of a cluster's objects, on which its controllers and its scheduler take turns until they rest."""
+"""A copy of a cluster's objects, on which its controllers and its scheduler take turns until they rest.
+
+The copy is at *rest* when none of them has anything to do. A *trial* is a block of changes to the copy that
+is undone afterwards, so that one copy can be used to try several things.
+"""
 
 from __future__ import annotations
 
@@ -57,7 +61,7 @@ from h9s.store.protocol import View
 #: What an apiserver would write for a commit, after defaults, validation and admission. Raises H9sError.
 Admit: TypeAlias = Callable[[Sequence[api_pb2.Operation], View, Timestamp], Iterable[log_pb2.Mutation]]
 
-#: What takes longer than this, in seconds, does not happen.
+#: A plan simulates at most this much time. What would take longer counts as never happening.
 HORIZON_SECONDS = 24 * 3600.0
 #: A workload that wants more pods than this is not simulated in full.
 _MOST_PODS = 10_000

@@ -41,7 +41,8 @@ def pull_findings(cluster: Cluster, new_pods: Iterable[tuple[Workload, Pod]]) ->
                 asked = (_report(cluster, each, pin, entry).state for each in pin.spec.standby_nodes)
                 if entry is not None and not entry.digest and image_pins.FAILED in asked:
                     without_registry.append(container.image)
-        # Only a pod that keeps its version is stuck. Others take whichever image has that name on their node.
+        # Only a pod that must keep the version of its images is stuck: one in a stack, or with a claim.
+        # Others take whichever image has that name on their node.
         is_stuck = bool(without_registry) and image_pins.keeps_version(pod)
         if is_stuck:
             message = f"does not start on {name}, which cannot get {listed(without_registry)}"
@@ -64,8 +65,11 @@ def _report(cluster: Cluster, node: str, pin: ImagePin, entry: PinnedImage | Non
 
 
 def _is_there(cluster: Cluster, pod: Pod, container: Container, entry: PinnedImage | None) -> bool:
-    """Return whether the image is loaded, or a pod of the node has run it. Pods of the plan have no image
-    ids."""
+    """Return whether the pod's node has the image: it is a loaded image, or a pod on that node has run it.
+
+    `entry` is the image's entry in the pod's pin, if it has one. Pods that exist only in the plan do not
+    count as having run an image, because their statuses have no image ids.
+    """
     is_loaded = cluster.cache.of(LoadedImage).get("", loaded_images.object_name(container.image)) is not None
     if is_loaded and (entry is None or entry.loaded):
         return True

@@ -32,8 +32,12 @@ class Ticker:
         on_timer: Callable[[], None],
         on_stall: Callable[[float], None],
     ) -> None:
-        """Set the callbacks. `on_timer` is called at least once per idle heartbeat, and `on_stall` with the
-        seconds in which this process did not run. After an error, nothing is called any more."""
+        """Set the callbacks. After an error, nothing is called any more.
+
+        `tick` does the work of one tick, and `after_tick` is called if that has succeeded. `on_timer` is
+        called at least once per `idle_heartbeat_interval`. `on_stall` gets the seconds in which this process
+        did not run.
+        """
         self._core = core
         self._environment = environment
         self._do_tick = tick
@@ -44,7 +48,7 @@ class Ticker:
         #: Whether `run_or_stop` is running a function. It may be changing the core, so no tick may begin.
         self._is_running = False
         self._timer: asyncio.TimerHandle | None = None
-        #: When this process should have run at the latest.
+        #: When the timer is due. If this process runs much later than that, it was stalled.
         self._expected = core.monotonic()
         self.is_stopped = False
         self._has_failed = False
@@ -56,7 +60,7 @@ class Ticker:
         if not self._core.is_leader:
             # Fire together with the other periodic timers of this process, so that it wakes only once.
             longest = until_beat(longest, now=now)
-        # A timer may fire a little too early; then this sets it again.
+        # A timer may fire just before the core's deadline. It is then set again, for at least a millisecond.
         wait = max(min(self._core.next_deadline() - now, longest), 0.001)
         self._expected = now + wait
         if self._timer is not None:
@@ -148,7 +152,8 @@ class Ticker:
         is_alone = not core.others and synced >= (core.term_start_index or 0)
         if is_alone and core.applied_index < synced:
             return True
-        # The entry that lacked a majority at the last tick has reached this disk since.
+        # `waits_for_own_sync` is the entry that the last tick did not commit only because it was not on this
+        # disk yet, or 0. It may have reached the disk since.
         return 0 < core.waits_for_own_sync <= synced
 
     def _on_timer(self) -> None:

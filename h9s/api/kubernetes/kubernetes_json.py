@@ -101,7 +101,8 @@ class KubernetesWriter(Writer):
 
 
 class SharingWriter(KubernetesWriter):
-    """A writer that writes the parts which replicas have in common only once, as text.
+    """A writer that writes the parts which many objects have in common, such as the probes of a workload's
+    pods, only once, and reuses that JSON text.
 
     Its results contain `orjson.Fragment`s, so only orjson can serialize them.
     """
@@ -137,8 +138,8 @@ def compact_json(value: Any) -> bytes:
     return bytes(memoryview(orjson.dumps(value)))
 
 
-#: The limit for the objects within one object, such as containers. Each takes over a kilobyte in a gateway,
-#: and a body has room for a million `{}`.
+#: The limit for the JSON objects within one API object, such as containers. Each takes more than a kilobyte
+#: of a gateway's memory, and the body of a request has room for a million `{}`.
 MAX_PARTS = 100_000
 
 

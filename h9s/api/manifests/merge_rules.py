@@ -20,7 +20,8 @@ from h9s.api.facts import exceptions
 from h9s.api.facts.table import facts_of, is_atomic, json_fields
 from h9s.api.manifests.json_writer import map_value
 
-#: The value of a key that an item leaves out.
+#: The items of a keyed list are told apart by key fields, such as `port` and `protocol`. An item that leaves
+#: out a key field has the value given here.
 KEY_DEFAULTS = {"protocol": "TCP"}
 #: Messages whose JSON is not made of their fields.
 _OPAQUE = frozenset({"FieldsV1", "IntOrString", "JSONObject", "Struct", "Timestamp"})
@@ -53,7 +54,8 @@ class Shape(Enum):
 
 
 class Rule(NamedTuple):
-    """How a field is merged. `message` is the type of its value, or of its items."""
+    """How a field is merged. `message` is the type of its value, or of its items. `keys` are the key fields
+    of a keyed list."""
 
     shape: Shape = Shape.ATOMIC
     message: Descriptor | None = None
@@ -89,7 +91,8 @@ def item_rule(rule: Rule) -> Rule:
 def custom_object_rule(schema: Schema | None) -> Rule:
     """Return the rule for a whole custom object.
 
-    Only this rule has both a schema and a message, that of metadata.
+    Only this rule has both a schema and a message. The message describes the field `metadata`, and the
+    schema describes the content.
     """
     return Rule(Shape.STRUCT, ObjectMeta.DESCRIPTOR, schema=schema or _UNDESCRIBED)
 
@@ -140,7 +143,8 @@ def _rule(field: FieldDescriptor) -> Rule:
 def displaced_fields(descriptor: Descriptor | None, written: dict[str, Any]) -> frozenset[str]:
     """Return the fields of a union that cannot stay beside the written ones.
 
-    Kubernetes keeps them and refuses the result. howbectl removes them.
+    A union is a group of fields of which only one may be set. If a write sets another one, Kubernetes keeps
+    the old one too and refuses the result. howbectl removes the old one.
     """
     if descriptor is None:
         return frozenset()

@@ -125,6 +125,7 @@ class ImagesService(Service, images_pb2_grpc.ImagesServicer):
         """Store an archive on two nodes, so that it outlives the loss of one before others have it."""
         authorize_image_upload(caller)
         self.audit.record(caller, Attributes("create", OWN_GROUP, "loadedimages", "archive"))
+        # The client gets an empty response now, and another once nodes have accepted its first message.
         await context.write(UploadImageResponse())
         start = await anext(aiter(requests), None)
         if start is None or not start.HasField("start"):

@@ -1,4 +1,13 @@
-"""The IdentityProviders service: trying a setting, and signing in at the cluster's provider."""
+"""The IdentityProviders service: trying a setting, and signing in at the cluster's provider.
+
+The provider is an OpenID Connect server. A sign-in takes several calls of `AskProvider`, called *steps*:
+
+- With a browser: "begin", then "redeem". The web page uses "begin-page" and "redeem-page".
+- With the device flow: "begin-device", then "poll".
+
+The step "refresh" gets new tokens, and "describe" names the issuer. Depending on the step, `request.code` is
+the authorization code, the device code or the refresh token.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +44,8 @@ from h9s.syntax.addresses import format_address
 
 #: What the audit log calls a sign-in at the provider, and a refresh.
 _LOGIN = Attributes("create", OWN_GROUP, "logins")
-#: Anybody can begin a step, and one network must not take all of `provider.MAX_REQUESTS`.
+#: How many steps the clients of one network may have in progress. Anybody can begin a step, and one network
+#: must not use up all connections to the provider (`provider.MAX_REQUESTS`).
 MAX_STEPS_OF_A_NETWORK = 4
 
 
@@ -82,7 +92,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
         authorize_browser_call(caller)
         try:
             if request.step == "describe":
-                # Without a barrier: the page must also open while there is no leader.
+                # This skips `current_view`, which needs a leader. The web page must also open without one.
                 found = self.provider.get()
                 return AskProviderResponse(issuer=found.setting.issuer if found else "")
             await self.current_view(context)
@@ -90,7 +100,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
                 return await self._step(request, caller, context)
         except UnauthenticatedError as error:
             answer = self.failed_sign_ins.count(request.request.source_address, error)
-            # Failures beyond the rate limit are kept out of the audit log.
+            # Beyond the rate limit, `count` returns another error. Those failures stay out of the audit log.
             if answer is error:
                 self.audit.record(behind(caller, request.request, Identity(name="", role="")), _LOGIN, error)
             return AskProviderResponse(error=answer.message, fault=answer.fault)
@@ -123,7 +133,7 @@ class IdentityProvidersService(Service, access_pb2_grpc.IdentityProvidersService
         if step == "begin-device":
             return await flows.begin_device(provider, rng=self.rng)
         if step == "redeem-page" and not (leadership := self.store.leadership()).ready:
-            # Fail before the code is used up.
+            # Only the leader can start the session. Fail now, before the authorization code is used up.
             raise not_leader(leadership)
         grant: flows.Grant | str
         if step in ("redeem-page", "redeem"):

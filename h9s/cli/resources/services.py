@@ -56,6 +56,7 @@ def new_service(message: ApiObject, wanted: ServiceOptions) -> services_pb2.Serv
     spec = service.spec
     spec.selector.update(_parse_equality_selector(wanted.selector) if wanted.selector else _selector(message))
     ports = _service_ports(message, wanted)
+    # The cluster IP "None" asks for a headless Service, which needs no ports.
     if not ports and wanted.cluster_ip != "None":
         raise CommandError(f"{_kind_and_name(message)} declares no ports: specify them with --port")
     for number, (port, protocol) in enumerate(ports, start=1):

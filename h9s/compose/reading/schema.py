@@ -1,4 +1,4 @@
-"""Checks a file against the JSON Schema of the Compose specification, and words what is wrong."""
+"""Checks a file against the JSON Schema of the Compose specification, and describes what is wrong."""
 
 from __future__ import annotations
 
@@ -56,15 +56,16 @@ def check(model: Model, places: Places) -> None:
             problems.append(places.describe(tuple(error.absolute_path), _message(error)))
     refuse([*dict.fromkeys(problems)])
     for error in mendable:
-        *way, key = error.absolute_path
+        *parent_path, key = error.absolute_path
         parent: Any = model
-        for step in way:
+        for step in parent_path:
             parent = parent[step]
         # A text that stands for true or false becomes a boolean. A service or a dependency without a value
-        # becomes an empty mapping. Any other key without a value is removed.
+        # becomes an empty mapping. Any other key without a value is removed. The path of a dependency is
+        # services, SERVICE, depends_on, NAME.
         if error.instance is not None:
             parent[key] = boolean(error.instance)
-        elif way == ["services"] or way[2:] == ["depends_on"]:
+        elif parent_path == ["services"] or parent_path[2:] == ["depends_on"]:
             parent[key] = {}
         else:
             parent.pop(key, None)
@@ -106,7 +107,7 @@ def _validator() -> Any:
         # Compose removes repeated entries before it checks a file.
         "uniqueItems": lambda *_: (),
     }
-    # Without `$schema`: jsonschema would go back to its own keywords wherever it meets one.
+    # `$schema` is removed. Wherever jsonschema meets that key, it uses its own keywords instead of these.
     schema = {key: value for key, value in specification().items() if key != "$schema"}
     # Compose takes any name for a network.
     (network,) = schema["properties"]["networks"]["patternProperties"].values()

@@ -30,17 +30,20 @@ class Size(NamedTuple):
 
 
 def next_size(observed: ObservedVolume) -> Size:
-    """Return the size of the copies. It never shrinks, and rises only if the nodes of the current ones have
-    room."""
+    """Return the size that the copies should have. It never shrinks, and rises only if the nodes of the
+    current copies have room.
+
+    A volume grows when its claim requests more. With `auto_grow`, it also grows by itself: when it is full,
+    or when an annotation of the claim asks for room in advance.
+    """
     record, claim = observed.record, observed.claim
     size = record.spec.size_bytes
     if claim is None:
         return Size(size)
     wanted = replication.volume_bytes(requested_bytes(claim))
     is_full = _is_full(record)
-    # An annotation of the claim can ask for room in advance.
-    needed = storage.needed_bytes(claim) if record.spec.auto_grow else 0
-    if wanted <= size and needed <= size and not is_full:
+    in_advance = storage.needed_bytes(claim) if record.spec.auto_grow else 0
+    if wanted <= size and in_advance <= size and not is_full:
         return Size(max(size, _first_size(observed)))
     if not _may_expand(observed):
         return Size(size, f"{replication.CANNOT_GROW}: its class does not set `allowVolumeExpansion: true`")
@@ -60,7 +63,7 @@ def next_size(observed: ObservedVolume) -> Size:
                 f"{replication.CANNOT_GROW} automatically: it has reached its limit of {format_bytes(limit)}",
             )
         step = min(size, _LARGEST_STEP, *(_share(observed, *each) for each in offers.items()))
-        wanted = replication.volume_bytes(min(size + max(step, _SMALLEST_STEP, needed - size), limit))
+        wanted = replication.volume_bytes(min(size + max(step, _SMALLEST_STEP, in_advance - size), limit))
     for name, offer in offers.items():
         if why := offer.growth_obstacle(wanted - size):
             return Size(size, f"{replication.CANNOT_GROW} to {format_bytes(wanted)} on {name}: {why}")
@@ -101,7 +104,8 @@ def _share(observed: ObservedVolume, node: str, offer: replication.Offer) -> int
 
 
 def _first_size(observed: ObservedVolume) -> int:
-    """Return what a volume begins with before its copies are placed; 0 if its request decides."""
+    """Return the initial size from `_FIRST_SIZES` for a volume whose copies are not placed yet, or 0 if the
+    volume just gets what its claim requests."""
     spec, status = observed.record.spec, observed.record.status
     if status.copies or status.formatted or spec.size_bytes < _USUAL_BYTES:
         return 0

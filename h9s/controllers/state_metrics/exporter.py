@@ -1,6 +1,6 @@
-"""Computes the states of all objects in the controllers' cache when somebody scrapes them.
+"""Serves the `kube_*` metrics, which describe the states of objects, such as the phase of each pod.
 
-Nothing is kept or done between scrapes.
+They are computed from the controllers' cache at each scrape. Nothing is kept or done between scrapes.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ KINDS: Mapping[type[Any], Callable[[Exposition, Any], None]] = {
     networking_pb2.NetworkPolicy: networking.add_network_policy,
 }
 
-#: Who gets the states: clients on this machine, everybody who reaches the port, nobody.
+#: Who gets the metrics: clients on this machine ("local"), everybody who reaches the port, or nobody.
 AUDIENCES = ("local", "all", "none")
 #: How many objects are handled in one turn of the event loop. A pod takes some 0.1 ms.
 OBJECTS_PER_TURN = 50

@@ -65,13 +65,13 @@ def decide(observed: ClaimState) -> Decision:
             return NOTHING_TO_DO
         return Decision(operations_to(claim, without_finalizer(claim, storage.CLAIM_PROTECTION)))
     if claim.spec.volume_name:
-        return _complete(observed)
+        return _bind_named_volume(observed)
     if storage.class_of(claim) is None and observed.default_class is not None:
         return Decision((operations.update(storage.with_class(claim, observed.default_class)),))
-    return _find(observed)
+    return _find_or_provision(observed)
 
 
-def _complete(observed: ClaimState) -> Decision:
+def _bind_named_volume(observed: ClaimState) -> Decision:
     """Bind a claim to the volume that it names, unless that volume belongs to another claim."""
     claim = observed.claim
     name, once_bound = claim.spec.volume_name, storage.BIND_COMPLETED in claim.metadata.annotations
@@ -93,7 +93,7 @@ def _complete(observed: ClaimState) -> Decision:
     return _bind(observed, volume)
 
 
-def _find(observed: ClaimState) -> Decision:
+def _find_or_provision(observed: ClaimState) -> Decision:
     """Bind an existing volume to a claim that has none yet, or provision one."""
     claim, storage_class = observed.claim, observed.storage_class
     choices = volume_matching.volumes_for_claim(observed.volumes.values(), claim)
@@ -150,7 +150,7 @@ def _provision(observed: ClaimState, storage_class: volumes_pb2.StorageClass) ->
     provisioned = provision(claim, storage_class, observed.nodes)
     if isinstance(provisioned, local_path.ProvisioningError):
         if provisioned.elsewhere and storage.SELECTED_NODE in claim.metadata.annotations:
-            # The scheduler may choose again.
+            # Another node may take the volume. Without the annotation, the scheduler chooses again.
             changed = copy.deepcopy(claim)
             del changed.metadata.annotations[storage.SELECTED_NODE]
             note = EventNote(claim, "Warning", "ProvisioningFailed", provisioned.message)

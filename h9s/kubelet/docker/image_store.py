@@ -42,6 +42,7 @@ class DockerImageStore:
     async def images(self) -> list[StoredImage]:
         listed = await self._engine.call("list_images", "GET", "/images/json", query={"all": 1})
         containers = await self._engine.call("list", "GET", "/containers/json", query={"all": 1})
+        # An image is needed by the containers that use it, and by the images that are built on it.
         needed = {each["ImageID"] for each in containers} | {each.get("ParentId") for each in listed}
         found = []
         for each in listed:

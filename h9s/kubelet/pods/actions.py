@@ -8,7 +8,8 @@ from typing import TypeAlias
 
 from h9s.kubelet.runtime.observed import ObservedContainer, ObservedSandbox
 
-#: A reason to stop a container. Only this reason and a failed check are reported as faults.
+#: One value of `why` in the actions that stop a container. The executor compares with it, because it reports
+#: a stop as `Fault.INTERRUPTED` unless the stop has this reason or follows a failed check.
 SANDBOX_DIED = "its sandbox died, and its network with it"
 
 
@@ -35,7 +36,7 @@ class RunContainer:
     attempt: int
     sandbox: ObservedSandbox
     container_id: str = ""
-    #: The running container whose processes it sees, if any.
+    #: The id of a running container whose processes the new container can see, or "".
     target_id: str = ""
 
 
@@ -115,7 +116,7 @@ class PodActions:
     actions: tuple[Action, ...] = ()
     wake_at: float | None = None
     waiting: Mapping[str, Waiting] = field(default_factory=dict)
-    #: A terminating pod is completely removed.
+    #: Whether the pod is terminating and has been removed completely.
     finished: bool = False
 
 

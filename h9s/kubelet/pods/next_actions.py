@@ -97,7 +97,7 @@ def compute_pod_actions(
         case _Situation.SHUTTING_DOWN:
             return _during_a_shutdown(pod, observed, sync_state, now)
         case _Situation.ENDED_BY_SHUTDOWN:
-            return _after_the_restart(pod, observed, sync_state, now)
+            return _after_a_shutdown(pod, observed, sync_state, now)
         case _Situation.FINISHED:
             return _after_the_finish(pod, observed, sync_state, now)
         case _Situation.RESTORING:
@@ -198,7 +198,7 @@ def _during_a_restore(
     return replace(stops, waiting=dict.fromkeys(names, Waiting(pods.RESTORING_VOLUME, why)))
 
 
-def _after_the_restart(
+def _after_a_shutdown(
     pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSyncState, now: float
 ) -> PodActions:
     """Remove everything of a pod that ended with the machine's last shutdown.
@@ -367,7 +367,7 @@ class _ActionComputer:
         last = self.sync_state.of(container.name).last
         if last is not None and last.state is State.EXITED and not self._may_run_again(container, last):
             return PodActions()
-        not_before, why = self._wait(container, last)
+        not_before, why = self._back_off(container, last)
         if not_before is not None and not_before > self.now:
             return PodActions(wake_at=not_before, waiting={container.name: why})
         return self._run(container, last, sandbox)
@@ -383,7 +383,7 @@ class _ActionComputer:
         )
         return is_repeated or may_restart(self.pod, container, last)
 
-    def _wait(
+    def _back_off(
         self, container: core_pb2.Container, last: ObservedContainer | None
     ) -> tuple[float | None, Waiting]:
         """Return until when the container has to wait, if at all, and the reason for its status."""

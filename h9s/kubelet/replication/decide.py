@@ -20,7 +20,14 @@ that has work to do ends it. Stages 1 and 2 also end it when they wait, so the l
 4. Do what only concerns speed and size (`upkeep.keep_up`). This also happens while the role has to wait,
    since a peer may be waiting for its own file to grow.
 
-`observed` defines the terms, such as note, attachment, proven, link and depose.
+The module `observed` defines all terms. These are the most frequent here:
+
+- The *note* is the last record that the node has acted on. It is stored beside the copy.
+- A copy is *proven* while it stays in the attachment in which it was known to have every confirmed write.
+- The record's *link* is Open if the copies may connect, Closing if the primary is to disconnect, and Closed
+  if it has done so and is alone.
+- To *depose* a copy is to kill its pods and make all its I/O fail.
+- Two copies are *level* if they have the same data, and both get every write.
 """
 
 from __future__ import annotations
@@ -64,7 +71,8 @@ from h9s.kubelet.replication.observed import (
 #: What a node does next for a volume. None means that it has nothing to do, or has to wait.
 Action: TypeAlias = Step | Commit | None
 
-#: How long a frozen volume waits for its handler, and one that fills up stays disconnected to grow.
+#: The limit of two waits: a frozen volume waits for its fence handler, and a volume that is filling up stays
+#: disconnected so that it can grow.
 TIMEOUT_SECONDS = 20.0
 #: A copy that is not current is abandoned when DRBD has given up this many connections in a row.
 _MAX_REFUSALS = 8
@@ -247,7 +255,8 @@ def may_remove(seen: Observed, record: ReplicatedVolume) -> bool:
 
 
 def is_noted(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Return whether the node would remember the record after a crash, or else have no copy any more."""
+    """Return whether the note on the node's disk has the record's epoch. A node without the copy's files has
+    nothing to note, so the result is True then."""
     return seen.files is None or seen.files.note.status.epoch == record.status.epoch
 
 
@@ -401,9 +410,10 @@ def _promote(seen: Observed, record: ReplicatedVolume) -> Step | None:
 
 
 def is_alone(seen: Observed, record: ReplicatedVolume) -> bool:
-    """Return whether the handler would have nothing to store, as after a takeover.
+    """Return whether this node is disconnected, and the record already says that it alone is current.
 
-    That stays true until this node connects, since the peer cannot become current before.
+    The fence handler then has nothing to store. This is the case after a takeover, for example.
+    It stays true until this node connects, since the peer cannot become current before.
     """
     is_recorded = record.status.link == CLOSED and current_nodes(record) == [seen.node]
     return is_recorded and is_disconnected(seen)

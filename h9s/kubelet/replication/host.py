@@ -1,4 +1,11 @@
-"""What all copies of a machine share: its disk, the kernel's helper and events, and the nftables table."""
+"""What all copies of a machine share: its disk, the kernel's helper and events, and the nftables table.
+
+The *helper* is the one program that the kernel runs for all of DRBD. h9s installs a script as the helper,
+which runs the fence handler. A *trial* makes the kernel run the handler for a tiny test device, to prove that
+this works. No new copy is created until a trial has succeeded.
+
+The port of a copy is also the minor number of its DRBD device.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +58,8 @@ class ReplicationHost:
         kill: Callable[[Collection[str]], Awaitable[None]],
         on_offer: Callable[[], None],
     ) -> None:
-        """Create the host. `kill` is `VolumeUsers.kill`. `on_offer` is called when `offer` has changed."""
+        """Create the host. `kill` kills the pods with the given uids. `on_offer` is called when `offer` has
+        changed."""
         self._context, self._settings, self._kill, self._on_offer = context, context.settings, kill, on_offer
         threshold = partial(context.settings.eviction.threshold, Signal.NODE_BYTES)
         # Copies leave twice the eviction threshold free: the second half is for logs and images.
@@ -70,8 +78,9 @@ class ReplicationHost:
         arbiter = fencing.Arbiter(context.client, context.settings.node_name, check_disk=self.rollbacks.check)
         self.fences = fencing.FenceServer(arbiter)
         self._installing = asyncio.Lock()
-        #: These two ask for a trial of the fence handler, and say that the first one has ended.
+        #: Set to ask for a trial of the fence handler.
         self._must_try = asyncio.Event()
+        #: Set once the first trial has ended.
         self._has_tried = asyncio.Event()
         #: What the last trial of the fence handler has found, and what `fencing.can_start` said then.
         self._fence_problem, self._could_start = "", False
@@ -112,7 +121,7 @@ class ReplicationHost:
                 await copy.stack.remove_snapshot()
             except (OSError, drbd.StepError) as error:
                 logger.warning("%s: an old snapshot cannot be removed: %s", copy.stack.resource, error)
-            # Pods outlive a howbelet, but its jobs have ended with it.
+            # A copy's users are pods and jobs of the howbelet. Pods outlive a restart, but those jobs do not.
             if copy.users:
                 copy.update(users=tuple(each for each in copy.users if not each.startswith(JOB)))
         await self.renew_offer({each.stack.minor for each in copies.values()}, ())
@@ -165,7 +174,8 @@ class ReplicationHost:
         return not self._store.free_bytes()
 
     def set_firewall(self, peers: Mapping[int, str], frozen_pods: Collection[str]) -> None:
-        """Have the nftables table made as `firewall.ruleset` says."""
+        """Ask for an update of the nftables table. `peers` has the address of each copy's peer, by port.
+        `frozen_pods` has the addresses of the pods to cut off, or their ports on this machine."""
         # Cutting off the node's own address would cut off everything that runs on the node.
         wanted = peers, sorted(set(frozen_pods) - {self._settings.worker.host_ip})
         if wanted != self._firewall_inputs:
@@ -174,8 +184,8 @@ class ReplicationHost:
             self._firewall_changed.set()
 
     async def renew_offer(self, own_ports: Collection[int], unknown: Collection[Path]) -> None:
-        """Look at the machine again, and update `offer`. `unknown` has the folders of copies that no record
-        names."""
+        """Look at the machine again, and update `offer`. `own_ports` has the ports of this howbelet's copies.
+        `unknown` has the folders of copies that no record names."""
         if self._settings.fence_config is None:
             return
         offer = await asyncio.to_thread(self._measure, own_ports, unknown)

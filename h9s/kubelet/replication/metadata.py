@@ -1,5 +1,5 @@
-"""The start of DRBD's metadata for a new copy, with which a new volume needs no full resync. The functions
-are pure.
+"""Builds the first bytes of DRBD's metadata for a new copy, so that a new volume needs no full resync. The
+functions are pure.
 
 DRBD names each state of a copy's data with a number, its *generation*. A bitmap marks the blocks that were
 written since an earlier generation. A copy's file begins as zeros. So a new copy gets a generation of its
@@ -8,11 +8,11 @@ a handshake count from the same generation, DRBD sends only the blocks in their 
 Inconsistent. A part by which the volume has grown meanwhile is sent whole, since DRBD takes `--assume-clean`
 only from a connected device.
 
-No record has to be right for that to be safe. DRBD clears bits only in a resync, and gives the source's
+That is safe even if the volume's record is wrong. DRBD clears bits only in a resync, and gives the source's
 bitmap another generation before one begins. From then on, a new copy gets all blocks, or is refused.
 
 The usual shortcut, the same *current* generation on both sides, loses data here. DRBD would take a later
-replacement for the first peer, and send it only the blocks that this one lacked.
+replacement for the first peer, and send it only the blocks that the first peer lacked.
 
 This is the kernel's format 08. `drbdmeta create-md` cannot write a size, and would fill 32 MiB of memory
 for each copy, which takes a slow machine longer than all other steps.
@@ -23,6 +23,7 @@ from __future__ import annotations
 import struct
 
 ZEROS = int.from_bytes(b"h9szero\0")
+#: The generation that `drbdmeta create-md` gives a new disk.
 _JUST_CREATED = 4
 _SECTOR = 512
 _BLOCK = 4096
@@ -58,15 +59,18 @@ def consistent(meta_bytes: int) -> bytes:
 def from_zeros(meta_bytes: int, *, size_bytes: int, generation: int, is_first: bool) -> bytes:
     """Return the metadata of a new copy of `size_bytes` that counts from zeros. `generation` is 60 random
     bits. With `is_first`, the copy is up to date; any other is Inconsistent."""
-    # Small numbers and the lowest bit have a meaning. Without a size, DRBD would set all bits of the bitmap.
+    # DRBD gives small generations and the lowest bit a special meaning, so this number avoids both.
     current = 1 << 63 | generation << 1
     flags = _FLAGS
     if is_first:
         flags |= _FIRST_FLAGS
+    # Without a size, DRBD would set all bits of the bitmap.
     return _start(meta_bytes, size_bytes, current, ZEROS, flags)
 
 
 def _start(meta_bytes: int, size_bytes: int, current: int, bitmap: int, flags: int) -> bytes:
+    """Return the superblock and the activity log. `current` is the generation of the data, and `bitmap` the
+    one that the bitmap counts from. A `size_bytes` or `bitmap` of 0 means that there is none."""
     sectors = size_bytes // _SECTOR
     meta_sectors = meta_bytes // _SECTOR
     superblock = _SUPERBLOCK.pack(sectors, current, bitmap, flags, _MAGIC, meta_sectors, *_LAYOUT)

@@ -10,12 +10,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+# The reasons why a container has exited.
 COMPLETED = "Completed"
 ERROR = "Error"
 OOM_KILLED = "OOMKilled"
-#: It was created but its program could not be started.
+#: The container was created, but its program could not be started.
 CANNOT_RUN = "ContainerCannotRun"
-#: It vanished without leaving an exit code.
+#: The container vanished without leaving an exit code.
 STATUS_UNKNOWN = "ContainerStatusUnknown"
 
 #: The verdicts of an image's health check.
@@ -46,7 +47,8 @@ class State(enum.Enum):
 
 @dataclass(frozen=True)
 class ObservedSandbox:
-    """A sandbox: it holds the pod's address and network. `ready`: it runs, and containers can join it."""
+    """A sandbox, which holds the pod's address and network. It is `ready` while it runs and containers can
+    join it."""
 
     id: str
     attempt: int
@@ -54,7 +56,8 @@ class ObservedSandbox:
     address: str = ""
     created_at: float = 0.0
     #: Whether an earlier howbelet version created it with the wrong host name. Running containers may stay in
-    #: it; new ones need a new sandbox, unless that would interrupt work that ends by itself.
+    #: it. The sandbox is replaced before another container starts, unless that would interrupt a container
+    #: that should run to its end.
     is_outdated: bool = False
 
 

@@ -35,7 +35,7 @@ _NOT_USED = (
     "turtledemo",
 )
 _PROGRAMS = (
-    # This lets the packets of pods pass where Docker's rules would drop them.
+    # h9s uses this to let the packets of pods pass where Docker's rules would drop them.
     "iptables",
     # Volume snapshots use these.
     "tar",
@@ -127,8 +127,8 @@ def _is_unused(path: Path) -> bool:
 
 
 def needed_libraries(programs: Iterable[Path]) -> set[Path]:
-    """Return the shared libraries that programs or other libraries need, except those that packages bring
-    along. Raises UsageError."""
+    """Return the shared libraries that programs or other libraries need, except those that are part of
+    Python packages. Raises UsageError."""
     try:
         # The exit code is ignored on purpose, because ldd fails if one of the programs is statically linked.
         done = run_blocking(["ldd", *map(str, programs)])

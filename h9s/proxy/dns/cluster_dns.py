@@ -44,8 +44,8 @@ _MAX_OWN_UPSTREAMS = 32
 
 #: (namespace, name) of a service.
 _Service: TypeAlias = tuple[str, str]
-#: A unit of records that is computed without interruption: namespace and name of a Service, and one of its
-#: slices ("": the Service itself). Queries are answered in between.
+#: Records are computed one part at a time, and queries are answered between two parts. A part is (namespace,
+#: Service name, EndpointSlice name). The slice name is "" for the records of the Service itself.
 _Part: TypeAlias = tuple[str, str, str]
 
 
@@ -176,7 +176,7 @@ class ClusterDns:
         raise AssertionError("these tasks do not end")
 
     async def follow_pods(self, informers: SharedInformers, ready: asyncio.Event) -> None:
-        """Learn from the informers of network policies which pods are on which networks."""
+        """Follow Pods, Namespaces and NetworkPolicies to learn which pods are on which networks of stacks."""
         self.shared.is_ready = False
         informers.of(core_pb2.Pod).add_handler(self.shared.pod_changed)
         informers.of(core_pb2.Namespace).add_handler(self.shared.namespace_changed)
@@ -210,7 +210,7 @@ class ClusterDns:
                 continue
             if self._network != known:
                 before, known = known, self._network
-                self._servers = self._configured(known)
+                self._servers = self._upstream_servers_of(known)
                 if _zone_settings(known) != _zone_settings(before):
                     self._reset_zone(known)
             while self._dirty:
@@ -240,6 +240,7 @@ class ClusterDns:
             return None
         known = self._own_upstreams
         servers = [Server(host) for host in hosts]
+        # Removing and inserting an entry moves it to the end, as the most recently used.
         known[hosts] = known.pop(hosts) if hosts in known else self._new_upstream(lambda: servers)
         if len(known) > _MAX_OWN_UPSTREAMS:
             del known[next(iter(known))]
@@ -249,7 +250,7 @@ class ClusterDns:
         """Return the servers that systemd-resolved forwards to, without this server itself."""
         return [server for server in self._systemd_servers() if server.host != self._network.dns_address]
 
-    def _configured(self, network: network_pb2.ClusterNetworkSpec) -> Callable[[], Sequence[Server]]:
+    def _upstream_servers_of(self, network: network_pb2.ClusterNetworkSpec) -> Callable[[], Sequence[Server]]:
         """Return a function that gives the upstream servers: those of the ClusterNetwork, or else the
         machine's."""
         if not network.upstream_dns:
@@ -266,13 +267,16 @@ class ClusterDns:
         namespace, name, slice_name = part
         zone = self._resolver.zone
         service = self._services.get((namespace, name))
-        one = self._slices.get((namespace, name), {}).get(slice_name)
+        endpoint_slice = self._slices.get((namespace, name), {}).get(slice_name)
         if service is None:
             zone.replace(part, {})
         elif not slice_name:
             zone.replace(part, service_records(service, domain=zone.domain))
         else:
-            zone.replace(part, {} if one is None else slice_records(service, one, domain=zone.domain))
+            zone.replace(
+                part,
+                {} if endpoint_slice is None else slice_records(service, endpoint_slice, domain=zone.domain),
+            )
 
     async def _listen(self) -> NoReturn:
         while True:

@@ -6,7 +6,8 @@ also have aliases, and Swarm's name for their endpoints, `tasks.NAME`.
 
 The name of a stack's Service resolves to its cluster IP, which forwards all ports. A headless Service
 would reach every port too, but programs that resolve a name only once, such as nginx, would lose a pod
-that moves. Only a proxy in userspace mode answers as for a headless Service.
+that moves. The exception is a proxy in userspace mode, which cannot forward all ports, and so answers as for
+a headless Service.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ def service_records(service: services_pb2.Service, *, domain: Name) -> Records:
     name = service_name(service, domain)
     collector = _Collector()
     if service.spec.type == "ExternalName":
-        if (target := _external(service.spec.external_name)) is not None:
+        if (target := _parse_name(service.spec.external_name)) is not None:
             collector.add(name, CNAME, dns.rdtypes.ANY.CNAME.CNAME(IN, CNAME, target))
     elif service.spec.cluster_ip != _HEADLESS and (addresses := _cluster_addresses(service)):
         for address in addresses:
@@ -112,7 +113,8 @@ def slice_records(
                 collector.add_address(name, address)
             for port in endpoint_slice.ports:
                 _add_srv(collector, name, port.name, port.protocol, port.port, target.name)
-    # The names share one set of records, so that many aliases cost little.
+    # `all_addresses` has at most one entry, under the Service's name. Each extra name gets that same set of
+    # records, so that many aliases cost little.
     return {
         each: kinds for kinds in all_addresses.records().values() for each in extra_names
     } | collector.records()
@@ -188,7 +190,7 @@ def _cluster_addresses(service: services_pb2.Service) -> list[str]:
     return [address for address in (spec.cluster_ips or [spec.cluster_ip]) if address]
 
 
-def _external(text: str) -> Name | None:
+def _parse_name(text: str) -> Name | None:
     try:
         return dns.name.from_text(text)
     except dns.exception.DNSException:
@@ -200,6 +202,7 @@ def _below(domain: Name, *labels: str) -> Name:
 
 
 def _try_below(domain: Name, *labels: str) -> Name | None:
+    """Return the name that has these labels in front of `domain`, or None if that is no valid DNS name."""
     try:
         return _below(domain, *labels)
     except dns.exception.DNSException:

@@ -3,8 +3,8 @@
 The leader notes its commit index and sends a round of heartbeats. If a majority answers, it still led when
 the read arrived, so a state that is applied up to this index shows everything acknowledged before. The
 leader must have applied an entry of its own term first. A follower asks the leader. Reads that arrive during
-a round share the next one, because the index must be noted after they arrived. Requests and responses carry
-no term, since it may not be on disk yet.
+a round share the next one, because the index must be noted after they arrived. A follower's request and the
+leader's response carry no term, since the sender's term may not be on disk yet.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class _Round:
     read_index: int = 0
     #: On a follower: the number of its request, which the response repeats.
     request: int = 0
-    #: How often the members had changed when the round began. A change makes another majority.
+    #: How often the members had changed when the round began. After another change, it starts again.
     configuration_changes: int = 0
     #: By follower: the sequence number of the round's heartbeat, which it has to acknowledge.
     required: dict[str, int] = field(default_factory=dict)
@@ -95,7 +95,7 @@ class ReadIndex:
         waiter = self.request()
         waiter.add_done_callback(respond)
         if not self._core.is_leader:
-            waiter.cancel()
+            waiter.cancel()  # This makes `respond` answer 0.
 
     def receive_response(self, name: str, request: int, read_index: int) -> None:
         """Handle the leader's response. A `read_index` of 0 means that it could not confirm its
@@ -106,7 +106,9 @@ class ReadIndex:
         if read_index:
             self._finish(current, read_index)
         else:
-            # A new leader sends heartbeats, and is asked then. Until then the response would be the same.
+            # Asking the same replica again at once would get the same response, so the round only expires
+            # sooner. If a new leader's heartbeat arrives first, that ends the round, and the new leader is
+            # asked.
             soon = self._core.monotonic() + self._round_timeout / _MAX_RETRIES_PER_TIMEOUT
             current.expires_at = min(current.expires_at, soon)
 

@@ -32,7 +32,8 @@ from h9s.store.protocol import Store, View
 
 logger = logging.getLogger(__name__)
 
-#: How many bytes of reviews are copied in one turn of the event loop.
+#: Each call of a webhook copies the request's JSON into an AdmissionReview. This many bytes are copied in one
+#: turn of the event loop.
 _COPIED_BYTES = 1024 * 1024
 
 _Settings: TypeAlias = webhooks_pb2.MutatingWebhook | webhooks_pb2.ValidatingWebhook
@@ -83,14 +84,14 @@ class _Configured:
         found = self._candidates.get(key)
         if found is None:
             found = [each for each in webhooks if may_match(each.settings.rules, *key)]
-            # The versions of a custom kind change with its definition.
+            # A custom kind is not cached, because its versions change with its definition.
             if not kind.is_custom:
                 self._candidates[key] = found
         return found
 
 
 class Webhooks:
-    """Admits requests by the webhooks that this replica has applied. Methods raise AdmissionError."""
+    """Admits requests by the webhooks in this replica's store. Methods raise AdmissionError."""
 
     def __init__(
         self,
@@ -180,11 +181,11 @@ class Webhooks:
         """Return the response that allows the request, or None if the matchConditions do not select the
         request. A failure that the failurePolicy ignores gives an empty response. Raises AdmissionError."""
         settings = webhook.settings
-        shown = await self._reviews.request_json(request, version)
+        request_json = await self._reviews.request_json(request, version)
         try:
-            if settings.match_conditions and not await self._conditions_match(webhook, request, shown):
+            if settings.match_conditions and not await self._conditions_match(webhook, request, request_json):
                 return None
-            response = await self._call(webhook, shown)
+            response = await self._call(webhook, request_json)
         except (CallError, ConditionError) as error:
             self._fail(webhook, request, error)
             return Response()
@@ -194,26 +195,31 @@ class Webhooks:
             raise response.denial
         return response
 
-    async def _conditions_match(self, webhook: _Webhook, request: AdmissionRequest, shown: bytes) -> bool:
-        review = Review(request=shown, caller=request.caller)
+    async def _conditions_match(
+        self, webhook: _Webhook, request: AdmissionRequest, request_json: bytes
+    ) -> bool:
+        review = Review(request=request_json, caller=request.caller)
         return await self._evaluator.conditions_match(
             webhook.settings.match_conditions, review, queue=webhook.key
         )
 
-    async def _call(self, webhook: _Webhook, shown: bytes) -> Response:
+    async def _call(self, webhook: _Webhook, request_json: bytes) -> Response:
         settings, name = webhook.settings, webhook.settings.name
         envelope = Envelope.new(
             "admission.k8s.io", "AdmissionReview", settings.admission_review_versions, self._rng
         )
         # Each webhook gets a copy, and the validating ones are all called at once.
-        await self._copies.take(len(shown))
+        await self._copies.take(len(request_json))
         with observed(name, webhook.type):
             answer = await self._client.post(
-                webhook.key, settings.client_config, envelope.wrap(shown), seconds=settings.timeout_seconds
+                webhook.key,
+                settings.client_config,
+                envelope.wrap(request_json),
+                seconds=settings.timeout_seconds,
             )
-            given = name, webhook.type == "mutating", envelope, answer
+            arguments = name, webhook.type == "mutating", envelope, answer
             try:
-                return await self._work.run(webhook.key, len(answer), read_response, *given)
+                return await self._work.run(webhook.key, len(answer), read_response, *arguments)
             except WorkerLimitError as error:
                 raise CallError(f"reading its answer was {error.message}") from error
 

@@ -1,4 +1,9 @@
-"""Runs the policies that match a request, once for each binding and parameter object."""
+"""Runs the policies that match a request, once for each binding and parameter object.
+
+A policy has no effect until a binding names it. The binding may also name parameter objects, such as
+ConfigMaps, which the policy's expressions read as `params`. `version_to_show` decides whether a policy and
+its binding match a request: it returns the API version in which the policy sees the object, or None.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +43,7 @@ class _Params(NamedTuple):
 
 
 class Policies:
-    """Admits requests by the policies that this replica has applied."""
+    """Admits requests by the policies in this replica's store."""
 
     def __init__(
         self,
@@ -197,8 +202,8 @@ class _Findings:
     def may_grow(
         self, policy: pb.ValidatingAdmissionPolicy, binding: pb.ValidatingAdmissionPolicyBinding
     ) -> bool:
-        """Return whether this policy can add to the findings. After a refusal, only the audit log still
-        learns more."""
+        """Return whether this policy can add to the findings. Once the request is refused, that is true only
+        if the policy or its binding writes to the audit log."""
         return (
             not self.refusal
             or "Audit" in binding.spec.validation_actions

@@ -116,8 +116,8 @@ def secret_of(sync: Sync, keys: Mapping[str, bytes]) -> Secret:
 
 
 def account_objects(sync: Sync) -> list[ApiObject]:
-    """Return an account and its binding: for the whole cluster, or for the namespace that the account is
-    in."""
+    """Return the sync's service account and its binding. An account in `syncs.NAMESPACE` administers the
+    whole cluster. Any other account administers only its own namespace."""
     namespace = syncs.account_of(sync)[0]
     is_cluster_wide = namespace == syncs.NAMESPACE
     binding = (
@@ -134,7 +134,8 @@ def account_objects(sync: Sync) -> list[ApiObject]:
 
 
 def powers(sync: Sync, *, is_created: bool) -> str:
-    """Describe what somebody who can push to the repository may do in the cluster."""
+    """Describe what somebody who can push to the repository may do in the cluster. `is_created` is true
+    if `sync add` creates the account, and false if the user has named an account."""
     account, namespace = sync.spec.service_account, syncs.account_of(sync)[0]
     if not is_created:
         can = (

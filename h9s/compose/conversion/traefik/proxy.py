@@ -1,4 +1,8 @@
-"""The Traefik service itself: which one it is, and what its options say about routers."""
+"""The Traefik service itself: which one it is, and what its options say about routers.
+
+h9s either replaces a stack's Traefik with Ingresses, or lets it run on the *view*: the read-only imitation of
+Docker's socket that shows the services of all stacks.
+"""
 
 from __future__ import annotations
 
@@ -159,15 +163,16 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
 
     A Traefik that routes only by its own files works here as it is, and is not replaced. `is_assumed` says
     that the user wants Traefik to run on the cluster's view. One whose configuration is not in the project
-    is then assumed to read labels.
+    is then assumed to read labels. `has_routers` says that some service of the project has the labels of a
+    router.
     """
     proxy = Proxy()
     for name, service in project.services.items():
         words = _words(service)
         has_flag = any(word.lower().startswith(("--providers.docker", "--providers.swarm")) for word in words)
-        # People build images of their own, to add plugins.
-        is_renamed = is_assumed and name == "traefik" and has_socket(service)
-        if not (has_flag or is_renamed or _IMAGE.fullmatch(service.get("image") or "")):
+        # The image may have any name, because people build their own to add plugins.
+        is_custom_image = is_assumed and name == "traefik" and has_socket(service)
+        if not (has_flag or is_custom_image or _IMAGE.fullmatch(service.get("image") or "")):
             continue
         try:
             options = _merged({}, _options(service))
@@ -176,7 +181,6 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
             raise project.places.error(("services", name), f"Traefik's configuration: {error}") from error
         providers = _providers(options)
         may_read_labels = not providers and (has_socket(service) or is_assumed)
-        # `has_routers` says that some service of the project has the labels of a router.
         if providers & {"docker", "swarm"} or may_read_labels or has_routers:
             proxy.on_host_network |= service.get("network_mode") == "host"
             proxy.has_endpoint |= "DOCKER_HOST" in service.get("environment", {}) or any(

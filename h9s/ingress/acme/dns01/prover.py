@@ -1,7 +1,8 @@
 """Adds the TXT records for an order, waits until the name servers show them, and removes them afterwards.
 
-Each record is noted in the state before it is added, and stays there until it is removed. So if this
-process dies, the next holder of the Lease removes the records that are left.
+Each record is noted in the `AcmeState`, which is stored in a Secret, before it is added to its zone. It stays
+there until it is removed from the zone. So if this process dies, the next holder of the Lease removes the
+records that are left.
 """
 
 from __future__ import annotations
@@ -116,8 +117,9 @@ class Prover:
             try:
                 await zones.add(zone, records)
             except DnsError:
-                # Some records may have been added, so all stay in the state. Their removal will fail for the
-                # same reason. Without an Ingress, that causes no second event.
+                # Some records may have been added, so all stay in the state. Their removal will probably fail
+                # for the same reason, and would be reported as an event on the record's Ingress. Clearing
+                # `ingress` prevents that second report.
                 async with self._store.change() as state:
                     for record in records:
                         state.records[digest(*record)].ingress = ""
@@ -133,7 +135,8 @@ class Prover:
             logger.warning("cannot remove records from the zone %s: %s", zone, error)
             return str(error)
         except Exception as error:
-            # No answer of a provider may end the process that forwards the cluster's requests.
+            # This process also forwards the cluster's requests, so it must survive whatever a DNS provider
+            # answers.
             logger.exception("cannot remove records from the zone %s", zone)
             return f"unexpected {type(error).__name__}: see howbe-ingress's log"
         return ""
@@ -145,6 +148,7 @@ class Prover:
         time, with the reasons."""
         servers = await zones.servers(zone)
         waiting = dict(records)
+        # By host and name server: how many queries in a row have had no answer.
         silence: Counter[tuple[str, str]] = Counter()
         while True:
             reasons = {}
