@@ -5,6 +5,8 @@ event needs its own, but one transaction of h9s changes many objects at one revi
 resourceVersion is the revision followed by eight digits, the object's position within that revision. The
 position is a hash of the object's name, so every gateway computes the same.
 
+A *plain revision* is a revision without these eight digits, as howbectl prints it.
+
 Two names of one transaction share a position with a chance of 1 in 10⁸, and a watch that breaks exactly
 between them would miss the second.
 """
@@ -63,5 +65,6 @@ def last_complete_revision(version: int) -> int:
 def object_revision(version: int, namespace: str, name: str) -> int:
     """Return the revision in an object's resourceVersion of either API: a manifest that kubectl printed may
     be given to howbectl, and the other way round."""
+    # It is a REST resourceVersion if its position matches the object's name, and otherwise a plain revision.
     revision = revision_of(version)
     return revision if revision and version == of_object(revision, namespace, name) else version

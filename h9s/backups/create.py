@@ -53,8 +53,8 @@ _ATTEMPTS = 3
 
 
 class Creation:
-    """One attempt at a backup. If its server is lost, the next one begins again, and uploads nothing
-    twice."""
+    """One attempt at a backup. If the server that makes it is lost, another attempt starts from the
+    beginning, but does not upload the same data again."""
 
     def __init__(self, target: Target, backup: ClusterBackup, apiserver_config: Path) -> None:
         self._target, self._client = target, target.client
@@ -125,6 +125,7 @@ class Creation:
         status.parts.extend(inventory.parts)
         status.not_covered[:] = records.at_most(inventory.not_covered)
         status.warnings[:] = records.at_most(list(dict.fromkeys((*status.warnings, *inventory.warnings))))
+        # A part without a snapshot was not uploaded. The message groups such parts by their problem.
         by_cause: dict[str, list[str]] = {}
         for part in status.parts:
             if not part.snapshot:
@@ -156,6 +157,7 @@ class Creation:
         )
         node = group.parts[0].node_name
         job = partial(self._target.run_job, node, BackupJobRequest(upload=upload), on_news)
+        # This is the problem of each part for which the node sends no result.
         problem = self._given_up.get(node, "the node has not reported it")
         try:
             if node not in self._given_up:

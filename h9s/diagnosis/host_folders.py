@@ -1,4 +1,7 @@
-"""Host folders that are lost, services that may not have the right one, and half-pushed folders."""
+"""Host folders that are lost, services that may not have the right one, and unfinished pushes.
+
+A *push* uploads a local folder into a claim, as `howbectl volume push` does.
+"""
 
 from __future__ import annotations
 

@@ -61,7 +61,8 @@ class Resource:
 
     @property
     def built_in_kind(self) -> str:
-        """The same as `kind`, but "" for a custom kind, which may be called Service or Job too."""
+        """The same as `kind`. The subclass for custom kinds returns "" instead, so that a custom kind called
+        Service or Job is not taken for the built-in one."""
         return self.kind
 
     @property

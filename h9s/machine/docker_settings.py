@@ -1,6 +1,6 @@
 """Lets containers survive a restart of Docker: `live-restore` in the engine's configuration.
 
-Docker takes this setting over without a restart. What was changed is noted, so that it can be undone.
+Docker applies this setting without a restart. The earlier configuration is saved, so that it can be put back.
 See https://docs.docker.com/engine/daemon/live-restore/
 """
 

@@ -31,8 +31,8 @@ _STARTING_REASONS = ("", "ContainerCreating", "PodInitializing")
 
 
 class Nodes:
-    """The simulated howbelets. They are slower than the control plane: each of their steps comes when that
-    has nothing to do."""
+    """The simulated howbelets. They are slower than the control plane: they take a step only when the
+    control plane has nothing left to do."""
 
     def __init__(self, cluster_copy: ClusterCopy) -> None:
         self._copy, self._cluster = cluster_copy, cluster_copy.cluster
@@ -142,7 +142,8 @@ class Nodes:
             )
             owner = controller_of(pod)
             if owner is not None and owner.kind == "Job" and STACK_LABEL in pod.metadata.labels:
-                # Other services wait for its end. Nobody knows how long other Jobs take.
+                # A stack's task succeeds at once, because other services wait for its end. Other Jobs keep
+                # running, since nobody knows how long they take.
                 pod.status.phase = pods.SUCCEEDED
                 self._report(pod, operations.update_status(pod))
                 continue

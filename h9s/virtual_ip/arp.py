@@ -60,6 +60,7 @@ def announce(interface: str, addresses: Iterable[IPv4Address]) -> None:
     # Protocol 0: this socket receives nothing.
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as link:
         link.bind((interface, 0))
+        # The fifth item of a packet socket's name is the interface's hardware address.
         own = link.getsockname()[4]
         for address in addresses:
             for frame in announcements(own, address):

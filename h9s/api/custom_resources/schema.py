@@ -49,7 +49,8 @@ class ValidationRule(NamedTuple):
 
 
 class Schema:
-    """One node of a schema, with those below it. Its keywords have the right types, and it never changes."""
+    """One node of a schema, with those below it. It assumes that the keywords have the right JSON types. It
+    never changes."""
 
     def __init__(self, node: dict[str, Any]) -> None:
         get = node.get

@@ -22,7 +22,7 @@ from h9s.api.custom_resources.structure import Node, node_errors, root_errors
 from h9s.api.custom_resources.value_validation import value_errors
 from h9s.errors import FieldCode, FieldError, InvalidError
 
-#: How deeply a schema's JSON may be nested. Each level of fields takes two.
+#: How deeply a schema's JSON may be nested. Each level of fields takes two: `properties` and the name.
 MAX_SCHEMA_DEPTH = 100
 #: The most nodes in the schema of one version. Gateways and howbectl read a schema in one step.
 MAX_SCHEMA_NODES = 20_000
@@ -41,7 +41,8 @@ _FieldErrors = Iterator[FieldError]
 
 
 class _Place(NamedTuple):
-    """A node that describes the object, a field, an entry or an item."""
+    """A node of the schema, which describes the whole object, a field, a map's entry or a list's item. `node`
+    is its JSON, and `schema` is the same in parsed form."""
 
     node: Node
     schema: Schema
@@ -55,7 +56,8 @@ class _Place(NamedTuple):
 def schema_errors(definition: bytes, old: bytes = b"") -> list[FieldError]:
     """Return the first errors of the schemas and selectable fields of a serialized definition.
 
-    `old` is the stored definition. An expression that is over budget there already is tolerated.
+    `old` is the stored definition. A CEL expression whose loops can take more than `MAX_TURNS` iterations is
+    *over budget*. That is an error, unless the same expression is already over budget in `old`.
     """
     versions = CustomResourceDefinition.FromString(definition).spec.versions
     # The stored definition is examined at most once, and only if an expression is over budget.
@@ -238,6 +240,7 @@ def _default_errors(place: _Place) -> _FieldErrors:
     except InvalidError as error:
         yield FieldError(path, error.message)
         return
+    # This location makes the path of each error begin with "default".
     at = (None, "default")
     for problem in value_errors(value, schema, None, at) or rule_errors(value, schema, None, at):
         yield replace(problem, path=f"{place.path}.{problem.path}")

@@ -89,7 +89,7 @@ def is_status(name: str) -> bool:
     return DROPPED.get(name) is _SET_BY_CLUSTER
 
 
-#: The path of an object that has no effect at all.
+#: This stands in `IgnoredField.path` if the whole object has no effect, and not just one of its fields.
 WHOLE_KIND = "kind"
 
 #: Why each of these has no effect. A key is `Message.field`, or `Kind` if the whole kind has no effect.
@@ -168,10 +168,10 @@ def ignored_fields(message: ApiObject) -> list[IgnoredField]:
 
 
 class _Part(NamedTuple):
-    """A field to look at.
+    """A field that is ignored, or that leads to ignored fields.
 
-    With a `reason`, it is listed unless its value is harmless. Without one, there is something to look for
-    below it.
+    An ignored field has a `reason`, and is reported unless its value is in `harmless`. A field without a
+    `reason` holds a message in which ignored fields may be nested.
     """
 
     reason: str | None

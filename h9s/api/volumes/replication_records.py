@@ -3,7 +3,8 @@
 The record is the ReplicatedVolume. Its *primary* is the only node that may write, and the *peer* has the
 other copy. The *successor* is to become the primary. The *link* says whether the copies may connect. The
 *epoch* rises with each change. A copy's *attachment* lasts from when DRBD gets its files until it gives them
-back or the machine reboots.
+back or the machine reboots. A copy is *proven* once the primary has seen that it has every confirmed write.
+`fenced`, `taken_over` and `proven` below are the functions of this module that record such steps.
 
 Every change is written by compare-and-swap on the version that was read, and may arrive late. No copy that
 has missed a confirmed write is promoted, because:
@@ -131,7 +132,7 @@ def failed(record: ReplicatedVolume, node: str, why: str, now: Timestamp) -> Rep
 def rolled_back(record: ReplicatedVolume, node: str, now: Timestamp) -> ReplicatedVolume | None:
     """Record that the node's disk is older than it once was.
 
-    Return None if that changes nothing, as for a last copy.
+    Return None if that changes nothing, for example if the node has the volume's only copy.
     """
     changed = next_epoch(record)
     # Retired copies count too, because they may be recalled.
@@ -360,7 +361,8 @@ def _as_remembered(record: ReplicatedVolume, memory: RememberedStatus) -> Replic
     status.copies.extend(memory.copies)
     status.retired.extend(memory.retired)
     for each in status.copies:
-        # A handler may have fenced the peer after the primary's last note, so both prove themselves anew.
+        # The fence handler may have fenced the peer after the primary last saved the record on its disk. So
+        # both copies have to be proven again.
         each.attachment = ""
         each.ClearField("report")
     return changed

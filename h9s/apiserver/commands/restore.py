@@ -1,4 +1,4 @@
-"""`howbe-apiserver restore`: makes a new cluster's data of a state snapshot."""
+"""`howbe-apiserver restore`: creates the data of a new cluster from a state snapshot."""
 
 from __future__ import annotations
 

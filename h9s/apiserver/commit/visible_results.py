@@ -45,7 +45,7 @@ def visible_results(
         results = _bounded(operations, results)
     if caller.role == ROLE_USER:
         # Nothing needs hiding from a gateway, which shows only the answer to its request, or from a user who
-        # has written all of the objects.
+        # has written all of the objects. `caller.request` is set if a gateway calls for the user.
         if replayed_in is None and (caller.request is not None or all(map(_shows_object, operations))):
             return results
         visible = []
@@ -74,9 +74,9 @@ def visible_results(
 def _bounded(
     operations: Sequence[api_pb2.Operation], results: Sequence[OperationResult]
 ) -> Sequence[OperationResult]:
-    """Return the results without the custom objects beyond the size of a list's page, unless the caller has
-    sent them. A small commit that deletes a hundred can have an answer of 150 MB, which no client would
-    take."""
+    """Return the results with at most `MAX_PAGE_BYTES` of custom objects; the values of further ones are
+    emptied. Objects that the caller creates or updates do not count, and always stay. Without this limit, a
+    small commit that deletes a hundred objects could have an answer of 150 MB, which no client would take."""
     bounded, size = list(results), 0
     for index, result in enumerate(results):
         if result.type_url == CUSTOM_OBJECT_URL and operations[index].verb not in (_Op.CREATE, _Op.UPDATE):
@@ -111,6 +111,8 @@ def _for_user(
     get = Attributes.of_kind("get", kind_of(stored), namespace, stored.metadata.name)
     is_visible = authorizer.allows(user, get)
     if is_visible and replayed_in is not None:
+        # A replayed result may be old. It must not come from an earlier namespace of the same name, and a
+        # past value of a Secret needs a permission of its own.
         is_visible = result.mod_revision > authorizer.oldest_revision(user, get) and (
             not _is_past_secret(stored, result.mod_revision, replayed_in)
             or authorizer.allows(user, secret_history(namespace))

@@ -174,6 +174,7 @@ class ComponentMonitor:
             component, _, nodes = name.partition("/")
             for node in nodes.split(","):
                 self._reported.setdefault(node, {})[component] = _Report(now, problem)
+        # Reports compare by their time first, so `max` gives the latest report of a node.
         silent = [
             node
             for node, reported in self._reported.items()

@@ -35,8 +35,8 @@ _DESCRIPTIONS_PER_TURN = 100
 
 @dataclass(kw_only=True, eq=False)
 class AccessService(Service, access_pb2_grpc.AccessServicer):
-    """Issues credentials, and reviews tokens and permissions, on this replica. A read barrier makes new
-    objects count at once."""
+    """Issues credentials, and reviews tokens and permissions, on this replica. Many calls first wait at a
+    read barrier, so that they see a User or a binding that was written a moment ago."""
 
     credentials: Credentials
     tokens: Tokens
@@ -190,6 +190,7 @@ class AccessService(Service, access_pb2_grpc.AccessServicer):
         for kind in self.authorizer.definitions.custom_kinds():
             assert kind.definition is not None
             with_schemas = kind.definition.metadata.name in wanted
+            # A definition with its schemas uses up a whole turn of the event loop.
             await self._descriptions.take(_DESCRIPTIONS_PER_TURN if with_schemas else 1)
             _describe(response.definitions.add(), kind.definition, with_schemas)
         return response

@@ -1,7 +1,8 @@
 """The streams of users, which end when the user is revoked or its credential expires.
 
-No message passes in either direction before the user is confirmed. So a replica that is cut off serves
-nothing to a user who may have been revoked, while an election only pauses the stream.
+Before each message in either direction, the user is *confirmed*: its credential is checked against a state of
+the store that is known to be recent. So a replica that is cut off serves nothing to a user who may have been
+revoked, while an election only pauses the stream.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ async def serve_while_valid(
 
     def end(error: H9sError) -> None:
         nonlocal reason
+        # The timer is cancelled once the handler has ended, and then there is nothing left to end.
         if reason is None and not timer.cancelled():
             reason = error
             # Letting the time limit expire now cancels the handler.

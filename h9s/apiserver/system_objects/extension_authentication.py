@@ -1,7 +1,8 @@
 """The leader keeps the ConfigMap from which the servers of aggregated APIs learn how to recognize gateways.
 
-It has no `client-ca-file`. With it, these servers would take the common name of any certificate of the
-cluster for a user: also that of a node, or of a user who is revoked.
+It has the key `requestheader-client-ca-file`, but deliberately not the key `client-ca-file`. With the latter,
+these servers would take the common name of any certificate of the cluster for a user: also that of a node, or
+of a user who is revoked.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ logger = logging.getLogger(__name__)
 
 _NAMESPACE, _NAME = "kube-system", "extension-apiserver-authentication"
 _LOOK_SECONDS = 2.0
+#: The ConfigMap has each of these values as a JSON list with one item.
 _LISTS = {
     "requestheader-allowed-names": FRONT_PROXY_NAME,
     "requestheader-username-headers": front_proxy.USER_HEADER,

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def _deciding(name: str, decision: str, *, help: str) -> HowbectlCommand:  # noqa: A002
-    """Make a command that adds the condition `decision` to CertificateSigningRequests."""
+    """Make the command `name`, which adds the condition `decision` to CertificateSigningRequests."""
 
     @command(name, help=help)
     @click.argument("names", nargs=-1, required=True)

@@ -20,7 +20,8 @@ from h9s.syntax.durations import human_duration
 
 
 def stack_rows(workloads: Sequence[Workload], are_up: Sequence[bool], now: float) -> list[list[str]]:
-    """Return one row for each stack that has a workload."""
+    """Return one row for each stack that has a workload. `are_up` says for each workload whether it is
+    up."""
     stacks: defaultdict[tuple[str, str], list[tuple[Workload, bool]]] = defaultdict(list)
     for each, is_up in zip(workloads, are_up, strict=True):
         stacks[stack_of(each), each.metadata.namespace].append((each, is_up))
@@ -34,7 +35,7 @@ def stack_rows(workloads: Sequence[Workload], are_up: Sequence[bool], now: float
 
 
 def service_rows(members: Sequence[ApiObject], snapshot: Snapshot) -> list[list[str]]:
-    """Return one row for each service."""
+    """Return one row for each service. `members` are the objects of one stack."""
     ports: defaultdict[str, list[str]] = defaultdict(list)
     for each in members:
         if isinstance(each, Service):
@@ -59,6 +60,7 @@ def pod_rows(pods: Sequence[Pod], verdicts: Sequence[Verdict], now: float) -> li
     rows = [["NAME", "SERVICE", "IMAGE", "NODE", "READY", "STATUS", "RESTARTS", "AGE", "ERROR"]]
     judged = zip(pods, verdicts, strict=True)
     for pod, verdict in sorted(judged, key=lambda each: (service_of(each[0]), each[0].metadata.name)):
+        # Several services can share a pod. This maps the name of each to its image.
         images = images_of(pod, service_of(pod))
         rows.append(
             [

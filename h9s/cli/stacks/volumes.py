@@ -77,8 +77,8 @@ class StackVolumes:
     def _needs_push(self, folder: Folder) -> bool:
         if folder.claim in self.claims:
             return self._content(folder) == PENDING
-        # An empty folder has no files to push. It is pushed anyway if a service may need the volume to have
-        # the folder's owner.
+        # An empty folder has no files to push. It is pushed anyway if a service runs as the folder's owner
+        # (`is_owned`), because that service may need to own the volume too.
         return folder.is_owned or folder.is_file or not files.is_empty(folder.path)
 
     def changed_folders(self, conversion: Conversion) -> Iterator[tuple[Folder, str]]:
@@ -108,7 +108,7 @@ class StackVolumes:
             print_warning(f"{fact}: `{command}` sends it")
 
     async def push(self, conversion: Conversion, nodes: Mapping[str, str]) -> None:
-        """Create and fill the claims of `to_push`. One that is not filled stays pending for the next time.
+        """Create and fill the claims of `to_push`. If a push fails, the next deploy repeats it.
         `nodes` has the node of each claim that must be beside a host folder."""
         folders = self.to_push(conversion)
         if folders:
@@ -198,6 +198,7 @@ class StackVolumes:
             old = RemoteContainer(self.client, self.stack.namespace, pod.metadata.name, container)
 
             async def feed(call: Call, old: RemoteContainer = old, path: str = path) -> None:
+                # ARCHIVE is a command that the howbelet runs for a container, which need not have tar.
                 command = ARCHIVE, stack_volumes.PACK, path
                 await old.output(command, lambda piece: call.write(api_pb2.ExecRequest(stdin=piece)))
 
@@ -295,7 +296,7 @@ class StackVolumes:
     def _placement(
         self, claim: str, objects: Sequence[ApiObject], manifests: dict[str, PersistentVolumeClaim]
     ) -> PodSpec:
-        """Return a pod spec that places a claim's volume where its services can run.
+        """Return a spec for the helper pod of a push, which places the volume where its services can run.
 
         The spec has all claims that must be on the same machine because services share them. It also has the
         node affinity and the devices of those services.

@@ -171,6 +171,8 @@ class ObjectWatches:
         )
         async with aclosing(changes):
             async for batch in changes:
+                # A `get` with `fresh` may have read a newer version already, which these events must not
+                # replace.
                 if batch.revision > watched.revision:
                     for event in batch.events:
                         self._update(watched, None if event.type is EventType.DELETED else event.object)

@@ -48,12 +48,12 @@ class Patience(NamedTuple):
     can_move: bool
 
 
-#: The leader waits 20 s for the heartbeats of a node that it can reach. Both times together are far below
-#: that, so a howbelet moves to another server in time. The quiet time is a little longer than that between
+#: The leader waits 20 s for the heartbeats of a node that it can reach. `quiet` plus `answer` is far below
+#: that, so a howbelet moves to another server in time. The quiet time is a little longer than the gap between
 #: two bookmarks, so that a howbelet asks nothing while its watches work.
 HEARTBEATS = Patience(quiet=2.5, answer=2.0, can_move=True)
-#: For watches, reports and slow requests. Both times together stay below the 10 s that the leader waits for
-#: the reports of a proxy.
+#: For watches, reports and slow requests. `quiet` plus `answer` stays below the 10 s that the leader waits
+#: for the reports of a proxy.
 MOVABLE = Patience(quiet=4.5, answer=2.5, can_move=True)
 #: For logs, commands and forwarded ports. They cannot be resumed, so they wait out a server that is busy.
 PINNED = Patience(quiet=4.5, answer=15.0, can_move=False)
@@ -94,7 +94,8 @@ class HangDetector:
     ) -> None:
         """Make a detector.
 
-        `ask` calls a server's event loop, and may raise H9sError. `servers` are where calls can move.
+        `ask` calls a server's event loop, and may raise H9sError. `servers` returns the servers to which
+        calls can move; by default there are none.
         """
         self._ask = ask
         self._servers = servers

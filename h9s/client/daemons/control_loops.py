@@ -51,7 +51,7 @@ class ControlLoops(Protocol):
 def elected_daemon(
     component: str, start: Callable[[Client], ControlLoops], *, client_config: str, identity: str, nice: int
 ) -> Daemon:
-    """Return a daemon that runs what `start` makes of its client.
+    """Return a daemon that calls `start` with its client, and runs the loops that it returns.
 
     The other arguments are the values of this module's options.
     """

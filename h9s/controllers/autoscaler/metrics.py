@@ -40,7 +40,7 @@ class Tolerance(NamedTuple):
 
 
 class Source(NamedTuple):
-    """What a metric measures: a resource of one container, or ("") of all containers."""
+    """What a metric measures: a resource of one container, or of all containers if `container` is ""."""
 
     resource: str
     container: str
@@ -92,8 +92,9 @@ def propose(
     tolerance: Tolerance,
     now: float,
 ) -> Proposal:
-    """Return the recommendation of the metric. `usages` are keyed by the pod's uid, and `current` is the
-    target's `spec.replicas`. Raises InvalidError if no usage is known or a request is missing."""
+    """Return the recommendation of the metric. `members` are the pods of the workload that is scaled, and
+    `current` is its `spec.replicas`. `usages` are keyed by the pod's uid. Raises InvalidError if no usage is
+    known or a request is missing."""
     groups = _grouped(source, members, usages, now)
     if not groups.used:
         raise InvalidError(

@@ -60,10 +60,11 @@ def writes(
     *,
     is_taken: Callable[[str], bool],
 ) -> Iterator[SliceWrite]:
-    """Yield the writes that bring `slices`, all existing ones of this owner, to the wanted endpoints.
+    """Yield the writes that bring `slices`, the existing ones of this Service, to the wanted endpoints.
     Deletions come last. `is_taken` says whether any slice with a given name exists."""
     own = [each for each in slices if is_controlled_by(each, owner.obj)]
-    # These are deleted, and so are the owner's slices of a group that has no endpoints any more.
+    # Slices that the owner does not control are deleted, and so are its own slices of a group that has no
+    # endpoints any more.
     leftovers = [each for each in slices if not is_controlled_by(each, owner.obj)]
     by_group: dict[Group, list[services_pb2.EndpointSlice]] = {group: [] for group in wanted}
     for each in sorted(own, key=lambda each: each.metadata.name):

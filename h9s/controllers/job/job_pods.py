@@ -80,7 +80,11 @@ def _ended_badly(pod: core_pb2.Pod, container: str) -> Iterable[core_pb2.Contain
 
 @dataclass(frozen=True)
 class JobPods:
-    """A Job and the pods that it controls. Counts include earlier pods, from the Job's status."""
+    """A Job and the pods that it controls, which are `held`.
+
+    A pod that has ended is *tracked* (it has a finalizer) until the Job's status counts it. The totals here
+    add such pods to the counts in the status.
+    """
 
     job: batch_pb2.Job
     held: tuple[core_pb2.Pod, ...]
@@ -154,8 +158,9 @@ class JobPods:
 
     @cached_property
     def awaiting_replacement(self) -> dict[int, core_pb2.Pod]:
-        """The failed pod of each index that is counted only when it is replaced, because its annotations hold
-        the failures of that index. It is empty unless each index has its own limit."""
+        """For each index that waits for a new pod, its last failed pod. The annotations of that pod say how
+        often the index has failed, so it stays uncounted until it is replaced. The result is empty unless
+        each index has its own limit."""
         if not has_limit_per_index(self.job):
             return {}
         settled = self.completed_indexes | self.failed_indexes

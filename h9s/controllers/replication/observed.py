@@ -43,7 +43,7 @@ class ObservedVolume:
     volume: volumes_pb2.PersistentVolume | None = None
     claim: volumes_pb2.PersistentVolumeClaim | None = None
     storage_class: volumes_pb2.StorageClass = field(default_factory=volumes_pb2.StorageClass)
-    #: While it has no copies: the ports of all other records.
+    #: The ports of all other records. This is filled in only while the volume has no copies.
     taken_ports: Collection[int] = ()
     #: While a restore or move fills it: the pods of the claim that is to get it.
     future_pods: tuple[core_pb2.Pod, ...] = ()
@@ -53,9 +53,10 @@ class ObservedVolume:
     local_nodes: frozenset[str] = frozenset()
     #: Whether a quota limits the storage of its claim's namespace.
     has_quota: bool = False
-    #: While it wants to grow by itself: the largest requests that the LimitRanges there allow a claim.
+    #: The largest requests that the LimitRanges of the claim's namespace allow. This and `others` are filled
+    #: in only while the volume wants to grow by itself.
     limits: tuple[str, ...] = ()
-    #: While it wants to grow by itself: the records of all other volumes.
+    #: The records of all other volumes.
     others: tuple[ReplicatedVolume, ...] = ()
     #: Whether the cluster's transport is WireGuard, which decides the addresses of copies.
     is_wireguard: bool = False

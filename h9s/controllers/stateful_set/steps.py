@@ -134,6 +134,7 @@ def _shrink(view: StatefulSetState, extra: Sequence[int], steps: Steps) -> bool:
     if not extra:
         return True
     last = view.pods[extra[0]]
+    # If the last pod is unavailable, it is deleted only while all other extra pods are available.
     others_are_available = all(view.is_available(view.pods[ordinal]) for ordinal in extra[1:])
     if not _is_terminating(last) and (view.is_available(last) or others_are_available):
         steps.delete.append(last)

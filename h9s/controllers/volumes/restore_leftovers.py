@@ -22,7 +22,7 @@ from h9s.controllers.volumes.changes import operations_to
 
 def settled_volume(volume: PersistentVolume, restores: Sequence[ClaimRestore]) -> PersistentVolume:
     """Return a volume that its claim still has, without what ended restores have left on it. `restores` are
-    those that are under way, and concern it."""
+    the restores under way that have this volume as their old or their new one."""
     changed = copy.deepcopy(volume)
     # The restore that has closed the volume for pods is no longer under way.
     if volume.metadata.annotations.get(CLOSED_BY) not in (None, *(each.metadata.uid for each in restores)):
@@ -42,7 +42,9 @@ def settled_record(
         del annotations[SWITCHED_BY]
         changed.spec.node_name = ""
     if (since := annotations.get(UNBOUND_SINCE, "")).isdecimal():
-        # The restore may have succeeded after the backup was made. Then these copies have the claim's data.
+        # A restore of a claim made this record at the revision `since`. Its copies are kept if it has got its
+        # PersistentVolume. They are also kept if the whole cluster may have been reset to a backup since: the
+        # claim's restore may have succeeded after that backup was made, and then they have the claim's data.
         if has_volume or record.status.restored or may_be_restored(earlier=int(since), now=revision):
             del annotations[UNBOUND_SINCE]
         elif not restores:

@@ -58,6 +58,7 @@ def host_address(host_ip: str) -> IPv4Address:
 def identity_of(inspected: Mapping[str, Any]) -> PodIdentity:
     """Return the pod that an inspected container belongs to."""
     container_labels = inspected["Config"]["Labels"]
+    # A legacy sandbox was created in advance by an earlier version, so its pod is read from its name.
     if container_labels[labels.ROLE] == old_formats.ROLE:
         return old_formats.assigned_pod(inspected["Name"])[0]
     return labels.pod_identity(container_labels)
@@ -96,8 +97,8 @@ def has_open_files_limit(inspected: Mapping[str, Any]) -> bool:
 def observed_container(
     inspected: Mapping[str, Any], *, now: float = 0.0, held_up_until: float = 0.0
 ) -> ObservedContainer:
-    """Return the container that an inspection describes. `now` and `held_up_until` are passed to
-    `health.verdict`."""
+    """Return the container that an inspection describes. `now` is the time of the inspection. The timeout of
+    a health check that began before `held_up_until` is not blamed on the container: containerd was slow."""
     container_labels = inspected["Config"]["Labels"]
     state = inspected["State"]
     created_at = seconds(inspected["Created"]) or 0.0
@@ -126,8 +127,8 @@ def observed_container(
 
 
 def _exposed_ports(inspected: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the lowest of the container's exposed ports, because an image can expose a range of
-    thousands."""
+    """Return the container's exposed ports, but only the `_MAX_EXPOSED_PORTS` lowest ones, because an image
+    can expose a range of thousands."""
     ports = (each if "/" in each else f"{each}/tcp" for each in inspected["Config"].get("ExposedPorts") or ())
     # The position of the slash is the number of digits, so this sorts by number.
     return tuple(sorted(ports, key=lambda port: (port.index("/"), port))[:_MAX_EXPOSED_PORTS])

@@ -1,4 +1,4 @@
-"""Fetches an archive from the nodes that have it.
+"""Fetches the archive of a loaded image from the nodes that have it.
 
 A *holder* is a node that has the archive. Each holder serves one node at a time, and refuses the rest. The
 refused nodes retry, and then also ask the nodes that have become holders meanwhile. So the number of holders

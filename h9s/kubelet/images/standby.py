@@ -111,6 +111,8 @@ class StandbyImages:
             entry = self._entries.setdefault(key, _Entry(each))
             entry.wanted = each
             if now >= entry.checked_at + _CHECK_SECONDS and entry.pull is None:
+                # Look for the image by the id that it had last time, then by its pin. If the pods take any
+                # build, its name is enough.
                 found = await self._images.puller.find(entry.image_id) if entry.image_id else None
                 found = found or await self._images.find(each.image)
                 if found is None and each.image.any_build:

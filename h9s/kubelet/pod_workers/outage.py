@@ -69,8 +69,8 @@ class PodOutage:
         self._observations += 1
 
     async def tend(self, engine: Engine, *, is_overdue: bool) -> None:
-        """Look at the pod once. `is_overdue` says that a pod that has failed is not to wait for the runtime
-        any longer. Raises RuntimeFailureError."""
+        """Look at the pod once. With `is_overdue`, a pod that has failed is given up instead of waiting for
+        the runtime to return. Raises RuntimeFailureError."""
         observations = self._observations
         pod = self._pod()
         has_worker_begun = observations > 0 or self.waiting_since is not None
@@ -118,7 +118,8 @@ class PodOutage:
         context = self._context
         if self._stopping_since is None:
             self._stopping_since = context.clock.monotonic()
-            # A frozen engine may still have a request to start a container. Without these files, that fails.
+            # A frozen engine may still have a request to start a container. Removing the files for the
+            # termination messages makes that start fail.
             self._messages.forget()
         waited = context.clock.monotonic() - self._stopping_since
         if not await engine.stop(self._uid, ids, kill=waited >= pod.metadata.deletion_grace_period_seconds):

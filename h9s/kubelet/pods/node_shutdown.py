@@ -27,8 +27,8 @@ DISRUPTION_TARGET = "DisruptionTarget"
 
 
 def remaining_grace(pod: core_pb2.Pod, sync_state: PodSyncState) -> float:
-    """Return the pod's grace period, counted from when it had to end; shorter if the machine shuts down
-    before, and none if it is evicted."""
+    """Return the pod's grace period in seconds, counted from `sync_state.ending_since`. It is cut short if
+    the machine shuts down before it is over, and it is 0 for an evicted pod."""
     grace = float(grace_seconds(pod)) if sync_state.eviction is None else 0.0
     if sync_state.shutdown_at is None or sync_state.ending_since is None:
         return grace
@@ -44,6 +44,7 @@ def failure_reason(pod: core_pb2.Pod, observed: ObservedPod, sync_state: PodSync
     runs = [
         sync_state.of(container.name).last for container in (*pod.spec.init_containers, *pod.spec.containers)
     ]
+    # A pod that has finished by itself keeps its result. One whose containers were stopped does not.
     was_stopped = any(run is not None and run.id in sync_state.stops for run in runs)
     if is_finished(pod, sync_state, now) and not was_stopped:
         return ""

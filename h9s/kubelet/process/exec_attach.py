@@ -32,6 +32,7 @@ from h9s.programs.runner import start_program
 
 _PIECE = 64 * 1024
 _CANNOT_RUN = 127
+#: This script makes its standard input the controlling terminal, and then becomes the given command.
 _TERMINAL = Path(__file__).resolve().parent / "terminal.py"
 #: Runs in the new process, before its program.
 _Prepare = Callable[[], object] | None
@@ -158,7 +159,8 @@ class ProcessExec:
             is_gone = await asyncio.to_thread(
                 kill_session,
                 process.pid,
-                # The pid may have been reused after the process ended.
+                # If the process has ended and its pid exists nevertheless, another process has got that pid.
+                # Then nothing may be killed.
                 is_meant=lambda _: process.returncode is None or not os.path.exists(f"/proc/{process.pid}"),
             )
         except PermissionError:

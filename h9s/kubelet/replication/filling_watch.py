@@ -1,4 +1,9 @@
-"""Measures the volumes that are in use on a node, and acts as `filling` says."""
+"""Measures the volumes that are in use on a node, and reacts when they fill up.
+
+A volume that grows by itself reports `full_at_bytes`, its size when it was found to fill up, so that it gets
+enlarged. Meanwhile it may get the *brake*: the kernel caches no writes for it, which slows its writers. The
+module `filling` decides when each of these is due.
+"""
 
 from __future__ import annotations
 
@@ -64,7 +69,8 @@ class FillingWatch:
     async def run(
         self, on_change: Callable[[], None], next_round: Callable[[], Awaitable[object]]
     ) -> NoReturn:
-        """Run until cancelled. While no volume is in use, it only wakes with `next_round`."""
+        """Run until cancelled. `on_change` is called when a `full_at_bytes` has changed. While no volume is
+        in use, it measures only each time that `next_round` returns."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._look_back(next_round), name="volumes that were full")
             try:

@@ -42,6 +42,7 @@ class HangReport:
         self._recorder = recorder
         #: What the Node shows. It is None at first, because an earlier process may have left a condition.
         self._shown: list[Hang] | None = None
+        #: The last error that was logged, so that it is not logged again at each check.
         self._problem = ""
 
     async def run(self) -> NoReturn:

@@ -33,10 +33,11 @@ async def join_as_worker(
 ) -> MachineIdentity:
     """Get the node's certificate, from whichever server of `settings.join` answers first.
 
-    `token` is the cluster's for workers or servers, or one of `howbectl worker join`. Raises UsageError
-    without a token or with an unsuitable name, UnauthenticatedError for a wrong token, AlreadyExistsError if
-    another node has this name, RefusedError if the clocks differ too much, or this machine cannot use the
-    cluster's transport.
+    `token` is the cluster's join token for workers or for servers, or a token from `howbectl worker join`.
+
+    Raises UsageError without a token or with an unsuitable name, UnauthenticatedError for a wrong token, and
+    AlreadyExistsError if another node has this name. Raises RefusedError if the clocks differ too much, or if
+    this machine cannot use the cluster's transport.
     """
     require_valid_name(settings.node_name)
     require_token(token)
@@ -70,6 +71,7 @@ def point_at_servers(layout: Layout, settings: MachineSettings, *, before: Machi
     stored = ClientConfig.load(path)
     if set(new) <= set(stored.servers):
         return False
+    # The new servers replace those of the earlier `--join`, which `before` has. The others stay.
     kept = [server for server in stored.servers if server not in (*new, *joined_apis(before))]
     config = replace(stored, servers=(*new, *kept))
     # The list of learned apiservers is valid only for the servers that the configuration names, so store it

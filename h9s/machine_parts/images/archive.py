@@ -69,7 +69,7 @@ def write_root_archive(
     output: IO[bytes], busybox: bytes, applets: Sequence[str], recipe: Recipe, packages: Sequence[Path] = ()
 ) -> None:
     """Write the archive of an image: the recipe's own files, those of the packages, and busybox for what they
-    lack. The same input gives the same bytes."""
+    lack. `applets` are the commands that busybox provides. The same input gives the same bytes."""
     with tarfile.open(fileobj=output, mode="w") as archive:
         root = RootArchive(archive)
         for path, text in sorted(recipe.files.items()):

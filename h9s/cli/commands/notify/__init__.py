@@ -104,6 +104,7 @@ def notify_command(
 
     async def work(client: Client) -> None:
         try:
+            # The result is not needed: this only fails early if the namespace is missing or forbidden.
             await client.get(core_pb2.Namespace, namespace or NAMESPACE)
         except ForbiddenError as error:
             if namespace:
