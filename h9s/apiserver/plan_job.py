@@ -40,7 +40,7 @@ class Snapshot(NamedTuple):
     """A cluster at one revision. `status` is its leader's status, serialized. `now` is in seconds since
     1970."""
 
-    #: As `KeyValue`. Plain tuples are pickled ten times as fast.
+    #: Each object has the fields of a `KeyValue`, but is a plain tuple, which is pickled ten times as fast.
     stored: Sequence[tuple[str, bytes, int, int]]
     revision: int
     status: bytes

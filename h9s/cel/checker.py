@@ -207,6 +207,7 @@ class Checker:
             values = [DYN if operand.kind is dict else element]
         inner = {**scope, **dict(zip(node.variables, values, strict=True))}
         is_test = node.name in ("all", "exists", "exists_one", "existsOne")
+        # A filter may come before the last expression, as `x > 0` does in `map(x, x > 0, x * 2)`.
         *conditions, body = node.bodies
         for condition in conditions:
             self.expect(bool, condition, inner)
@@ -222,6 +223,7 @@ class Checker:
         return StaticType(Optional if on_optional else dict)
 
     def _aggregate(self, node: ListOf | MapOf, scope: Mapping[str, StaticType]) -> StaticType:
+        """Return the type of a literal list, map or object, such as `[1]`, `{'a': 1}` or `Object{a: 1}`."""
         type_name = node.type_name if isinstance(node, MapOf) else ""
         if type_name and type_name.partition(".")[0] not in self._object_types:
             raise self._undeclared(node, type_name, self._object_types)

@@ -4,8 +4,11 @@ raise OSError.
 Each writer says with `sync` what has to survive a power loss, since a sync takes milliseconds:
 
     "all"      the new content, once the call has returned
-    "content"  the old content or the new, but whole; the folder need not be readable
-    "nothing"  the file may be empty afterwards: for what ends with the machine's processes, or is only a hint
+    "content"  the old content or the new, but whole
+    "nothing"  the file may be empty afterwards; this is enough for hints, and for files that a reboot makes
+               obsolete
+
+Only "all" syncs the folder too, for which the caller must be allowed to read the folder.
 """
 
 from __future__ import annotations
@@ -47,9 +50,8 @@ def replacing(path: Path, *, sync: Sync, mode: int = PRIVATE, is_shared: bool = 
 
 
 def replace_file(path: Path, content: bytes, *, mode: int = PRIVATE, sync: Sync = "all") -> None:
-    """Replace only the content of a file: a link stays one, and a file keeps its mode.
-
-    `mode` is for a new file.
+    """Replace only the content of a file. If `path` is a symbolic link, the file that it points to is
+    replaced. An existing file keeps its mode, and a new file gets `mode`.
     """
     path = path.resolve()
     with replacing(path, sync=sync) as file:

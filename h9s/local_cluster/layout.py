@@ -38,7 +38,7 @@ def node_names(workers: int) -> tuple[str, ...]:
 @dataclass(frozen=True, kw_only=True)
 class MachinePaths(machine.Layout):
     """The paths of one machine. All machines share the state directory. `names` has the names of its
-    components, by kind."""
+    components by kind, such as `r1` for the apiserver."""
 
     names: Mapping[str, str]
 
@@ -63,7 +63,8 @@ class MachinePaths(machine.Layout):
         return Layout(self.state).secret_keys
 
     def reference(self, path: Path) -> str:
-        """Return the whole path: some files are outside the folder of the replica."""
+        """Return how the apiserver's configuration names a file. Here that is the whole path, because some
+        files are outside the folder of the replica."""
         return str(path)
 
     def client_config(self, component: str) -> Path:

@@ -1,5 +1,8 @@
-"""The plugin for topology spread constraints: how unevenly pods may be spread over domains, and what it
-costs."""
+"""The plugin for topology spread constraints, which limit how unevenly pods are spread over domains.
+
+A *domain* is the set of nodes that have the same value for the constraint's topology key, such as one zone.
+A required constraint excludes nodes. Any other constraint only raises the cost of nodes in fuller domains.
+"""
 
 from __future__ import annotations
 

@@ -37,8 +37,8 @@ class LaterPods:
         return {key: each for key, each in self._troubles() if key not in self._known}.values()
 
     def _troubles(self) -> Iterator[tuple[object, PlanFinding]]:
-        """Yield each problem after a key that identifies it: the workload, or a CronJob's uid and
-        generation."""
+        """Yield pairs of a key and a problem. The key identifies the problem: it is the workload, or a
+        CronJob's uid and generation."""
         cluster = self._copy.cluster
         for pod in (pod for name in self._namespaces for pod in cluster.pods_by_namespace.get(name)):
             why, advice = (

@@ -153,7 +153,8 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
             mode.set_result(backend.mode)
             if backend.mode != "nftables":
                 dns.bypass_cluster_ips()
-                # In userspace mode the kernel does not let this process take a port that is in use.
+                # Userspace mode needs no LocalPortFilter, because the kernel does not let this process take a
+                # port that is in use.
                 return backend
             # No Service may take the ports of the apiservers and gateways.
             reserved = {int(server.rpartition(":")[2]) for server in config.servers}
@@ -210,6 +211,8 @@ async def _serve(arguments: Arguments, config: ClientConfig) -> None:
 
 
 def _label(config: ClientConfig, arguments: Arguments) -> str:
+    """Return the id that tells this cluster from others on the machine. It is part of the names of the
+    proxy's tables and of its lock."""
     return cluster_label(arguments.cluster_label, ca=config.ca, data_dir=arguments.data_dir)
 
 

@@ -40,7 +40,7 @@ def random_suffix(rng: random.Random, length: int = _SUFFIX_LENGTH) -> str:
 def joined(stem: str, ending: str, *, limit: int = MAX_LABEL) -> str:
     """Join a stem and an ending within `limit` characters: `web-0` for `web` and `0`.
 
-    A stem that is too long is cut off, never the ending, which makes names unique.
+    If that is too long, the stem is shortened. The ending stays whole, because it makes the name unique.
     """
     return f"{stem[: limit - len(ending) - 1].rstrip('-.')}-{ending}"
 
@@ -76,7 +76,7 @@ def dns_subdomain_problem(text: str) -> str:
 def search_domain_problem(text: str) -> str:
     """Return why the text is not a search domain, or "" if it is.
 
-    That is the root, or a subdomain whose parts may have underscores, such as `_tcp.my_site.example.`.
+    A search domain is `.`, or a subdomain whose parts may have underscores, such as `_tcp.my_site.example.`.
     """
     name = text.removesuffix(".")
     # Rewrite the allowed underscores, so that the pattern for subdomains can check the rest.

@@ -1,4 +1,8 @@
-"""Rules for Jobs and CronJobs."""
+"""Rules for Jobs and CronJobs.
+
+`check.recent` marks the errors of rules that earlier releases did not have. Such an error does not refuse an
+update if the stored object has it too.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ from h9s.api.rules.workloads import template_errors
 from h9s.errors import FieldCode
 from h9s.syntax import completion_indexes, cron_schedules
 
-#: The names of a CronJob's Jobs are up to eleven characters longer.
+#: A Job's name has at most 63 characters. A CronJob adds a '-' and up to ten digits to its own name for it.
 MAX_CRON_JOB_NAME = 52
 _ACTIONS = ("FailJob", "FailIndex", "Ignore", "Count")
 _MAX_RULES = 20
@@ -133,6 +137,7 @@ def _job_spec_errors(spec: batch_pb2.JobSpec, path: str) -> FieldErrors:
     if spec.HasField("success_policy"):
         errors += _success_policy_errors(spec, path)
     errors += template_errors(spec.template, f"{path}.template")
+    # Always is the default for pods, so this also catches a template that sets no policy.
     if spec.template.spec.restart_policy == "Always":
         message = "required: OnFailure or Never"
         errors += check.error(f"{path}.template.spec.restartPolicy", message, FieldCode.REQUIRED)

@@ -1,11 +1,12 @@
 """How the volumes of a stack keep their data, and how files get in and out of a claim.
 
-A service's *unnamed volumes* are its anonymous ones and its image's VOLUMEs. One claim holds them all. Only
-the node knows the image, so that claim is made when a howbelet asks for it: a service without such volumes
-stays free to run anywhere.
+A service's *unnamed volumes* are its anonymous ones and its image's VOLUMEs. One claim holds them all. A
+service without such volumes gets no claim, so that it stays free to run anywhere. Only the node knows whether
+the image has VOLUMEs, so the claim for them is made on request:
 
-The howbelet holds the container back and names its VOLUMEs, a controller creates the claim and deletes the
-pod, and later pods get the claim.
+1. The howbelet does not start the container, and lists the VOLUMEs in the message that says why it waits.
+2. A controller creates the claim and deletes the pod.
+3. Later pods get the claim.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from h9s.syntax.image_names import SANDBOX_REPOSITORY
 IMAGE_VOLUMES = "h9s.io/image-volumes"
 #: On a pod: `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`, one per line. It gets these unnamed volumes too.
 VOLUMES_FROM = "h9s.io/volumes-from"
-#: Why a container waits whose image has VOLUMEs while its pod lacks the claim. Controllers of 0.4.0 read the
-#: paths from the message, so it stays this beginning and a list.
+#: The reason and the start of the message of a container that waits for the claim for its VOLUMEs. The list
+#: of their paths follows. Controllers of 0.4.0 read the paths from the message, so its form must not change.
 NEEDS_CLAIM, NEEDS_CLAIM_FOR = "WaitingForVolume", "it gets a volume for the data in "
 #: On a claim for VOLUMEs: the folders that it was made for, one per line.
 UNNAMED = "h9s.io/unnamed-volumes"
@@ -44,11 +45,12 @@ IS_FILE, FILE = "h9s.io/is-file", "file"
 #: On a pod that may run the archiver. `helper`: it exists for that. `stopped`: its containers are stopped.
 TRANSFER, HELPER, STOPPED = "h9s.io/transfer", "helper", "stopped"
 HELPER_IMAGE = f"{SANDBOX_REPOSITORY}:1"
-#: A command that the howbelet runs for a container, whose image need not have tar. `pack PATH` writes an
-#: archive, and `unpack FOLDER` reads one. `list` names the VOLUMEs that end with the container.
+#: The archiver and its subcommands. It is called like a program in a container, but the howbelet provides it,
+#: so the image need not have tar. `pack PATH` writes an archive, and `unpack FOLDER` reads one. `list` names
+#: the VOLUMEs that end with the container.
 ARCHIVE, PACK, UNPACK, LIST = "/h9s/archive", "pack", "unpack", "list"
-#: `unpack` first writes the names that the volume has, each followed by a null byte. If that list is
-#: complete, it ends with this name.
+#: `unpack` first prints the names of the files that are already in the volume, each followed by a null byte.
+#: If that list is complete, it ends with this name.
 END_OF_NAMES = "."
 #: `replace` writes a line, and reads an archive whose folder `TOP` becomes the content of the pod's claim.
 REPLACE, TOP = "replace", "files"

@@ -2,8 +2,11 @@
 
 A link contains a random code, and is stored as a Lease; `session_leases` describes the steps. Signing in
 changes the Lease on condition that nobody has changed it before, so Raft decides who is first. The session is
-a token that is bound to the Lease. The gateway sends a random attempt id with the code, by which a new leader
-tells the retry of a successful sign-in from a second browser.
+a token that is bound to the Lease.
+
+A link works only once, but the gateway may repeat a sign-in that has succeeded, for example after a change
+of leader. So it sends a random *attempt id* with the code. A call with the same id is a retry and succeeds
+again. A call with another id, as from a second browser, is refused.
 """
 
 from __future__ import annotations
@@ -82,7 +85,8 @@ class Sessions:
         return await self._create_link(caller, valid_until=valid_until, timeout=timeout)
 
     async def create_provider_link(self, user: Identity, provider: str, *, timeout: float) -> Issued:
-        """Return a link for a user who has just signed in at the provider whose setting has this uid."""
+        """Return a link for a user who has just signed in at an identity provider. `provider` is the uid of
+        that provider's setting."""
         return await self._create_link(user, provider, valid_until=math.inf, timeout=timeout)
 
     async def _create_link(
@@ -136,7 +140,7 @@ class Sessions:
             link = self._link_in(lease)
             ends_at = link.session_expires_at
             token = self._tokens.sign_session(link, lease)
-            # A revoked user must not get as far as the page.
+            # `admit` raises for a revoked user, who must not get a session for the web page.
             owner = await self._users.admit(self._tokens.verify(token).user)
             if not is_retry:
                 now = int(self._clock.wall())

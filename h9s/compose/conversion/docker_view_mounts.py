@@ -50,7 +50,11 @@ def only_reads_labels(service: Model) -> bool:
 
 
 def convert_socket(service: Service, entry: Keys, target: str) -> bool:
-    """Mount the cluster's view of Docker if the service is chosen for that, and return whether it is."""
+    """Mount the cluster's view of Docker if the service is chosen for that, and return whether it is.
+
+    `entry` is the item of the service's `volumes` that mounts the socket, and `target` is its path in the
+    container. The warnings have the key "", which stands for that item as a whole.
+    """
     is_reader = service.name in service.stack.routing.readers
     program = _program(service.keys.peek("image"))
     if is_reader:
@@ -75,8 +79,8 @@ def convert_socket(service: Service, entry: Keys, target: str) -> bool:
 
 
 def note_remote_engine(service: Service) -> None:
-    """Warn of a program that reaches Docker through another service or a folder, and needs more than either
-    socket has."""
+    """Warn of a program that reaches Docker through another service or a folder, and needs more than the
+    machine's Docker or the view offers."""
     keys = service.keys
     given = [*(keys.peek("command") or ()), *(keys.peek("environment") or {}).values()]
     program = _program(keys.peek("image"))

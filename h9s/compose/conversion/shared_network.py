@@ -20,7 +20,7 @@ _SHARED = ("hostPID", "hostIPC", "shareProcessNamespace", "os", "tolerations", "
 
 
 def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Service]:
-    """Move services into their hosts' pods, and return those that have a pod.
+    """Move each guest into its host's pod, and return the services that still have a pod of their own.
 
     `tasks` are the services that end, which keep their own pods. Call this when containers, Services and
     dependencies are converted.
@@ -40,6 +40,7 @@ def join_pods(services: Mapping[str, Service], tasks: set[str]) -> dict[str, Ser
     awaited = _redirect_dependencies(services, hosts)
     for host in owners.values():
         if guests := [each for name, each in services.items() if hosts[name] is host and each is not host]:
+            # The host's annotations must not apply to the containers of its guests.
             _own_annotations(host, host)
             for guest in guests:
                 _join(guest, host)
@@ -73,6 +74,7 @@ def _redirect_dependencies(services: Mapping[str, Service], hosts: Mapping[str, 
     another service in the same pod waits for.
     """
     by_label = {label_value(name): name for name in services}
+    # For each pod, the pods that it waits for, each with the condition. A pod has the name of its host.
     waits: dict[str, dict[str, str]] = {name: {} for name in services}
     # The reverse of `waits`: for each pod, those that wait for it.
     waiters: dict[str, set[str]] = {name: set() for name in services}
@@ -178,6 +180,7 @@ def _join_volumes(guest: Service, host: Service) -> None:
     """Add the guest's volumes to the host's pod, and rename them in the guest's mounts."""
     volumes, names = host.pod.setdefault("volumes", []), {}
     for volume in guest.pod.get("volumes", ()):
+        # If the host's pod has the same volume under any name, it is reused. An emptyDir is never shared.
         same = [v for v in volumes if "emptyDir" not in v and v == volume | {"name": v["name"]}]
         if same:
             names[volume["name"]] = same[0]["name"]

@@ -30,7 +30,8 @@ _IDENTITIES |= {(key,): str for key in (*_SETS, "links", "profiles", "security_o
 def merge(base: Model, top: Model, replaced: Iterable[KeyPath], path: KeyPath = ()) -> Model:
     """Return a new model with `top` on top of `base`.
 
-    `path` is where both are in a file. `replaced` has the paths in the file at which `base` does not count.
+    `path` is where both are in a file, such as `("services", "web")`. `replaced` has the paths in the file
+    that are tagged `!reset` or `!override`. What `base` has at these paths is dropped.
     """
     base = copy.deepcopy(base)
     for keys in replaced:

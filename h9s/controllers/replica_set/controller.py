@@ -65,7 +65,8 @@ class PodReplicasController(WorkloadController, Generic[R]):
         return decision
 
     def _ending(self, _replica_set: R, /) -> list[float]:
-        """Return, for each deleted pod that has to end before it is replaced, until when it is waited for."""
+        """Return one deadline, in seconds since 1970, for each deleted pod that has to end before it is
+        replaced. After its deadline, a pod is no longer waited for."""
         return []
 
     def _status_delay(self, key: Key, replica_set: R) -> float:
@@ -121,8 +122,12 @@ def _is_short(replica_set: apps_pb2.ReplicaSet | apps_pb2.ReplicationController)
 
 
 def _keys_of_replica_set(old: R | None, new: R | None) -> Iterable[Key]:
-    """Return the key of a ReplicaSet that has changed, unless a refusal was only reworded. A webhook may word
-    each one differently, and the next attempt must wait for its backoff all the same."""
+    """Return the key of a ReplicaSet that has changed, unless the change is a new message in its `FAILURE`
+    condition.
+
+    A webhook may refuse each pod with different words. That must not start the next attempt before its
+    backoff has passed.
+    """
     if old is not None and new is not None and old.spec == new.spec and old.metadata.uid == new.metadata.uid:
         before, after = (conditions.get(each.status.conditions, FAILURE) for each in (old, new))
         if before is not None and after is not None and before.message != after.message:

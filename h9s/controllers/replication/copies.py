@@ -6,6 +6,10 @@ or the volume is released.
 
 Each decision takes one step in the record. Keeping the volume usable comes first, then letting the copies
 reach each other, and last giving it a second copy in the right place. `next_record` has the steps.
+
+The *peer* is the copy that is not the primary, and the *successor* is the node that is to become the primary.
+The record's *link* is Open while the copies may connect, Closing while the primary is to disconnect, and
+Closed once it has.
 """
 
 from __future__ import annotations
@@ -56,7 +60,7 @@ def _next_with_primary(
         return _without_copies(observed)
 
     # A primary that was attached anew before it had closed the link cannot tell whether it is current until
-    # it has connected to its old peer. So that retired copy is recalled.
+    # it has connected to its old peer. So that retired copy becomes the peer again.
     if records.may_need_retired(record) and not _is_in_proven_attachment(primary):
         return records.recalled(record)
 

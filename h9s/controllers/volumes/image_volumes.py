@@ -42,7 +42,7 @@ def decide(pod: core_pb2.Pod, *, has_claim: bool) -> Decision:
 
 def _wanted(pod: core_pb2.Pod) -> list[str]:
     """Return the folders in the claim that the pod's containers wait for. The list is empty if the pod has
-    the claim already, or would not be replaced."""
+    the claim already, or if no controller would replace the pod after its deletion."""
     claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES)
     if not claim or STACK_LABEL not in pod.metadata.labels or stack_volumes.volume_of_claim(pod.spec, claim):
         return []

@@ -46,7 +46,8 @@ class Surroundings:
         return cls(claim, volume, nodes, cluster.cache.revision, record)
 
     def require_current(self, obj: snapshots.SnapshotOrRestore) -> None:
-        """Raise RefusedError if the snapshot or restore has come back with a backup of the cluster."""
+        """Raise RefusedError if the snapshot or restore was unfinished in a backup from which the cluster
+        has been restored. It may have been carried out since that backup, and must not run again."""
         if snapshots.predates_cluster_restore(obj, self.revision):
             raise RefusedError("it was unfinished when the cluster was restored, and will not be retried")
 
@@ -69,8 +70,8 @@ class Surroundings:
             raise RefusedError(problem)
 
     def volume_node(self, claim_name: str) -> str:
-        """Return the node of the claim's volume. Raises RefusedError unless a built-in provisioner has made
-        it."""
+        """Return the node of the claim's volume. Raises RefusedError unless the claim is bound to a
+        local-path volume, a replicated volume or a host folder."""
         claim, volume = self.claim, self.volume
         if claim is None:
             raise RefusedError(f"there is no claim {claim_name!r}")

@@ -31,7 +31,8 @@ class Wanted(NamedTuple):
     hosts: tuple[str, ...]
     ingresses: tuple[Key, ...]
     problems: tuple[Problem, ...]
-    #: Further hosts of the namespace: they cannot be proven now, or a wildcard in `hosts` stands for them.
+    #: The hosts that the namespace holds, but that are left out of the order: either they cannot be proven
+    #: now, or a wildcard in `hosts` covers them.
     unordered: tuple[str, ...] = ()
 
 
@@ -105,9 +106,9 @@ def demand_of(
 def _holders(by_age: Sequence[Ingress], recorded: Mapping[str, str]) -> dict[str, str]:
     """Return the namespace that holds each host.
 
-    A namespace keeps a host for which it has got a certificate while it names the host. Any other host
-    belongs to the oldest Ingress that names it, or a wildcard for it. No wildcard takes a host from
-    h9s-system, which has the web page's name.
+    A namespace that has got a certificate for a host keeps the host as long as one of its Ingresses names it.
+    Any other host belongs to the namespace of the oldest Ingress that names either the host or a wildcard for
+    it. The exception is h9s-system, which has the web page's name: it loses no host to a wildcard.
     """
     holders: dict[str, str] = {}
     for ingress in by_age:
@@ -136,8 +137,8 @@ class _Proofs:
         self._dns = dns
         #: For each namespace: whether it is confined, and the hosts that its annotation sets aside for it.
         self._set_aside = {one.name: (is_confined(one), hosts_set_aside(one) or ()) for one in namespaces}
-        #: Pairs of a host and a namespace that holds it or has set it aside. Each pair is found under the
-        #: host, and under the wildcard for it.
+        #: Pairs of a host and a namespace that holds it or has set it aside. Each pair is stored under two
+        #: keys: its host, such as `a.example.com`, and the wildcard for it, `*.example.com`.
         self._claims: dict[str, set[tuple[str, str]]] = defaultdict(set)
         listed = ((host, name) for name, (_, hosts) in self._set_aside.items() for host in hosts)
         for host, namespace in (*holders.items(), *listed):
@@ -153,8 +154,8 @@ class _Proofs:
             return f"only DNS can validate a wildcard, and {missing}"
         # A namespace that is not known yet counts as confined.
         confined, own = self._set_aside.get(namespace, (True, ()))
-        # Such a host is not proven by HTTP instead, because the authority would reuse a recent DNS proof of
-        # another namespace.
+        # A host that is refused here is not proven by HTTP instead, because the authority would reuse a
+        # recent DNS proof of another namespace.
         if confined and host not in own and _wildcard_for(host) not in own:
             return (
                 f"DNS validates it for a confined namespace only if its annotation {INGRESS_HOSTS} lists it"

@@ -1,8 +1,8 @@
 """A small HTTP GET for probes, of which only the status counts. It is kept light, because it runs for every
 probe.
 
-Certificates are not verified, as in Kubernetes. A redirect is followed on the same host; any other counts
-as an answer.
+Certificates are not verified, as in Kubernetes. A redirect to the same host is followed. A redirect to
+another host is returned as the answer.
 """
 
 from __future__ import annotations

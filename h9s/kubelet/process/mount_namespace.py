@@ -65,7 +65,8 @@ def enter(mounts: list[dict[str, Any]], scratch: str) -> None:
 
 
 def copy_root(work: int) -> None:
-    """Change to a new root directory that has everything of the host's."""
+    """Change to a new root directory that has everything of the host's. It is created in the scratch
+    directory, whose file descriptor is `work`."""
     root = f"/proc/self/fd/{work}/root"
     os.mkdir(root)
     bind_entries("/", root)
@@ -95,8 +96,9 @@ def make_target(target: str, is_directory: bool, work: str, private_paths: list[
     """Create the mount point `target` if it is missing. Return the topmost path that belongs to the process
     alone.
 
-    The host must not see it. So it is created in a directory that is among the `private_paths` already, in a
-    copied root, or else in a copy of the deepest existing directory above it.
+    The host must not see the mount point. So it is created in a directory that is among the `private_paths`
+    already, in a copied root, or else in a copy of the deepest existing directory above it. `work` is an
+    unused path in the scratch directory for the files of such a copy.
     """
     if os.path.exists(target):
         return target

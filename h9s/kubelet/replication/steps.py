@@ -1,4 +1,8 @@
-"""Carries out the steps for one volume, and keeps what is known about its copy."""
+"""Carries out the steps for one volume, and keeps what is known about its copy.
+
+The *note* is what a copy keeps on disk beside its data, including the volume's record. While a *leave file*
+exists, DRBD may go on without the peer and need not ask the fence handler.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ class LocalCopy:
         rng: random.Random,
         kill: Callable[[Collection[str]], Awaitable[None]],
     ) -> None:
-        """Create the place. `kill` is `VolumeUsers.kill`."""
+        """`kill` kills the pods with the given uids, as `VolumeUsers.kill` does."""
         self._volume, self._store, self._rng, self._kill = volume, store, rng, kill
         self._note = CopyNote()
         self._write_error = ""
@@ -62,7 +66,7 @@ class LocalCopy:
         return self.attachment.users if self.attachment is not None else ()
 
     def take_up(self, note: CopyNote | None, attachment: Attachment | None = None) -> None:
-        """Take up a copy that exists. The call blocks."""
+        """Set this object's state from the note and the attachment of an existing copy. The call blocks."""
         if attachment is not None:
             self.stack = DeviceStack(self._store, self._volume, attachment.copy_id, attachment.port)
             self.attachment, self.is_mounted = attachment, self.stack.is_mounted()

@@ -143,6 +143,8 @@ class SavedLogFolder:
         return StoredFile(name, max(found.st_size, _LEAST_BYTES), found.st_mtime)
 
     def _read(self, name: str, *, with_text: bool) -> tuple[SavedLogHeader, bytes] | None:
+        """Return a file's header and lines, or None if it is damaged. The lines are b"" unless `with_text`
+        is set."""
         with (self._path / name).open("rb") as file:
             length = min(int.from_bytes(file.read(_LENGTH_BYTES)), os.fstat(file.fileno()).st_size)
             try:

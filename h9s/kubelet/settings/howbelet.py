@@ -36,9 +36,10 @@ class HowbeletSettings:
     `address` and `port` are where its own server listens, as published in its Node object. `external_address`
     is an address for clients outside the cluster, or "".
 
-    `resync_seconds` is how often everything is compared, even without an event. `away_seconds` is how long to
-    wait for the apiservers at the start before using the state of the last run. `unhealthy_seconds` is how
-    long the runtime may be unavailable before pods that have failed are replaced elsewhere.
+    `resync_seconds` is how often all containers are read from the runtime, in case an event was missed.
+    `away_seconds` is how long to wait for the apiservers at the start before using the state of the last run.
+    `unhealthy_seconds` is how long the runtime may be unavailable before pods that have failed are replaced
+    elsewhere. `node_refresh_seconds` is how often the node registers again.
     `local_path_directory` is the absolute path for volumes of the built-in provisioner, or "".
     """
 

@@ -37,7 +37,7 @@ class VolumeSnapshotManager:
         self._node_name = node_name
         self._snapshots = Informer(client, ClaimSnapshot, resync_seconds=_RESYNC_SECONDS)
         self._restores = Informer(client, ClaimRestore)
-        #: By `job_of`. A job that is done stays until its object shows that.
+        #: The jobs, by their object's uid and phase. A finished job stays until its object shows the result.
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
         self._may_have_garbage = asyncio.Event()
@@ -119,8 +119,8 @@ class VolumeSnapshotManager:
             await asyncio.to_thread(self._store.note_revision, revision)
 
     async def _remove_work(self) -> None:
-        """Remove the work directories that a crash has left. That of a job which has begun again goes when
-        the job ends."""
+        """Remove the work directories that a crash has left. If a job has been started again, its old
+        directory is removed only when the job ends."""
         busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
         for directory, uid in self._store.work_directories().items():
             if uid not in busy and uid not in self._jobs.pushes.busy:
@@ -133,6 +133,7 @@ class VolumeSnapshotManager:
         expected = set(map(snapshots.new_volume_name, open_restores))
         busy = {uid for (uid, _), task in self._tasks.items() if not task.done()}
         for name in self._store.unbound_volumes():
+            # The name of a restored volume ends with the uid of its restore.
             if name in expected or any(name.endswith(uid) for uid in busy):
                 continue
             try:

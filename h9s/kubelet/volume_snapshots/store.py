@@ -1,4 +1,6 @@
-"""The files of snapshots on one node. They are beside the volumes, so that a rename moves content into one.
+"""The files of snapshots on one node.
+
+They are kept in the directory of the node's volumes, so that a rename can turn unpacked files into a volume.
 
     .snapshots/archives/UID.tar    complete snapshots
     .snapshots/work/UID.RANDOM/    what is being written for the snapshot, restore or push with this uid
@@ -90,8 +92,7 @@ class VolumeSnapshotStore:
         return home
 
     def staging_copies(self) -> list[tuple[float, Path]]:
-        """Return the directories of all staging copies with the times of their last passes, the oldest
-        first."""
+        """Return the directories of all staging copies with their modification times, the oldest first."""
         found = []
         for home in self._list("staging"):
             with suppress(FileNotFoundError):
@@ -116,11 +117,12 @@ class VolumeSnapshotStore:
         sync_paths(self.root)
 
     def unbound_volumes(self) -> list[str]:
-        """Return the volumes that were added, and not settled yet."""
+        """Return the volumes for which `add_volume` was called, but not yet `settle_volume`."""
         return [path.name for path in self._list("unbound")]
 
     def settle_volume(self, name: str, *, keep: bool) -> None:
-        """Leave an added volume to the provisioner, or remove it."""
+        """Remove the mark that `add_volume` has made. With `keep`, the volume's directory stays and is left
+        to the provisioner. Otherwise it is removed too."""
         if not keep:
             self._remove_volume(name)
         (self._own / "unbound" / name).unlink()

@@ -60,8 +60,10 @@ def write_restored_server(
     clock: Clock,
     rng: random.Random,
 ) -> None:
-    """Write everything but the machine's identity. The cluster begins with `state`, which is the backup's
-    `saved` state or what is left of that without its machines.
+    """Write everything but the machine's identity.
+
+    `saved` is the state as the backup has it. `state` is what the new cluster begins with: either the same,
+    or `saved` without the old machines.
 
     Blocks, and must not run in an event loop's thread. Raises UsageError.
     """
@@ -130,7 +132,7 @@ def _leased_addresses(saved: StateSnapshot) -> dict[str, bool]:
 
 
 def _older_defaults(saved: StateSnapshot, settings: MachineSettings) -> MachineDefaults:
-    """Return what the Leases and Nodes in a backup without defaults tell about its servers."""
+    """Return machine defaults for a backup that has none, by deriving them from its Leases and Nodes."""
     leased = _leased_addresses(saved)
     # A virtual address that belongs to no Service is that of the servers.
     unpooled = sorted(leased.keys() - _balancer_addresses(saved).keys())
@@ -161,13 +163,16 @@ def _older_defaults(saved: StateSnapshot, settings: MachineSettings) -> MachineD
 def _new_defaults(old: MachineDefaults, taken: MachineDefaults, settings: MachineSettings) -> MachineDefaults:
     """Return the defaults of the restored cluster. As in any new cluster, the first server's options become
     defaults. If this server has not taken the old virtual address, that address is no longer a default, since
-    a server that joins cannot tell who holds it."""
+    a server that joins cannot tell who holds it.
+
+    `old` are the backup's defaults, and `taken` are those of them that this server uses.
+    """
     own = shared_settings(replace(settings, ingress=settings.ingress or taken.ingress))
     own.MergeFrom(taken)
     if not settings.cluster_defaults:
         return own
-    # Start from the old defaults, and replace those that this server was given. Without an ingress, its
-    # options for the ingress do not count.
+    # Start from the old defaults, and replace those that this server's options or config.yaml set. If it runs
+    # no Ingress, only its choice of `ingress` itself counts.
     names = settings.given if own.ingress else settings.given & {"ingress"}
     return replaced(old, own, {"vip", *names, *(ACME_FIELDS if "acme_email" in names else ())})
 
@@ -190,7 +195,10 @@ def _former_nodes(old: ClusterSettings, lost: Sequence[Node], settings: MachineS
 def _left_out(
     reports: Sequence[MachineReport], lost: Sequence[Node], defaults: MachineDefaults, own: MachineReport
 ) -> Iterator[str]:
-    """Describe the settings that individual machines had. They are not restored, so the user is told."""
+    """Describe the settings that individual machines had. They are not restored, so the user is told.
+
+    `reports` are those of the old machines, and `own` is that of this server.
+    """
     for report in reports:
         is_server = report.HasField("apiserver")
         if report.shared.ListFields() and (report.shared != defaults or not is_server):

@@ -1,4 +1,8 @@
-"""All checks of `h9s doctor`. Connects only to machines that this one's own files name."""
+"""All checks of `h9s doctor`. Connects only to machines that this one's own files name.
+
+A `Check` takes a name, a summary such as "all can be read", and the findings. `files` is what was read from
+this machine's files.
+"""
 
 from __future__ import annotations
 
@@ -242,7 +246,8 @@ async def _cluster(files: MachineFiles, reached: Reached, clock: Clock, timeout:
         and not is_replaced
         and (why := separation(files, files.address, answers, now=clock.wall()))
     ):
-        # The usual advice for servers that do not answer would lead to a needless recovery.
+        # A fault of the addresses replaces the other findings, because their advice for servers that do not
+        # answer would lead to a needless recovery.
         servers = (*servers, why) if why.is_warning else (why,)
     checks = [
         Check(
@@ -333,7 +338,7 @@ async def _gateways(files: MachineFiles, reached: Reached, timeout: float) -> li
         wanted[GATEWAY] = (_host(files.apiserver.api_address), ports.gateway)
     # Without a leader, no gateway can be ready. So if the servers have a fault, ask only whether it is alive.
     path = "/livez" if has_fault(_server_findings(files, reached)) else "/readyz"
-    # The long timeout only delays the check of a slow program. A local port without one refuses at once.
+    # The long timeout costs time only if the program is slow. If nothing listens, the port refuses at once.
     missing = await asyncio.gather(
         *(
             missing_gateway(*address, files.client.ca, path=path, timeout=4 * timeout)
@@ -357,7 +362,7 @@ def _server_findings(files: MachineFiles, reached: Reached) -> Iterator[Verdict]
     if reason := replacement(reached.answers):
         yield fault(reason, "see docs/backups/restore-a-cluster.md#if-an-old-server-starts-again")
         return
-    # That this machine's own apiserver is down is another check's finding.
+    # If this machine's own apiserver is down, the check "processes" reports that. So it is left out here.
     own = files.apiserver
     stopped, name = (own.api_address, own.replica_id) if own and _is_down_here(files, reached) else ("", "")
     silent = {address: why for address, why in reached.silent.items() if address != stopped}

@@ -74,7 +74,7 @@ def command(no_example: bool, kubeconfig: bool | None, state_dir: Path, **option
     """
     if options["acme_ca_file"]:
         options["acme_ca_file"] = str(Path(options["acme_ca_file"]).expanduser().absolute())
-    # The options have the names of the fields. A repeatable one that is not given is ().
+    # The options are named like the fields of RequestedSettings. A repeatable option that is not given is ().
     given = {name: value for name, value in options.items() if value != ()}
     requested = RequestedSettings(**given, gateways=True)
     state_dir = state_dir.expanduser().resolve()

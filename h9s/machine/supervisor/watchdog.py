@@ -51,7 +51,8 @@ class Watchdog:
         return self._send("WATCHDOG=trigger")
 
     def _send(self, message: str) -> bool:
-        # systemd listens only to the main process, so that a pod or a sync cannot restart h9s.
+        # systemd listens only to the main process, so that a pod or a sync cannot restart h9s. So the message
+        # names that process as its sender, which root may do from any process.
         sender = struct.pack("iII", self._pid, os.geteuid(), os.getegid())
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as connection:

@@ -80,6 +80,7 @@ class ClusterUpgrade:
         await write_request(self._client, request)
         answer: Answer | None = None
 
+        # These two functions return what is still awaited, or "" once it has happened.
         async def missing_begin() -> str:
             if await read_answer(self._client, request) is not None:
                 return ""

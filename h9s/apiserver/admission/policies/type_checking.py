@@ -1,4 +1,7 @@
-"""Checks the expressions of a ValidatingAdmissionPolicy against the kinds that it matches, for its status."""
+"""Finds the kinds and schemas against which the expressions of a ValidatingAdmissionPolicy are type-checked.
+
+The results of that check are shown in the policy's status.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ class Subject(NamedTuple):
 
 
 def matched_subjects(policy: ValidatingAdmissionPolicy, custom: CustomKinds) -> list[Subject]:
-    """Return the first known kinds that the policy's rules name without a wildcard."""
+    """Return up to `_MAX_KINDS` known kinds that the policy's rules name without a wildcard."""
     found: dict[Subject, None] = {}
     kinds = [*KINDS, *custom]
     for rule in policy.spec.match_constraints.resource_rules:

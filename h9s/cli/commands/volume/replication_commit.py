@@ -64,7 +64,11 @@ def change_all(
 ) -> RecordChanges:
     """Show the consequences of the changes, ask the question if there is one, and store all records or none.
     Raises CommandError if the answer is no, or if the consequences or the `_version` of a record have changed
-    meanwhile."""
+    meanwhile.
+
+    `make_changes` gets all stored records and the names of the ready nodes. It is called for the question,
+    and again with fresh records for each attempt to write.
+    """
 
     async def read(client: Client) -> _State:
         stored = {each.metadata.name: each for each in (await client.list(ReplicatedVolume)).items}
@@ -154,6 +158,7 @@ def wait_until_compared(session: Session, asked: ReplicatedVolume, timeout: floa
             raise CommandError(f"the comparison is put off until both copies are current: {status.message}")
         return is_done
 
+    # The text is for the error after a timeout, which ends the waiting but not the comparison.
     return _wait(session, asked, is_compared, "the comparison, which goes on", timeout)
 
 

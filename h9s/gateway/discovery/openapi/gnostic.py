@@ -2,6 +2,10 @@
 
 The encoder of each message is a table from the keys of its JSON to the numbers of its protobuf fields. The
 tables cover only what `documents.v2` writes, and any other key raises KeyError. Pure.
+
+Encoders nest as the messages do: `_field(22, _field(1))` writes a string as field 1 of a message, and that
+message as field 22. Each field starts with the tag `number << 3 | wire type`. The wire type is 0 for an
+integer, 1 for a double, and 2 for a string or a message.
 """
 
 from __future__ import annotations
@@ -73,6 +77,7 @@ def _message(fields: Mapping[str, _Encoder], *, extensions: int = 0) -> _Encoder
 
 
 def _schema(schema: Mapping[str, Any]) -> bytes:
+    """Encode a schema. Schemas contain schemas, and this function lets `_SCHEMA` refer to itself."""
     return _SCHEMA(schema)
 
 
@@ -84,6 +89,7 @@ def _additional_properties(value: Mapping[str, Any] | bool) -> bytes:
     return (_integer(2) if isinstance(value, bool) else _field(1, _schema))(value)
 
 
+#: The message `openapi.v2.Any`, whose field 2 holds a value as YAML text.
 _ANY = _field(2)
 _SCHEMA = _message(
     {

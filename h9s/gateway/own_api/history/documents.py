@@ -56,8 +56,8 @@ def reference(message: ApiObject) -> Document:
 def changed_fields(
     before: ApiObject | None, after: ApiObject | None, *, with_status: bool = True
 ) -> Document:
-    """Return `fields`, and `moreFields` if some are left out. The result is empty if no field differs, or a
-    state is missing."""
+    """Return a document whose key `fields` lists up to `MAX_FIELDS` changed fields. If there are more,
+    `moreFields` counts the rest. It is empty if no field differs, or if `before` or `after` is None."""
     if before is None or after is None:
         return {}
     before = _essential(before, with_status)
@@ -76,8 +76,8 @@ def changed_fields(
 
 
 def _essential(message: ApiObject, with_status: bool) -> ApiObject:
-    """Return a copy without what is not compared. Most changes then need no document, which is slow to
-    make."""
+    """Return a copy without the fields that are not compared. After most changes the two copies are equal,
+    which saves the slow conversion to documents."""
     stripped: Any = copy.deepcopy(message)
     stripped.metadata.ClearField("managed_fields")
     stripped.metadata.ClearField("resource_version")
@@ -89,7 +89,8 @@ def _essential(message: ApiObject, with_status: bool) -> ApiObject:
 def _compared(message: ApiObject, with_status: bool) -> Document:
     document = to_dict(message)
     if not with_status:
-        document.pop("status", None)  # of a custom object
+        # `_essential` has removed the status of a built-in kind, but not that of a custom object.
+        document.pop("status", None)
     metadata = document["metadata"]
     # With empty maps on both sides, the first label or annotation shows as a change of its own key.
     metadata.setdefault("labels", {})
