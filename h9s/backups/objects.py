@@ -1,8 +1,11 @@
 """Decides which objects a restore of a namespace, a stack or a claim wants, and in which form. Pure.
 
-`select` chooses the objects, and `renewed` gives each its form. The invariant for a copy (`--as`): it takes
-nothing from the original, and does not write to its files. An object that would is adapted or left out, and
-the plan says so.
+`select` chooses the objects, and `renewed` gives each its form.
+
+A restore with `--as` makes a *copy*: it puts the objects into another namespace, `spec.copy_to`, while the
+*original* may still run. A copy must take nothing away from the original, such as its ports or host names,
+and must not write to its files. An object that would do so is adapted or left out, and the plan says so. A
+copy is *isolated* unless the user lets its pods reach everything.
 """
 
 from __future__ import annotations
@@ -159,7 +162,8 @@ def _comes_by_itself(obj: ApiObject, selecting: set[str]) -> bool:
 
 
 def _is_built_in(obj: ApiObject) -> bool:
-    """Return whether the object is the cluster's certificate, or belongs to the Service of the API."""
+    """Return whether the object is the ConfigMap with the cluster's CA certificate, or belongs to the
+    Service `kubernetes`."""
     kind, metadata = kind_of(obj).built_in_name, obj.metadata
     if (kind, metadata.name) == ("ConfigMap", "kube-root-ca.crt"):
         return True
@@ -272,7 +276,8 @@ def _creation_key(obj: ApiObject) -> tuple[object, ...]:
     """
     kind = kind_of(obj)
     is_last = kind.group == ADMISSION_GROUP or kind.built_in_name in ("ResourceQuota", "APIService")
-    # Within those groups, objects that run pods follow those that do not.
+    # Within those groups, objects that run pods follow those that do not. Among objects that are equal in
+    # everything else, ServiceAccounts come first.
     return is_last, kind.is_custom, any(_pod_specs(obj)), creation_order(obj), kind.kind != "ServiceAccount"
 
 

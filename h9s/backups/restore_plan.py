@@ -1,5 +1,12 @@
 """Decides what a restore creates, replaces and keeps. `deliveries` chooses the nodes. Pure.
 
+A restore is for one namespace, or for a stack or claim in it. With `spec.copy_to`, it makes a *copy* in
+another namespace. Without `spec.namespace`, it restores all volumes and images that the cluster has lost.
+
+`state` has the objects in the backup, and `present` those in the cluster now. Accordingly, `saved` is an
+object from the backup, `current` is the one that has its name now, and `new` is what the restore would write.
+A *delivery* is a part of the backup with the node that gets it. A part has data only if it has a `snapshot`.
+
 Two invariants protect the user's data:
 
 - A user's object, or a claim's data, is replaced only through `_may_replace`, which lists it in
@@ -93,7 +100,7 @@ class RestorePlan:
         self._named_pods: list[tuple[Pod, list[Operation]]] = []
         #: The claims that get no volume from the restore, and have none, by name.
         self._unbound: dict[str, PersistentVolumeClaim] = {}
-        #: The deletions of Helm's surplus records.
+        #: The deletions of those records of Helm's revisions that the cluster has and the backup does not.
         self._deletions: list[list[Operation]] = []
         require_class(self._spec, present)
 
@@ -128,8 +135,9 @@ class RestorePlan:
         self.steps += map(restore_steps.warning, [*self._warnings, *self._mixtures(pods)])
 
     def require_no_new_revision(self, records: Sequence[ApiObject]) -> None:
-        """Raise RefusedError if one of Helm's current `records` would outlast the restore of its release
-        because the plan does not know it."""
+        """Raise RefusedError if a Helm release that is restored has got a new revision since the plan was
+        made. The plan would not delete that revision's record. `records` are Helm's records as they are
+        now."""
         known = {each.metadata.uid for each in self._present.helm_records}
         for release in helm.changed_releases(self.helm_records, records):
             for record in release.surplus:
@@ -221,7 +229,7 @@ class RestorePlan:
             if not is_claim or place in bound:
                 kept.add(place)
 
-        # So do all claims, if the user has asked for the whole namespace.
+        # If the user has asked for the whole namespace, all of its claims belong together.
         if spec.namespace and not spec.stack and not spec.claim_name:
             kept |= bound - delivered
         return kept
@@ -348,8 +356,8 @@ class RestorePlan:
     def _may_replace(self, name: str) -> bool:
         """Return whether the plan replaces this thing, and note either outcome.
 
-        After a failover, a restore finds what it has made itself, and keeps that unless it was told to
-        replace.
+        A restore that is resumed after a failover finds the things that its earlier attempt has made. It
+        keeps them, unless the user has asked to replace what exists.
         """
         is_resumed = self._restore.status.phase == backups.RUNNING
         if self._spec.existing == backups.KEEP or (is_resumed and not self._spec.existing):

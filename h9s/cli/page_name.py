@@ -1,4 +1,4 @@
-"""Sets the web page's name, and puts it into links."""
+"""Sets the host name under which the cluster's web page is reached, and puts that name into links."""
 
 from __future__ import annotations
 

@@ -43,7 +43,8 @@ class Program:
     """The code that runs as a kind of component: the click command `main` of `module`.
 
     `command` is its name as a program, if it is installed as one. `metrics` are the prefixes of its metrics'
-    names. `process` is the name of the process that it shares with others under a supervisor, if it does.
+    names. Under a supervisor, all programs with the same `process` run together in one process of that name.
+    A program without `process` runs in a process of its own.
     """
 
     module: str
@@ -147,8 +148,8 @@ class MachineSpec:
         may do."""
         suffix = "" if kind == HOWBELET else f".{kind}"
         if kind == BACKUPS:
-            # A restore creates objects that are older than a rule of validation. Apiservers of all versions
-            # allow that to a machine controller.
+            # A restore must be able to create old objects that break a newer rule of validation. Apiservers
+            # of all versions allow that to a machine controller, so the name ends like that of one.
             suffix += f".{MACHINE_CONTROLLER}"
         elif kind in self.names:
             return self.names[kind]
@@ -288,7 +289,7 @@ def _howbelet_options(machine: MachineSpec) -> tuple[str, ...]:
         *(("--log-dir", settings.log_dir) if settings.log_dir else ()),
         *(f"--device={device}" for device in settings.devices),
         *(() if settings.gpus else ("--no-gpus",)),
-        # Two nodes on one host would have both copies on one disk.
+        # Machines with `names` share a host, where both copies of a replicated volume would be on one disk.
         *(() if machine.names else ("--replicated-volumes",)),
         *(
             f"--{name.replace('_', '-')}={value}"

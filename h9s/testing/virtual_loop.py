@@ -1,8 +1,8 @@
 """An asyncio event loop on virtual time: waiting takes no time, and every run is the same.
 
 Where the real loop would sleep until the next timer, this one sets its clock to it. There are no
-file descriptors, threads or signals: work for an executor is done at once. Determinism also
-asks of the code that it does not iterate over sets of tasks (`asyncio.wait`).
+file descriptors, threads or signals: work for an executor is done at once. Runs are only the same
+if the code under test does not iterate over sets of tasks, such as those that `asyncio.wait` returns.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class LivelockError(RuntimeError):
 
 
 #: After this many turns of the loop without any advance of time, LivelockError is raised.
-_MOST_TURNS_AT_ONCE = 100_000
+_MAX_STILL_TURNS = 100_000
 
 
 class InlineExecutor(Executor):
@@ -45,7 +45,7 @@ class VirtualTimeLoop(asyncio.BaseEventLoop):
     def __init__(self) -> None:
         super().__init__()
         self._now = 0.0
-        self._turns_at_once = 0
+        self._still_turns = 0
         self._clock_resolution = 1e-9
         # The base class waits by calling `select` on its selector, so the method below replaces all waiting.
         self._selector = self
@@ -61,9 +61,9 @@ class VirtualTimeLoop(asyncio.BaseEventLoop):
         """
         if timeout is None:
             raise DeadlockError("everything waits, and no timer will ever wake it")
-        self._turns_at_once = 0 if timeout else self._turns_at_once + 1
-        if self._turns_at_once > _MOST_TURNS_AT_ONCE:
-            raise LivelockError(f"time has stood still at {self._now:.6f} s for {_MOST_TURNS_AT_ONCE} turns")
+        self._still_turns = 0 if timeout else self._still_turns + 1
+        if self._still_turns > _MAX_STILL_TURNS:
+            raise LivelockError(f"time has stood still at {self._now:.6f} s for {_MAX_STILL_TURNS} turns")
         self._now += timeout
         return []
 

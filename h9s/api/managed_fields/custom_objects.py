@@ -1,5 +1,8 @@
-"""Where field management tells custom objects from built-in ones. In a custom kind without its definition,
-every field is allowed, objects are merged and lists replaced."""
+"""The steps of field management that differ between custom objects and built-in ones.
+
+If the definition of a custom kind is not known, every field is allowed, JSON objects are merged, and lists
+are replaced.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +50,7 @@ def stored_document(obj: ApiObject, kind: Kind) -> Document:
 
 
 def declared_content(config: ApiObject, kind: Kind) -> Document:
-    """Return the content of a custom object; none for a built-in one.
+    """Return all fields of a custom object except apiVersion, kind and metadata, or {} for a built-in object.
 
     Raises InvalidError if it has fields that would be pruned, or is nested too deeply.
     """

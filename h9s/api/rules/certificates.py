@@ -24,7 +24,8 @@ _USAGES = (
     *("ipsec end system", "ipsec tunnel", "ipsec user", "key agreement", "key encipherment", "microsoft sgc"),
     *("netscape sgc", "ocsp signing", "s/mime", "server auth", "signing", "timestamping"),
 )
-#: The longest name has the form DOMAIN/NAMESPACE.NAME, whose parts have 253, 63 and 253 characters.
+#: The longest name has the form DOMAIN/NAMESPACE.NAME, whose parts have 253, 63 and 253 characters. The
+#: two separators make it 571.
 _MAX_SIGNER_LENGTH = 571
 _MAX_PEM_BYTES = 64 * 1024
 

@@ -1,4 +1,8 @@
-"""Rules for ConfigMaps, Secrets, ResourceQuotas and LimitRanges."""
+"""Rules for ConfigMaps, Secrets, ResourceQuotas and LimitRanges.
+
+`check.recent` marks the errors of a rule that released versions did not have. Such an error does not refuse
+an update if the stored object has it too.
+"""
 
 from __future__ import annotations
 

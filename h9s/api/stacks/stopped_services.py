@@ -1,7 +1,7 @@
 """How a service of a stack is stopped and started again. Pure.
 
 The pods are ended by ordinary fields, such as `replicas`, so this works with controllers of any version. The
-annotation tells a stopped service from one that was scaled to zero, and remembers its replicas.
+annotation `STOPPED` tells a stopped service from one that was scaled to zero, and remembers its replicas.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Which calls a gateway needs for a REST request. Pure.
 
-A patch is a read and a write, a watch begins with a list, and a proxy finds its pod before it connects. The
-user needs only the permission for the request, and the gateway shows no more than its answer.
+A gateway serves a user's REST *request* with one or more gRPC *calls*. For example, a patch is a read and a
+write, a watch begins with a list, and a proxy finds its pod before it connects. The user needs only the
+permission for the request, and sees only the answer to the request, not those to the calls.
 """
 
 from __future__ import annotations
@@ -31,7 +32,8 @@ _CONNECTING = frozenset({"exec", "attach", "portforward"})
 #: Group, resource, subresource and namespace of the Leases that a gateway makes from Nodes.
 _NODE_LEASES = ("coordination.k8s.io", "leases", "", LEASE_NAMESPACE)
 _BY_NAME = {kind.kind: kind for kind in KINDS}
-#: Resources that are served in another group than their own.
+#: For resources that are served in another group than they are stored in: the stored group, by the served
+#: group and the resource. "" is the core group.
 _STORED_GROUPS = {
     ("events.k8s.io", "events"): "",
     (METRICS_GROUP, "pods"): "",
@@ -46,6 +48,7 @@ _STORED_GROUPS = {
 def needs(request: Attributes, call: Attributes) -> bool:
     """Return whether a gateway has to make the gRPC call to serve the REST request. If so, the user's
     permission for the request covers the call."""
+    # `path` is set only for a URL that names no resource.
     if request.path or call.path:
         return False
     if request.group == METRICS_GROUP and call.group == METRICS_GROUP:

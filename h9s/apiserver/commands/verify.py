@@ -76,6 +76,7 @@ def _verify_data(settings: Settings, config_path: Path) -> None:
 def _lines(report: DataReport) -> list[str]:
     journal = report.journal
     lines = []
+    # A damaged journal yields no segments, and then its term and vote are unknown.
     if journal.segments or not report.problems:
         lines.append(f"term {journal.term}, voted for {journal.voted_for or 'nobody'}")
     lines += [
@@ -83,6 +84,7 @@ def _lines(report: DataReport) -> list[str]:
         for segment in journal.segments
     ]
     if journal.entries:
+        # Item 1 of an entry is its index in the log.
         first = journal.entries[0]
         last = journal.entries[-1]
         lines.append(f"log: entries {first[1]} to {last[1]}, at least {report.commit_index} committed")

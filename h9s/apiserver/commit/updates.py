@@ -2,6 +2,9 @@
 
 An update is built, mutated, validated, admitted and stored, in this order. So a caller is authorized before
 any webhook sees its object, and whatever a mutating webhook has changed is validated like the rest.
+
+Throughout, `draft` holds what the operations of the Commit have read and written so far, and `index` is the
+position of this operation in the Commit. `sent` is the object as the caller has sent it.
 """
 
 from __future__ import annotations
@@ -46,7 +49,7 @@ def add_update(draft: Draft, index: int, operation: api_pb2.Operation) -> None:
     new, old = update.build(sent)
     new, old = update.mutate(new, old)
     update.validate(new, old)
-    # An object that was deleted before goes with its last finalizer.
+    # An object that is marked for deletion is removed by the update that takes away its last finalizer.
     is_gone = object_metadata.is_gone(new)
     update.admit(new, old, is_gone=is_gone)
     update.store(new, old, is_gone=is_gone)
@@ -89,6 +92,7 @@ class _Update:
     def mutate(self, new: ApiObject, old: ApiObject) -> tuple[ApiObject, ApiObject]:
         """Return the new and the old object after the mutating webhooks and policies."""
         draft, index, operation, kind = self.draft, self.index, self.operation, self.kind
+        # `dynamic` runs the webhooks and policies. It is None if the cluster has none.
         dynamic = draft.dynamic
         if dynamic is None or not dynamic.may_mutate(Change(index, operation, kind, new, old)):
             return new, old

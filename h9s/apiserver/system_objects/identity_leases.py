@@ -79,6 +79,7 @@ class IdentityLeases:
             return
         # WATCHED_SECONDS is the long duration of a Lease that is kept alive through the leader.
         if lease.spec.lease_duration_seconds == WATCHED_SECONDS:
+            # Date the Lease back to about the last sign of life. With the short duration, it has expired.
             lease.spec.renew_time.FromSeconds(now - _CHECKS_UNTIL_SILENT * _CHECK_SECONDS)
             lease.spec.lease_duration_seconds = KEEP_ALIVE_SECONDS
             operation = operations.update(lease, mod_revision=found.mod_revision)

@@ -41,8 +41,9 @@ logger = logging.getLogger(__name__)
 
 DNS, DNS_NAMESPACE = "kube-dns", "kube-system"
 _DNS_PORT = 53
-#: The first one is KUBERNETES_SERVICE_PORT in pods.
+#: The ports of the Service `kubernetes`, by name. Pods get the first one as KUBERNETES_SERVICE_PORT.
 _API_PORTS = {HTTPS_PORT_NAME: 443, GRPC_PORT_NAME: 7400}
+#: The value of the managed-by label on the EndpointSlices that this module writes.
 _KEEPER = "h9s-apiserver"
 _SKIP_MIRROR_LABEL = "endpointslice.kubernetes.io/skip-mirror"
 
@@ -174,7 +175,8 @@ class SystemServices:
         self._committer = committer
         #: By replica: the number of consecutive checks without a connection.
         self._failed_checks: defaultdict[str, int] = defaultdict(int)
-        #: What the last check found to be right: the network, the endpoints, and the stored objects.
+        #: The inputs of the last check, if it found nothing to correct: the network, the endpoints, and the
+        #: stored objects. A check with the same inputs can stop early.
         self._correct: tuple[object, ...] = ()
         self._last_warning = ""
 
@@ -225,7 +227,7 @@ class SystemServices:
 async def resolve(host: str) -> str:
     """Return an IPv4 address of a host; "" if there is none."""
     number = number_of(host)
-    # The host is an IPv4 address already. 0.0.0.0 does not count as one.
+    # The number is -1 unless the host is an IPv4 address already. It is 0 for 0.0.0.0, which does not count.
     if number >= 0:
         return host if number else ""
     try:

@@ -44,8 +44,8 @@ class ComposeFileError(CommandError):
 class Manifest:
     """One object and the file that it is from.
 
-    `document` is the manifest as a dict. The message does not tell whether the manifest has `paused: false`
-    or does not mention the field. For `apply` that is a difference.
+    The object is here twice: as a protobuf `message`, and as a dict in `document`. `apply` needs the dict,
+    because the message looks the same whether the manifest has `paused: false` or does not mention the field.
     """
 
     message: ApiObject
@@ -170,7 +170,7 @@ def _find_custom_kinds(
     ]
     session.kinds.add(compute(lambda: [_valid_definition(*each) for each in defining]))
     kinds: list[Kind] = []
-    # Take each kind once, with the place where it first occurs.
+    # Take each kind once, with the place where it first occurs: in the reversed list, that entry wins.
     for each in {each.title: each for each in reversed(unknown)}.values():
         versions = session.kinds.versions_of(_group(each), each.kind) or session.kinds.versions_of(
             _group(each), each.kind.removesuffix("List")

@@ -2,6 +2,10 @@
 
 The steps are: check everything in a dry run, build the images, load them onto the nodes, fill new claims with
 their files, and write all objects in one transaction. Unused images are removed at the end.
+
+Pods that an older release has deployed may have unnamed volumes that are not in a claim. A deploy *carries*
+these: it stops the pod, copies the volumes into a claim, and deletes the pod after it has written the
+objects.
 """
 
 from __future__ import annotations
@@ -59,14 +63,15 @@ class StackDeployment:
     surroundings: FindProxiesResponse = field(default_factory=FindProxiesResponse)
     #: Further annotations for the stack's workloads. Changing them restarts no pod.
     annotations: Mapping[str, str] = field(default_factory=dict)
-    #: The result of `read_externals`.
+    #: Those of the project's `external` entries that exist in the cluster, from `read_externals`. Each is a
+    #: section of the Compose file, such as "secrets", and a key in it.
     externals: Collection[tuple[str, str]] = ()
     #: The result of `conversion`, if the caller has it already. Only for a deploy that builds nothing.
     converted: Conversion | None = None
 
     async def check(self, built: Mapping[str, str] | None = None) -> DeployPlan:
         """Return what a deploy would do, after the cluster has accepted it in a dry run. Changes and builds
-        nothing."""
+        nothing. `built` has the names of the built images by service."""
         if self.builds:
             await images.require_permission_to_load(self.client, self.builds[0].service)
         objects = self.conversion(built or {}).objects

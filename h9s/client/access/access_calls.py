@@ -21,8 +21,8 @@ class Access:
     async def identify(self) -> access_pb2.UserInfo:
         """Return the user and groups that the apiservers authenticate this client as.
 
-        Raises UnauthenticatedError, and ForbiddenError if the client is delegated for a REST request that its
-        user may not make.
+        Raises UnauthenticatedError, and ForbiddenError if the client calls on behalf of a user, as a gateway
+        does, for a REST request that this user may not make.
         """
         return await self._calls.call_any(methods.IDENTIFY, access_pb2.IdentifyRequest())
 
@@ -95,7 +95,8 @@ class Access:
     ) -> access_pb2.ReviewAccessResponse:
         """Return whether this client, or `user`, may make a request.
 
-        With `local`, ask as a LocalSubjectAccessReview does.
+        Asking about `user` needs the permission to create subjectaccessreviews. With `local`, the permission
+        to create localsubjectaccessreviews in the request's namespace is enough.
         """
         request = access_pb2.ReviewAccessRequest(access=access, user=user, local=local)
         return await self._calls.call_any(methods.REVIEW_ACCESS, request)

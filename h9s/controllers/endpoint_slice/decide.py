@@ -115,8 +115,11 @@ def _clear(
     cls: type[services_pb2.Service] | type[services_pb2.Endpoints],
     cause: ApiObject | None,
 ) -> Decision:
-    """Delete the slices with this managed-by label. The commit fails if `cause`, the Service or Endpoints,
-    has changed, or exists although it is None."""
+    """Delete the slices with this managed-by label.
+
+    `cause` is the Service or Endpoints as it was read, or None if there was none. The commit fails if that
+    object has changed or has been created since.
+    """
     unwanted = _slices_managed_by(observed, managed_by)[:_DELETIONS_PER_COMMIT]
     if not unwanted:
         return NOTHING_TO_DO

@@ -1,4 +1,8 @@
-"""TLS connections to the Service of an APIService, with the certificate of the front proxy."""
+"""TLS connections to the Service of an APIService, with the certificate of the front proxy.
+
+The *front proxy* is the gateway, when it passes a user's request on to an aggregated API server. Such a
+server trusts the holder of this certificate to name the user.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +70,8 @@ class Connections:
         async with AsyncExitStack() as stack:
 
             async def attempt(context: ssl.SSLContext) -> TlsStream:
-                # Close the connection of a failed first attempt. Some servers serve nobody else until then.
+                # `tls.connect` may make a second attempt. The connection of the first is closed before that,
+                # because some servers serve nobody else while it is open.
                 await stack.aclose()
                 return await TlsStream(await self._connect(endpoint, stack), context, name).handshake()
 

@@ -66,7 +66,8 @@ _TEMPORARY_REFUSALS = ("badNonce", "rateLimited", "serverInternal", "orderNotRea
 async def connect(
     settings: AcmeSettings, clock: Clock, account_key: bytes, *, seconds: float = 30.0
 ) -> AsyncIterator[Session]:
-    """Yield a session with the authority. `seconds` is the limit for each request. Raises AuthorityError."""
+    """Yield a session with the authority. `seconds` is the limit for each request. If `account_key` is
+    empty, the session gets a new key. Raises AuthorityError."""
     try:
         tls = await asyncio.to_thread(settings.tls_context)
     except UsageError as error:

@@ -1,4 +1,9 @@
-"""Proves to the authority that the cluster has the hosts of an order."""
+"""Proves to the authority that the cluster has the hosts of an order.
+
+An order has an *authorization* for each host, which is granted when one of its challenges is answered. The
+answers to HTTP-01 challenges are published in a Lease, and each machine notes on its Node which revision of
+that Lease it serves (see `challenges`). A machine that does not serve the latest answers yet is *silent*.
+"""
 
 from __future__ import annotations
 
@@ -72,6 +77,7 @@ class Validator:
                 if silent := await self._wait_for_machines(wanted.ingresses, revision):
                     warn(f"no howbe-ingress at {', '.join(silent)} answers challenges; validating without it")
             for url, one in pending.items():
+                # A challenge has a URL only while it waits for its validation to be started.
                 if challenge := one.challenges[types[url]].url:
                     await _start(session, url, challenge)
             # Wait for all hosts even if one has failed. A failure that is not recorded would be repeated
@@ -144,8 +150,9 @@ async def _start(session: Session, url: str, challenge: str) -> None:
     try:
         await session.validate(challenge)
     except AuthorityError as error:
-        # The authority refuses if the last holder of the Lease has started this validation meanwhile. That
-        # is no error, and shows in that the challenge no longer waits.
+        # The authority refuses if the howbe-ingress that worked on the order before this one has started the
+        # validation meanwhile. That is no error. In that case, the authorization no longer has the
+        # challenge's URL.
         if not error.ends_order:
             raise
         if any(one.url == challenge for one in (await session.authorization(url)).challenges.values()):

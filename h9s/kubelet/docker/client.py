@@ -193,8 +193,9 @@ class DockerClient:
         """Send a request and return the JSON of its answer, or None if it is empty. `operation` is its name
         in metrics. A `body` that is a mapping is sent as JSON.
 
-        If the caller is cancelled, the request continues, and still counts towards the limit: newer engines
-        abort an operation when the connection closes, and would leave a container half started.
+        If the caller is cancelled, the request continues, and still counts among the calls that may run at a
+        time. It must continue because newer engines abort an operation when the connection closes, and would
+        leave a container half started.
         """
         target = self._target(path, query)
         started = self._clock.monotonic()

@@ -1,8 +1,9 @@
 """Moves a worker into a cluster that was restored from a backup, once the worker's original cluster has
 stopped.
 
-The worker gets a certificate of the new generation (`api.backups.generations`), and there is no way back. Its
-other daemons find that certificate in the file that they share.
+Each restore gives a cluster a later *generation* (`api.backups.generations`). The worker gets a certificate
+of the new generation, and there is no way back. Its other daemons find that certificate in the file that they
+share.
 """
 
 from __future__ import annotations
@@ -56,8 +57,9 @@ async def follow_restores(
 
 
 async def _successor(client: Client, transport: GrpcTransport) -> str:
-    """Return a server of the latest generation, if that has a leader. Return "" if no such generation is
-    later than the node's, or if the node's own generation still has a leader."""
+    """Return a server of the latest generation among those that have a leader. Return "" if that generation
+    is not later than the node's, or if the node's own generation still has a leader."""
+    # For each generation that has a leader, this holds one of its servers.
     working: dict[int, str] = {}
 
     async def ask(server: str) -> None:

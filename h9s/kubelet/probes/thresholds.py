@@ -1,8 +1,8 @@
 """Computes a probe's result from its answers, and when it runs next. The functions are pure.
 
-The result changes after as many equal answers in a row as the probe's thresholds require. Until a
-container has succeeded once, the probe runs more often, at growing intervals up to its period. The failures
-of these extra runs do not count, so that the container has as much time as its probe allows.
+The result changes after as many equal answers in a row as the probe's thresholds require. Until a startup
+or readiness probe has succeeded once, it runs more often, at growing intervals up to its period. The failures
+of these extra attempts do not count, so that the container has as much time as its probe allows.
 """
 
 from __future__ import annotations
@@ -51,7 +51,8 @@ class Timings:
 
 @dataclass(frozen=True)
 class ProbeHistory:
-    """The answers of one probe for one run."""
+    """The answers of one probe for one run of a container. `successes` and `failures` count those in a
+    row."""
 
     result: ProbeResult = ProbeResult.UNKNOWN
     successes: int = 0

@@ -28,7 +28,7 @@ MAJOR = 147
 #: writes that only the lost disk has.
 RESOURCE_OPTIONS = ("--on-no-data-accessible=suspend-io",)
 DISK_OPTIONS = (
-    # A primary that loses its peer freezes, and calls the handler.
+    # A primary that loses its peer freezes, and calls the fence handler.
     "--fencing=resource-and-stonith",
     "--on-io-error=detach",
     # A resync keeps little in flight, so that Raft does not queue behind it. It yields to the pods, but not
@@ -38,7 +38,8 @@ DISK_OPTIONS = (
 NET_OPTIONS = (
     # A write is confirmed when both disks have it.
     "--protocol=C",
-    # A silent peer is lost after 2 to 3 s, and one whose disk hangs after 21 s. Timeouts are in tenths.
+    # A silent peer is lost after 2 to 3 s, and one whose disk hangs after 21 s (`ko-count` times
+    # `timeout`). The two timeouts are in tenths of a second, and the two intervals in seconds.
     *("--ping-int=1", "--ping-timeout=20", "--timeout=30", "--ko-count=7", "--connect-int=4"),
     # DRBD never guesses whose data is better.
     *(f"--{name}=disconnect" for name in ("after-sb-0pri", "after-sb-1pri", "after-sb-2pri", "rr-conflict")),
@@ -70,6 +71,7 @@ def status_text() -> str:
 
 def parse_devices(text: str) -> dict[int, Device]:
     """Return all devices in a `status_text`, also those of other programs, by their minor numbers."""
+    # After the file's header, the parts alternate between a minor number and the text about that device.
     _, *parts = _MINOR.split(text)
     return {int(minor): _device(rest) for minor, rest in zip(parts[::2], parts[1::2], strict=True)}
 

@@ -181,7 +181,7 @@ def selected_lines(text: bytes, options: LogOptions) -> bytes:
         try:
             moment = parse_seconds(stamp.decode("ascii"))
         except (ValueError, OverflowError):
-            # The rest of a long line has no time stamp.
+            # The rest of a long line has no time stamp, so it keeps the moment of the line before.
             without_stamp = line
         if options.since is None or moment >= options.since:
             lines.append(line if options.timestamps else without_stamp)
@@ -214,11 +214,12 @@ def _header(pod: core_pb2.Pod, run: ObservedContainer, now: float) -> SavedLogHe
 
 
 def _is_visible(header: SavedLogHeader, created: NamespaceCreation, pod: str) -> bool:
-    """Return whether the log is of this pod, if one is named, and of the namespace that has the name now.
+    """Return whether a request may see the log. If `pod` is not "", the log must be of the pod of that name.
 
-    The logs of a deleted namespace must not be shown to the users of a new one with the same name. So a log
-    is hidden if its pod is older than the namespace. Times are whole seconds, so revisions are compared too.
-    The pod's revision is 0 if it is unknown, as after a restart of the howbelet.
+    `created` says when the request's namespace was created. The logs of a deleted namespace must not be shown
+    to the users of a new one with the same name. So a log is hidden if its pod is older than the namespace.
+    Times are whole seconds, so revisions are compared too. The pod's revision is 0 if it is unknown, as after
+    a restart of the howbelet.
     """
     is_older = header.pod_created.seconds < created.time.seconds or 0 < header.pod_revision < created.revision
     return pod in ("", header.log.pod) and not is_older

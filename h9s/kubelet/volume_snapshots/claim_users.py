@@ -1,8 +1,9 @@
 """Freezes or stops the pods that use a claim, for as long as its volume is read or replaced.
 
 A container is noted on disk before it is paused, so that the next howbelet thaws what a crashed one froze.
-A process of its own, the thaw timer, does so too, in case no howbelet comes. It has its own session, and
-neither the supervisor nor systemd ends it with the howbelet.
+In case no howbelet comes, each freeze also starts a separate process, the *thaw timer*, which thaws the
+containers if the howbelet dies or hangs. It has its own session, and neither the supervisor nor systemd ends
+it with the howbelet.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ logger = logging.getLogger(__name__)
 
 _THAW_RETRY_SECONDS = 1.0
 _STOP_CHECK_SECONDS = 0.05
-#: How long after the limit the thaw timer leaves the thaw to the howbelet.
+#: The thaw timer acts this long after a freeze's time limit, so that the howbelet can thaw first.
 _TIMER_DELAY_SECONDS = 1.0
 _EARLIER_TIMER_SECONDS = _TIMER_START_SECONDS = 30.0
 _NO_TIMER = "no pod was frozen, because the timer that thaws them has not started: see the howbelet's log"
@@ -64,7 +65,7 @@ class ClaimUsers:
 
     def __init__(self, context: NodeContext, workers: Callable[[], Collection[PodWorker]]) -> None:
         self._context = context
-        #: The workers of pods read these holds.
+        #: The claims whose pods must be frozen or stopped now. The workers of pods read this and act on it.
         self.holds: dict[ClaimKey, Hold] = {}
         #: This folder has a file for each paused container.
         self._notes = context.data_dir / "paused"
@@ -151,7 +152,8 @@ class ClaimUsers:
         )
         ours, theirs = socket.socketpair()
         with ours:
-            # A timer holds the lock for life, so that none of an earlier freeze can thaw this one.
+            # A timer inherits the namespace's lock file as its output, and so holds the lock until it exits.
+            # Waiting for the lock ensures that no timer of an earlier freeze is left to thaw this one.
             with theirs, (locks / namespace).open("wb") as lock:
                 await _acquire(lock)
                 # The timer is not started through asyncio, which kills its children when it ends.
@@ -162,8 +164,8 @@ class ClaimUsers:
                     start_new_session=True,
                 )
             threading.Thread(target=timer.wait, daemon=True).start()
-            # Wait until the timer is ready. While it starts, a signal would end it, and it would take the
-            # processor from the frozen step.
+            # Wait until the timer is ready. While it starts, a signal would end it, and it would compete for
+            # the processor with the work that is done while the pods are frozen.
             if not await _says_ready(ours):
                 timer.kill()
                 raise RuntimeFailureError(_NO_TIMER)

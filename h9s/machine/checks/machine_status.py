@@ -52,8 +52,9 @@ class ComponentState:
 class Part:
     """One section of the output: a server or worker, a local cluster, or processes that someone started.
 
-    `kind` is server, worker, machine (it cannot be read, or is not set up), local or processes. `title` is
-    the part's first line. `problems` are those of the machine itself; components and cluster have their own.
+    `kind` is "server", "worker", "local" or "processes" accordingly. It is "machine" for a machine that
+    cannot be read or is not set up. `title` is the part's first line. `problems` are those of the machine
+    itself; components and cluster have their own.
     """
 
     kind: str

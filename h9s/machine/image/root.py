@@ -67,6 +67,7 @@ class ImageRoot:
             self._root.add(entry, content)
 
     def _add_parents(self, path: str) -> None:
-        # With the "x", a path that ends in "/" is among its own parents, which `add_folder` relies on.
+        # Appending "x" turns "a/b/" into "a/b/x", so that the folder "a/b" is added too. `add_folder` relies
+        # on this. The last of the parents is ".", which is left out.
         for parent in reversed(PurePosixPath(f"{path}x").parents[:-1]):
             self._root.add_folder(str(parent))

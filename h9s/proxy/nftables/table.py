@@ -1,9 +1,11 @@
 """The common part of the nftables table, and transactions that change the table. No I/O.
 
-Only the first packet of a connection passes these chains, except for those that refuse. The endpoint is
-chosen before routing; from then on conntrack rewrites all packets of the connection.
+Only the first packet of a connection passes the chains of the type `nat`. The `dnat-*` chains choose its
+endpoint before routing, and the `after-*` chains then record session affinity and masquerade. From then on,
+conntrack rewrites all packets of the connection. The chains of the type `filter`, which refuse or drop, see
+every packet. `service_chains` describes the maps that these chains look into.
 
-A change takes the kernel 0.3 ms with ten Services and 2 ms with 4,000: it checks all jumps for loops.
+A change takes the kernel 0.3 ms with ten Services and 2 ms with 4,000, since it checks all jumps for loops.
 """
 
 from __future__ import annotations
@@ -26,8 +28,8 @@ from h9s.proxy.nftables.service_chains import (
 from h9s.proxy.service_rules import Machine
 
 SERVICE_RANGES = "service-ranges"
-#: The chain that blocks packets from other hosts with loopback addresses, which the kernel accepts for node
-#: ports.
+#: If node ports are open at loopback addresses, the kernel has to route these addresses, and so would accept
+#: them from other hosts too. This chain drops such packets.
 LOOPBACK_FILTER = "guard-loopback"
 
 _BASE = f"""
@@ -169,6 +171,7 @@ class Transaction:
         self._removed: defaultdict[str, list[str]] = defaultdict(list)
         #: Keys and verdicts; a verdict is "" in sets.
         self._added: defaultdict[str, list[tuple[str, str]]] = defaultdict(list)
+        #: The commands of nft that add elements to session affinity maps.
         self._affinities: list[str] = []
         self._old_chains: list[str] = []
         self._old_maps: list[str] = []
@@ -252,7 +255,8 @@ class Transaction:
 
     @property
     def batch(self) -> Batch | None:
-        """The changes as a netlink batch, which supports only the frequent kinds; otherwise None."""
+        """The changes as a netlink batch, or None if a batch cannot express them. It cannot add a rule other
+        than a `Pick`, add or delete a map, or change a set of address ranges."""
         rules = [(name, rule) for name, found in self._rules for rule in found]
         picks = [(name, rule) for name, rule in rules if isinstance(rule, Pick)]
         if len(picks) < len(rules) or self._new_maps or self._old_maps or self._has_ranges:
@@ -290,4 +294,5 @@ def needs_loopback_filter(machine: Machine) -> bool:
 
 
 def _some(text: str) -> set[str]:
+    """Return a set with the text as its only member, or an empty set for ""."""
     return {text} if text else set()

@@ -12,7 +12,7 @@ from urllib.parse import parse_qs, quote
 
 from h9s.api.ingress.auth_urls import AuthUrl, parse_auth_url
 
-#: The variables that scripts.lua knows, and nginx's other names for them.
+#: The variables that scripts.lua knows. `_SYNONYMS` translates nginx's other names into these.
 _VARIABLES = (
     *("scheme", "host", "http_host", "request_uri", "escaped_request_uri"),
     *("request_method", "remote_addr"),
@@ -56,7 +56,8 @@ def parse_url(text: str) -> AuthUrl:
 def parse_signin(text: str, parameter: str) -> str:
     """Parse the value of `auth-signin` into a template.
 
-    Unless its query has `parameter`, that is added, with the URL of the request.
+    `parameter` names the query parameter that tells the sign-in page which URL the visitor has asked for. It
+    is added to the query, unless the query has it already.
     """
     template = _url_template(text)
     if not re.match(r"(https?|\$\{scheme\})://.|/(?![/$])", template):

@@ -19,9 +19,9 @@ def listing(
     now: float,
 ) -> Iterator[str]:
     """Yield the lines of `howbectl backup ls`."""
-    # `owner` marks the cluster that has made a backup, and each target has this cluster's mark. A backup that
-    # has not started has no mark yet.
-    own_marks = {"", *(each.status.owner for each in targets)}
+    # The `owner` of a backup names the cluster that has made it, and the `owner` of a target names this
+    # cluster. A backup that has not started has the owner "", and counts as this cluster's.
+    own_names = {"", *(each.status.owner for each in targets)}
     rows = [("NAME", "TARGET", "STATUS", "AGE", "SIZE", "TRIAL", "CLUSTER")]
     for each in sorted(
         cluster_backups, key=lambda each: (-(each.status.start_time.seconds or now), -each.status.revision)
@@ -32,7 +32,7 @@ def listing(
             phase = "Removing"
         age = _age(status.start_time.seconds or now, now)
         size = size_text(sum(part.size_bytes for part in status.parts))
-        maker = "this" if status.owner in own_marks else status.owner
+        maker = "this" if status.owner in own_names else status.owner
         rows.append((each.metadata.name, each.spec.target_name, phase, age, size, _trial(each, now), maker))
     yield align(rows) if cluster_backups else "No backups yet."
     yield from backup_status.lines(targets, now)
