@@ -30,7 +30,8 @@ class File(NamedTuple):
 
 
 class Tree(NamedTuple):
-    """The files below a folder by their relative paths, a single file under "", and its empty folders."""
+    """The files below a folder by their relative paths, and its empty folders. If the root is a single file,
+    that file has the path ""."""
 
     files: dict[str, File]
     empty_folders: list[str]
@@ -160,7 +161,8 @@ def or_empty_file(path: Path) -> Iterator[Path]:
 
 
 def walk(root: Path, holes: Collection[Path] = ()) -> Iterator[tuple[str, Path, os.stat_result]]:
-    """Yield `root` and everything below it but `holes`, each folder before its content.
+    """Yield `root` and everything below it, each folder before its content. `holes` are paths to skip, with
+    everything below them.
 
     Each comes with its relative name, which is "" for `root`. Nothing is yielded if `root` does not exist.
     Raises InvalidError.

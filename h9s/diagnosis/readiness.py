@@ -19,8 +19,11 @@ def no_match_hint(
     namespace_pods: Sequence[core_pb2.Pod],
     other_namespaces: Sequence[str] = (),
 ) -> str:
-    """Explain why a selector matches no pod: the labels of the most similar pods, or the namespaces with
-    such pods."""
+    """Explain why a Service's selector matches no pod, usually by the labels of the most similar pods.
+
+    `namespace_pods` are the pods of the Service's namespace. `other_namespaces` are the namespaces in which
+    the selector does match pods.
+    """
     wanted = dict(service.spec.selector)
     if other_namespaces:
         return f"matching pods exist in another namespace: {', '.join(other_namespaces)}"
@@ -60,7 +63,8 @@ def _keys(wanted: Mapping[str, str]) -> str:
 
 
 def _other_keys(wanted: Mapping[str, str], namespace_pods: Iterable[core_pb2.Pod]) -> str:
-    """Return labels with other keys but the wanted values."""
+    """Return the end of a message that lists the pods' labels with a wanted value under another key, such as
+    `name=web` for the selector `app=web`. Return "" if there are none."""
     values: defaultdict[str, set[str]] = defaultdict(set)
     for pod in namespace_pods:
         for key, value in pod.metadata.labels.items():
@@ -143,8 +147,8 @@ def _gates(pod: core_pb2.Pod) -> Iterable[str]:
 
 
 def last_failure(events: Sequence[core_pb2.Event], container: str, check: str) -> str:
-    """Return the message of the last failure of a container's check, or "". An event of 0.4.0 does not say
-    which check it is about, except in its message, which is then returned whole."""
+    """Return the message of the last failure of a container's check, or "". An event that h9s 0.4.0 wrote
+    names its check only in its message, which is then returned whole."""
     for event in sorted(events, key=event_order, reverse=True):
         details = Details.of_event(event)
         if event.type == "Warning" and (details.container, details.check) == (container, check):

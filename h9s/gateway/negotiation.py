@@ -35,6 +35,7 @@ def negotiate(accept: str) -> Accepted:
     offers = []
     for name, parameters in ranked(accept or JSON):
         media_type = _MEDIA_TYPES.get(name)
+        # A client asks for a form with parameters, as in `application/json;as=Table;g=meta.k8s.io;v=v1`.
         form = parameters.get("as", "").removesuffix("List")
         version = f"{parameters.get('g')}/{parameters.get('v')}"
         is_known = form == METADATA or (form == TABLE and media_type != PROTOBUF)

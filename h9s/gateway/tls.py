@@ -107,9 +107,10 @@ def listen(host: str, port: int) -> socket.socket:
 
 
 class TlsAcceptor:
-    """Gives each connection to a new protocol after its handshake.
+    """Accepts connections, does their TLS handshakes, and gives each to a protocol from `new_protocol`. A
+    gRPC client that asks for an apiserver is forwarded by `passthrough` instead.
 
-    asyncio's own server can neither change its context nor answer a client that does not speak TLS.
+    asyncio's own server can neither change its TLS context nor answer a client that does not speak TLS.
     """
 
     def __init__(
@@ -140,7 +141,7 @@ class TlsAcceptor:
         self._configure(config, self._page)
 
     def use_for_page(self, page: PageCertificate | None) -> None:
-        """Show this certificate to clients that ask for one of its names. Raises UsageError."""
+        """Show the web page's certificate to clients that ask for one of its names. Raises UsageError."""
         if page != self._page:
             self._configure(self._config, page)
 
@@ -294,6 +295,7 @@ async def _peek(connection: socket.socket) -> bytes:
     takes two packets."""
     await until_readable(connection.fileno())
     first = connection.recv(_PEEK_BYTES, socket.MSG_PEEK)
+    # The last two bytes of a record's header are the length of what follows it.
     size = min(_RECORD_HEADER_BYTES + int.from_bytes(first[3:_RECORD_HEADER_BYTES]), _PEEK_BYTES)
     if not first.startswith(_HANDSHAKE_RECORD) or len(first) >= size:
         return first
@@ -310,6 +312,8 @@ async def _peek(connection: socket.socket) -> bytes:
 
 
 async def _refuse_plain_text(connection: socket.socket, request: bytes) -> None:
+    """Answer plain HTTP with a redirect or an error. Then read until the client closes, because closing with
+    unread bytes would reset the connection."""
     message = "the client sent an HTTP request to an HTTPS server: use https://"
     connection.send(redirect_to_https(request) or refusal(400, message))
     connection.shutdown(socket.SHUT_WR)

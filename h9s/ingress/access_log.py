@@ -33,8 +33,9 @@ _BATCH_SECONDS = 0.05
 #: requests are logged later.
 _MAX_PODS = 50_000
 
-#: The format of a line, before which HAProxy puts the time. The limits on the fields keep a line within
-#: 4096 bytes, which a pipe never splits. The query is left out, because it may contain secrets.
+#: The format of a line. HAProxy puts the time before it, so a line has the time, the pod's address (`%si`)
+#: and the fields of a JSON object, which `_read` completes. The limits on the fields keep a line within 4096
+#: bytes, which a pipe never splits. The query is left out, because it may contain secrets.
 _FORMAT = (
     '%si "client":"%ci","host":"%[var(txn.host),bytes(0,100),json]",'
     '"method":"%[capture.req.method,bytes(0,20),json]","path":"%[var(txn.path),bytes(0,500),json]",'

@@ -20,7 +20,9 @@ UNIT_DIRECTORY = Path("/etc/systemd/system")
 SERVICE = "h9s.service"
 SHUTDOWN_SERVICE = "h9s-shutdown.service"
 
-#: systemd stops units in reverse order, so these still run while the shutdown service ends the pods.
+#: The `After=` lines of the shutdown service. systemd stops units in reverse order, so these units still run
+#: while the shutdown service ends the pods. The lines are two constants, because the units of earlier
+#: versions have only the first, and `update` adds the second.
 _FIRST_ORDER = "After=h9s.service docker.service drbd.service network-online.target\n"
 #: The pods' preStop hooks need containerd, D-Bus and NFS mounts. From version 9.26, drbd-utils takes all
 #: devices down itself.
@@ -29,10 +31,13 @@ _FURTHER_ORDER = (
     "After=drbd-graceful-shutdown.service drbd-graceful-down.service drbd-graceful-disconnect.service\n"
 )
 
+#: A line of `_SERVICE`. In the unit of an earlier version, `update` inserts `_WEIGHTS` after it.
 _LAST_SETTING = "TasksMax=infinity\n"
-#: An engine that starts many containers must not hold up heartbeats and Raft. Other services have 100.
+#: A Docker Engine that starts many containers must not hold up heartbeats and Raft. So h9s gets five times
+#: the default weight of 100.
 _WEIGHTS = "CPUWeight=500\nIOWeight=500\n"
 
+#: A line of `_SERVICE`. In the unit of an earlier version, `update` inserts `_WATCHDOG` after it.
 _KILL_MODE = "KillMode=process\n"
 #: A hung supervisor writes its stacks, and is killed two seconds later. `WatchdogSec` is left out on purpose:
 #: see `h9s.machine.supervisor.watchdog`.
@@ -148,7 +153,7 @@ def uninstall(directory: Path = UNIT_DIRECTORY) -> None:
     """Stop and remove the units, if there are any. Pods go on running."""
     if not is_installed(directory):
         return
-    # Disable the units first, because stopping the shutdown service would end the pods.
+    # Stopping the shutdown service would end the pods. So it is stopped only after its unit is removed.
     systemctl("disable", SHUTDOWN_SERVICE, SERVICE)
     systemctl("stop", SERVICE)
     for name in (SERVICE, SHUTDOWN_SERVICE):

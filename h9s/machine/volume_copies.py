@@ -18,8 +18,8 @@ from h9s.kubelet.replication import drbd
 from h9s.kubelet.replication.files import CopyFiles
 from h9s.machine_parts.layout import HOWBELET, Layout
 
-#: The note of each copy, which says to which volume it belongs, by the copy's folder. It is None if it cannot
-#: be read.
+#: Each copy keeps a note beside its data, which says to which volume it belongs. These are the notes by the
+#: copy's folder. A note that cannot be read is None.
 Notes: TypeAlias = Mapping[Path, CopyNote | None]
 
 
@@ -37,7 +37,7 @@ def read_notes(layout: Layout) -> Notes:
 
 
 def name_of(folder: Path, note: CopyNote | None) -> str:
-    """Return the claim of a copy, if it is known."""
+    """Return the name of a copy for messages: its claim, or its folder if the note cannot be read."""
     return str(folder) if note is None else claims_of([note.record])
 
 
@@ -65,8 +65,11 @@ def obstacles(
 
 
 async def ask_obstacles(client: Client, notes: Notes, node: str) -> list[Obstacle]:
-    """Return the `obstacles` by what the cluster says now. Without an answer, all copies are needed, because
-    a note does not show that the peer was lost later."""
+    """Return the `obstacles` by what the cluster says now.
+
+    If the cluster does not answer, all copies count as needed. The notes cannot decide it, because a volume's
+    other copy may have been lost since its note was written.
+    """
     try:
         nodes = await client.list(core_pb2.Node)
         records = await client.list(ReplicatedVolume)
@@ -77,8 +80,8 @@ async def ask_obstacles(client: Client, notes: Notes, node: str) -> list[Obstacl
 
 
 def require_unmounted(layout: Layout) -> None:
-    """Raise RefusedError if deleting the howbelet's files would reach into a volume, and so into its other
-    copy. Raises OSError."""
+    """Raise RefusedError if a replicated volume is still mounted among the howbelet's files. Deleting those
+    files would then delete the volume's data, in its other copy too. Raises OSError."""
     for mount_point in mounts_below(layout.data(HOWBELET)):
         device = mount_point.stat().st_dev
         # The minor number of a replicated volume's device is the same as its port.

@@ -137,7 +137,8 @@ class Preemption:
     ) -> Nomination | None:
         """Return the best of these nodes with its victims, or None if no victims would help.
 
-        The nodes must pass the pod's static filters.
+        The nodes must pass the pod's static filters. `states` has what each plugin of the scheduler has
+        worked out for this pod, and tells whether the plugin allows the pod on a node.
         """
         nodes = [self._cluster.node(name) for name in node_names]
         self.work += len(nodes)
@@ -255,8 +256,9 @@ class Preemption:
             if not trial.fits():
                 return None
 
-            # Put them back one by one. Those that come first have the best chance, so the protected ones do.
-            # What budgets allow is spent on the least important pods.
+            # Put them back one by one. Those that come first have the best chance to stay, so the pods that a
+            # budget protects come first. If a budget allows some disruptions, its least important pods are
+            # the unprotected ones.
             protected = self._broken_budgets(reversed(preemptible), allowed)
             protected_first = sorted(preemptible, key=lambda key: key not in protected)
             victims = []
@@ -333,7 +335,8 @@ class Preemption:
             return False
         if not pods.is_active(pod) or not pods.is_ready(pod):
             return False
-        # A pod of a lost node is still marked as ready until the controller manager has seen the loss.
+        # A pod of a lost node is still marked as ready until the controller manager has seen the loss, so the
+        # node is checked too. `empty_nodes` has all nodes, as if they had no pods.
         node = self._cluster.empty_nodes.get(pod.spec.node_name)
         return node is not None and not node.not_ready
 
@@ -346,18 +349,20 @@ def _is_good_enough(best: _Harm, next_estimate: _Harm, candidates: int) -> bool:
 def may_preempt(pod: core_pb2.Pod) -> bool:
     """Return whether other pods may be ended to make room for this one.
 
-    A high priority needs a class. In releases without PriorityClasses, users could write any number into a
-    pod.
+    A pod with a priority above 0 may do so only if it names a PriorityClass. In releases without
+    PriorityClasses, users could write any number into a pod.
     """
     spec = pod.spec
     return spec.preemption_policy == PREEMPT_LOWER and (spec.priority <= 0 or bool(spec.priority_class_name))
 
 
 def _can_be_victim(pod: core_pb2.Pod) -> bool:
-    """Return whether ending the pod would make room for good.
+    """Return whether ending the pod would make room for good. It would not for two sorts of pods.
 
-    A pod without a priority was created by a release without PriorityClasses. Its replacement may have a
-    higher class, and would preempt the next pod. The replacement of a pinned pod would be on the same node at
+    A pod without a priority was created by a release without PriorityClasses. Its replacement may get a
+    higher priority, and would preempt the next pod.
+
+    A pinned pod was created with its node by its controller. Its replacement would be on the same node at
     once.
     """
     return pod.spec.HasField("priority") and not pods.is_pinned(pod)

@@ -22,7 +22,8 @@ from h9s.programs.worker_processes import WorkerLimitError
 
 R = TypeVar("R")
 
-#: How many times its processor time a job may take on a busy machine, or while it waits for a program.
+#: The limit of real time is this many times the limit of processor time. That leaves room for a busy machine,
+#: and for a job that waits for a program.
 _PATIENCE = 30
 #: The exit code of a child whose memory is used up. It could not even put an answer together.
 _OUT_OF_MEMORY = 3
@@ -101,7 +102,8 @@ def _answer(work: Callable[[], object], pipe: int, seconds: float, memory_bytes:
 
 
 def _set_limits(seconds: float, memory_bytes: int) -> None:
-    # Without a handler, a signal also ends a call into C.
+    # With the default action, the kernel ends the process even during a call into C. A handler in Python
+    # would have to wait until that call returns.
     for number in (signal.SIGPROF, signal.SIGALRM, signal.SIGINT):
         signal.signal(number, signal.SIG_DFL)
     signal.setitimer(signal.ITIMER_PROF, seconds)

@@ -116,7 +116,8 @@ def show_usage(usage: cluster_pb2.Usage) -> None:
 
 
 class _PerReplica:
-    """A gauge with a value for each replica of which there is something to say now."""
+    """A gauge with one value per replica. `show` sets the given values, and removes those of all other
+    replicas."""
 
     def __init__(self, gauge: Gauge) -> None:
         self._gauge = gauge

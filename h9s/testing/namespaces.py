@@ -36,7 +36,7 @@ class NetworkNamespace:
         return Path("/run/netns") / self.name
 
     def run(self, *command: str, text: str | None = None) -> str:
-        """Run a command in the namespace, and return its output.
+        """Run a command in the namespace, and return its output. `text` is its standard input.
 
         Raises AssertionError with its message if it fails.
         """

@@ -17,7 +17,8 @@ _METADATA = ("metadata.name", "metadata.namespace")
 
 
 def split_selector(kind: Kind, selector: FieldSelector) -> tuple[FieldSelector, FieldSelector]:
-    """Split a selector into the part for stored objects and the part for objects in the kind's version.
+    """Split a selector in two: the requirements that apiservers check on the stored objects, and those that
+    the reader checks on the converted objects.
 
     Raises InvalidError for a field that this version does not declare as selectable.
     """

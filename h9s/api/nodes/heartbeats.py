@@ -1,7 +1,8 @@
 """The heartbeats of nodes as Kubernetes shows them: times in their conditions, and a Lease each. Pure.
 
-Heartbeats are not stored. But the leader changes a node's condition Ready within seconds when they end, and
-notes the last one there. So a node whose condition says that it sends heartbeats has just sent one.
+Heartbeats are not stored, so their times are derived from the node's condition Ready. When the heartbeats
+stop, the leader changes that condition within seconds, and notes the time of the last one in it. So as long
+as the condition says that the howbelet is ready, the node has just sent a heartbeat.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from h9s.api import conditions
 from h9s.api.cluster import components
 
 LEASE_NAMESPACE = "kube-node-lease"
-#: How often a kubelet renews its Lease, and for how long. Within one period, all gateways show the same time.
+#: How often Kubernetes' kubelet renews its Lease, and for how long. The time of a heartbeat is rounded down
+#: to the period, so that all gateways show the same time.
 PERIOD_SECONDS, _LEASE_SECONDS = 10, 40
 #: A machine may only be restarting. So users are not advised to give up the data on a node before it has been
 #: away for this long.

@@ -31,6 +31,7 @@ def restored(current: ApiObject, old: ApiObject, kind: Kind) -> ApiObject:
     """Return `current` with the labels, annotations and spec of `old`, and their field managers."""
     wanted = copy.deepcopy(current)
     restore_fields(wanted, old)
+    # `restore_fields` has restored the whole content of a custom object, which includes its status.
     if isinstance(wanted, CustomObject) and kind.writes_status_apart:
         # The import is local, because commands start faster without it.
         from h9s.api.custom_resources.objects import copy_status
@@ -44,8 +45,8 @@ def restored(current: ApiObject, old: ApiObject, kind: Kind) -> ApiObject:
 def _restore_managers(wanted: ApiObject, old: ApiObject, current: ApiObject, kind: Kind) -> None:
     """Give the fields that are restored the managers that they had, in place."""
     managers = read_managers(old.metadata.managed_fields, object_values(old, kind=kind))
-    # The status, finalizers and owners are not restored. So they lose their old managers, and keep their
-    # current ones.
+    # The status, finalizers and owners (`LIFECYCLE`) are not restored. So they lose their old managers, and
+    # keep their current ones.
     for entry in managers.values():
         entry.paths = {path for path in entry.paths if not is_within(path, LIFECYCLE)}
     if managers:
@@ -72,6 +73,7 @@ def restore_fields(current: M, old: M) -> None:
         target.ClearField("status")
         if before_restore.HasField("status"):
             target.status.CopyFrom(before_restore.status)
+    # `created_with_node` says whether the pod's creator has named its node. Only the apiserver writes it.
     if isinstance(current, core_pb2.Pod):
         current.ClearField("created_with_node")
         if before_restore.HasField("created_with_node"):

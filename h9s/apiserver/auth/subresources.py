@@ -23,7 +23,8 @@ _RESERVED = {"Pod": ("binding", "ephemeralcontainers"), "Namespace": ("finalize"
 
 
 def reserved_changes(kind: Kind, new: Any, old: Any) -> list[str]:
-    """Return the subresources with a permission of their own whose fields an update changes."""
+    """Return the subresources in `_RESERVED` whose fields this update changes. The update needs the
+    permission for each of them too."""
     reserved = _RESERVED.get(kind.built_in_name, ())
     fields = ((subresource, _FIELDS[kind.kind, subresource]) for subresource in reserved)
     return [each for each, field in fields if getattr(new.spec, field) != getattr(old.spec, field)]
@@ -75,7 +76,8 @@ def _spec_without(obj: Any, field: str) -> object:
 
 
 def _metadata(obj: ApiObject, subresource: str) -> list[object]:
-    """Return the parts of the metadata that clients write. A Binding brings annotations."""
+    """Return the parts of the metadata that clients write, and that an update of this subresource must leave
+    alone. A binding may set annotations, so they are left out for it."""
     metadata = obj.metadata
     annotations = {} if subresource == "binding" else dict(metadata.annotations)
     return [dict(metadata.labels), annotations, list(metadata.finalizers), list(metadata.owner_references)]

@@ -18,12 +18,13 @@ class Overload(NamedTuple):
     parameters: tuple[type, ...]
     result: type
     call: Callable[..., Any]
-    #: The call gets the Budget as its first argument, and charges it. Other calls are charged for the length
-    #: of the strings that they get, and must need no more time or memory than that.
+    #: If true, `call` gets the Budget as its first argument, and charges its own cost. Otherwise it is
+    #: charged for the length of the strings that it gets, and must need no more time or memory than that.
     metered: bool = False
 
     def takes(self, kinds: Sequence[type]) -> bool:
-        """Return whether the overload takes values of exactly these classes."""
+        """Return whether the overload takes values of exactly these classes. An UnorderedList counts as a
+        list."""
         return len(kinds) == len(self.parameters) and all(
             wanted in (object, list if kind is UnorderedList else kind)
             for wanted, kind in zip(self.parameters, kinds, strict=True)

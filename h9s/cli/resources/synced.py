@@ -44,7 +44,10 @@ def entry_of(obj: ApiObject, digest: str = "") -> SyncObject:
 
 
 def digest_of(obj: ApiObject, *, with_replicas: bool = True) -> str:
-    """Return a hash of what a person can change in a stored object; "" if the cluster changes that too."""
+    """Return a hash of what a person can change in a stored object; "" if the cluster changes that too.
+
+    `with_replicas=False` leaves out `spec.replicas`. It is for an object whose manifest does not set them.
+    """
     document = to_dict(obj)
     is_filled_by_cluster = (
         "aggregationRule" in document or document.get("type") == "kubernetes.io/service-account-token"

@@ -46,7 +46,8 @@ if TYPE_CHECKING:
     from h9s.cli.archives import Call, Feed
     from h9s.client.client import Client
 
-#: The claim is mounted in this folder, so that an archive has an entry for its owner and mode.
+#: The claim is mounted at a subfolder of this folder. So an archive has an entry for the claim's own folder,
+#: with its owner and mode.
 PARENT = "/volume"
 #: The name of the claim's folder in `PARENT`, and of the helper's container.
 _NAME = stack_volumes.TOP
@@ -71,7 +72,8 @@ class Transfer:
     #: For how long to wait for the pod; 0: no limit.
     timeout: float
     quiet: bool = False
-    #: What else decides where a new claim gets its volume: further claims, an affinity, a container's needs.
+    #: The helper pod's spec starts as a copy of this. A new claim gets its volume where that pod runs, so
+    #: this has whatever else limits the choice of a node: further claims, an affinity, a container's needs.
     placement: PodSpec = field(default_factory=PodSpec)
 
     async def push(self, path: Path, holes: Collection[Path] = (), *, replace: bool = False) -> None:
@@ -168,9 +170,10 @@ class Transfer:
         claim = await self.client.get(PersistentVolumeClaim, self.claim, self.namespace)
         if conditions.get(claim.status.conditions, replication.CONDITION) is None:
             return
-        # A volume that grows by itself is at most half full, so that much is assumed to be in use.
         size = _capacity(claim)
+        # `obstacle` ends the error message in case the files do not fit.
         obstacle = "increase its request"
+        # A volume that grows by itself is at most half full, so that much is assumed to be in use.
         needed = size // 2 + storage.room_for(total, entries)
         if replication.grows_by_itself(claim) and needed > size:
             await self._ask_for(needed)
@@ -241,8 +244,12 @@ class Transfer:
         return pod
 
     async def _record(self, fingerprint: str, *, is_pulled: bool = False) -> None:
-        """Note the fingerprint of the transferred files in the claim. A pull may have gone to another folder,
-        so the fingerprint of the last push is kept beside that of a pull."""
+        """Note the fingerprint of the transferred files in an annotation of the claim.
+
+        Its value is `PUSHED` or `PUSHED,PULLED`. A pull keeps the fingerprint of the last push, because it
+        may have gone to another folder. In place of `PUSHED`, there is `PENDING` until the first push ends,
+        and `PARTIAL` while a later push writes among the old files.
+        """
 
         async def write(claim: PersistentVolumeClaim) -> None:
             annotations = claim.metadata.annotations
@@ -342,7 +349,7 @@ def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
     for name, path, status in files.walk(root, holes):
         if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
             inside = posixpath.join(top, name).rstrip("/")
-            member = _with_numbers(archive.gettarinfo(path if name else path.resolve(), inside))
+            member = _with_numeric_owner(archive.gettarinfo(path if name else path.resolve(), inside))
             if member.isreg():
                 with files.disk().open(path) as content:
                     archive.addfile(member, content)
@@ -359,7 +366,7 @@ def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
         archive.addfile(point)
 
 
-def _with_numbers(member: tarfile.TarInfo) -> tarfile.TarInfo:
+def _with_numeric_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
     """Return the member with numeric owner ids only. That matches a bind mount, which does not map user names
     either."""
     member.uname = member.gname = ""
@@ -373,6 +380,7 @@ def _restore_attributes(path: Path, member: tarfile.TarInfo) -> None:
     if sys.platform != "win32" and os.geteuid() == 0:
         os.chown(path, member.uid, member.gid, follow_symlinks=False)
     if member.isdir():
+        # A folder keeps its setgid and sticky bits, and its owner always gets full access.
         path.chmod(member.mode & 0o3777 | 0o700)
     elif member.isreg():
         path.chmod(member.mode & 0o777)

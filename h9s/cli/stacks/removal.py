@@ -44,12 +44,13 @@ async def remove_stack(
 
 
 async def wait_until_removed(client: Client, stack: Stack, done: removal.Removal, *, timeout: float) -> None:
-    """Wait until the deleted objects and the stack's pods are gone; not for those of lost nodes. Raises
-    CommandError after `timeout` seconds (0: no limit)."""
+    """Wait until the deleted objects and the stack's pods are gone. Pods on lost nodes are not waited for.
+    Raises CommandError after `timeout` seconds (0: no limit)."""
     remaining: list[str] = []
     async with waiting_for(lambda: f"the deletion of {', '.join(remaining)}", timeout):
         stranded = await _wait_for_pods(client, stack, lambda _: True, remaining)
-        # Claims and the namespace stay as long as pods use them.
+        # Claims and the namespace stay as long as pods use them. So if pods are left on lost nodes, the
+        # deleted objects are not waited for.
         if not stranded:
             for message in done.deleted:
                 remaining[:] = [object_name(message)]
@@ -59,8 +60,8 @@ async def wait_until_removed(client: Client, stack: Stack, done: removal.Removal
 async def wait_until_stopped(
     client: Client, stack: Stack, services: Sequence[str], *, timeout: float
 ) -> None:
-    """Wait until no pod of these services runs; not for those of lost nodes. Raises CommandError after
-    `timeout` seconds (0: no limit)."""
+    """Wait until no pod of these services runs. Pods on lost nodes are not waited for. Raises CommandError
+    after `timeout` seconds (0: no limit)."""
     remaining: list[str] = []
     async with waiting_for(lambda: f"the end of {', '.join(remaining)}", timeout):
         await _wait_for_pods(

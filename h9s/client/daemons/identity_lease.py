@@ -65,6 +65,7 @@ class IdentityLease:
 
     async def _renew(self) -> None:
         client, lease = self._client, copy.deepcopy(self._lease)
+        # The answer is False if the Lease has to be written again.
         is_held = await client.keep_alive(lease.metadata.name)
         lease.spec.lease_duration_seconds = WATCHED_SECONDS
         # Write the Lease again after half of its duration. Readers compare `renewTime` with the wall clock,

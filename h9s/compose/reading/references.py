@@ -1,4 +1,4 @@
-"""Checks that all that services refer to exists, and orders them by their dependencies."""
+"""Checks that everything a service refers to exists, and orders the services by their dependencies."""
 
 from __future__ import annotations
 
@@ -11,10 +11,11 @@ from h9s.syntax.suggestions import suggestion
 
 
 def resolve(model: Model, inactive: Mapping[str, Model], places: Places) -> list[str]:
-    """Complete `depends_on` and `networks` of the services, and return their order.
+    """Complete `depends_on` and `networks` of the services in place. Return the names of the services, each
+    after those that it depends on.
 
-    `inactive` are the services of other profiles. Raises InvalidError for what is not defined, and for a
-    cycle.
+    `model` is the content of the Compose files, and `places` tells where each value was written. `inactive`
+    are the services of other profiles. Raises InvalidError for what is not defined, and for a cycle.
     """
     services = model["services"]
     problems: list[str] = []
@@ -53,7 +54,7 @@ def _add_implied(service: Model, model: Model) -> None:
     wanted = {name: usual | entry for name, entry in service.pop("depends_on", {}).items()}
     for link in service.get("links", ()):
         wanted.setdefault(link.partition(":")[0], usual)
-    for other in _lenders(service):
+    for other in _volumes_from_services(service):
         wanted.setdefault(other, usual)
     if kept := {name: one for name, one in wanted.items() if one["required"] or name in model["services"]}:
         service["depends_on"] = kept
@@ -63,7 +64,7 @@ def _add_implied(service: Model, model: Model) -> None:
         model["networks"].setdefault("default", {})
 
 
-def _lenders(service: Model) -> list[str]:
+def _volumes_from_services(service: Model) -> list[str]:
     """Return the services that `volumes_from` names."""
     return [
         text.partition(":")[0]
@@ -79,5 +80,6 @@ def _references(service: Model) -> Iterator[tuple[str, str, str]]:
     yield from (("networks", "networks", name) for name in service.get("networks", ()))
     for key in ("configs", "secrets", "volumes"):
         for entry in service.get(key, ()):
+            # A config or secret has no `type`, so this skips only mounts that are not named volumes.
             if entry.get("type", "volume") == "volume" and entry.get("source"):
                 yield key, key, entry["source"]

@@ -43,7 +43,8 @@ class ObservedEndpoints:
 
 
 def decide_endpoints(namespace: str, name: str, observed: ObservedEndpoints) -> Decision:
-    """Update the Endpoints from the slices. Those of Services without a selector belong to users."""
+    """Update a Service's Endpoints from its slices. If the Service has no selector, users write its
+    Endpoints, and they are left alone."""
     service, endpoints = observed.service, observed.endpoints
     if service is None:
         if endpoints is None or endpoints.metadata.labels.get(MANAGED_BY) != CONTROLLER:

@@ -38,9 +38,11 @@ class ReplicatedVolumeController(Controller[str]):
         super().__init__(cluster)
         self._records = cluster.replicated_volumes
         self._pods_by_claim = Index(cluster.pods, _claims_in_use)
+        #: The records by `spec.group`, which is the same for all volumes that pods use together.
         self._groups = Index(self._records, lambda record: filter(None, [record.spec.group]))
-        #: By volume: the id of its absent copy, and since when by this process's clock. After an outage of
-        #: the whole cluster, each machine gets its full time.
+        #: By volume: the id of its absent copy (a second copy that is neither current nor catching up), and
+        #: since when this process has seen it absent. A copy that is absent for too long is replaced. The
+        #: time is kept only in memory, so an outage of the whole cluster does not count.
         self._absent: dict[str, tuple[str, float]] = {}
 
     def watches(self) -> Sequence[Watch[str]]:
@@ -99,11 +101,14 @@ class ReplicatedVolumeController(Controller[str]):
         cluster, name = self._cluster, record.metadata.name
         own, *siblings = self._group_of(record)
         network = cluster.networks.get("", cluster_network.NAME)
+        # Only a volume that has no copies yet needs to know which ports are taken.
         others = () if record.status.copies else self._records.items()
         storage_class = cluster.storage_classes.get("", record.spec.storage_class_name)
         volume = cluster.volumes.get("", name)
         claim_key = (record.spec.claim_namespace, record.spec.claim_name)
         quotas = (each for each in cluster.resource_quotas.items() if each.metadata.namespace == claim_key[0])
+        # While a restore or a move fills the volume, it has no PersistentVolume. The "future" pods are those
+        # of the claim that is going to get it.
         future_pods = tuple(self._pods_by_claim.get(claim_key)) if volume is None else ()
         future_records = (each for pod in future_pods for each in cluster.records_of(pod))
         return ObservedVolume(

@@ -105,8 +105,8 @@ def with_identity_labels(stateful_set: apps_pb2.StatefulSet, pod: core_pb2.Pod, 
 def new_claim(
     stateful_set: apps_pb2.StatefulSet, ordinal: int, template: volumes_pb2.PersistentVolumeClaim
 ) -> volumes_pb2.PersistentVolumeClaim:
-    """Return the claim of an ordinal. It is kept when the pod is deleted, and by default also with the
-    StatefulSet."""
+    """Return the claim of an ordinal. It is kept when the pod is deleted, and by default also when the
+    StatefulSet is deleted."""
     return volumes_pb2.PersistentVolumeClaim(
         metadata=meta_pb2.ObjectMeta(
             name=claim_name(template, stateful_set, ordinal),

@@ -1,4 +1,10 @@
-"""Get and list. Both are linearizable, which satisfies every resourceVersion that is not exact."""
+"""Get and list.
+
+Both read the latest state (they are linearizable). That is new enough for any resourceVersion that a client
+names as a minimum. Only a list at an exact resourceVersion reads an earlier state.
+
+A REST resourceVersion is not a revision of the store: it is the revision followed by eight more digits.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +45,7 @@ class Reads:
         try:
             answer = await request.client.stored.get(api_pb2.GetRequest(key=key_of(request, request.name)))
         except NotFoundError:
+            # The Leases of nodes are not stored. The gateway makes them from the nodes.
             if not heartbeats.has_node_leases(request):
                 raise
             answer = await heartbeats.get_lease(request)
@@ -123,6 +130,7 @@ async def list_pages(request: ApiRequest, options: ListOptions) -> AsyncGenerato
                 await heartbeats.add_times(request, page.objects)
             if heartbeats.has_node_leases(request) and not page.continue_token:
                 await heartbeats.add_leases(request, options, page)
+            # This is the part of the field selector that the gateway has to apply itself.
             if selector := options.after_conversion:
                 selected = [
                     each

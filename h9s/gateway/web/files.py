@@ -1,4 +1,4 @@
-"""Serves the page's files, with the headers that confine what a browser lets them do.
+"""Serves the web page's files, with the headers that confine what a browser lets them do.
 
 The page uses strings only as text nodes and attribute values. The Content Security Policy forbids inline
 scripts and other origins and, by Trusted Types, every way to parse a string as HTML.
@@ -97,7 +97,7 @@ class Files:
             file = self._loaded[name] = await asyncio.to_thread(self._load, name)
         except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
             raise unknown_path() from None
-        # Weak, because it stands for both encodings.
+        # The ETag is weak (`W/`), because the plain and the compressed content share it.
         headers = {**_HEADERS, "ETag": f'W/"{file.digest}"'}
         if name == _TERMINAL:
             headers["Content-Security-Policy"] = "; ".join(_TERMINAL_POLICY)

@@ -55,8 +55,8 @@ class BackupJobsServer(cluster_backups_pb2_grpc.BackupJobsServicer):
     async def _follow(
         self, job: BackupJobRequest, answers: AsyncIterator[BackupJobRequest], context: Context
     ) -> None:
-        """Run the job, and send its responses, or else its progress every second. The caller has to answer
-        each message, and the job is cancelled if it does not."""
+        """Run the job and send its responses. In a second without a response, send its progress. The caller
+        has to answer each message, and the job is cancelled if it does not."""
         news = deque[BackupJobResponse]()
         has_news = asyncio.Event()
 
@@ -65,6 +65,8 @@ class BackupJobsServer(cluster_backups_pb2_grpc.BackupJobsServicer):
             has_news.set()
 
         def on_holder(holder: str, holds: bool) -> None:
+            """Report that a restic process that may lock the repository has started (`holds`), or has ended
+            without leaving a lock."""
             report(
                 BackupJobResponse(lock_holder=holder) if holds else BackupJobResponse(released_holder=holder)
             )

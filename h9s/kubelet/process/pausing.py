@@ -15,11 +15,11 @@ from h9s.kubelet.process.records import is_alive, read_json
 
 #: The command that resumes containers. Their directories are its arguments.
 RESUME = (sys.executable, "-P", "-m", __name__)
-#: A process stops only when its system call is over: `pause` checks this many times, for ten seconds in all.
+#: A process stops only when its system call is over. So `pause` checks in rounds, for ten seconds in all.
 _ROUNDS = 1000
 _ROUND_SECONDS = 0.01
-#: A parent waits in vfork(2), uninterruptibly (state D), until its stopped child goes on, and so never stops.
-#: After this many rounds, a process in that state counts as stopped.
+#: After vfork(2), a parent waits uninterruptibly (state D) for its child. If the child is stopped, the parent
+#: goes on waiting, and never reaches the stopped state. So after this many rounds, state D counts as stopped.
 _ROUNDS_FOR_WAITING = 100
 
 
@@ -59,7 +59,8 @@ def kill(main: int, shim: int) -> None:
 
 
 def resume(main: int, shim: int) -> None:
-    """Undo `pause`. Children go first, so that no shell finds them stopped."""
+    """Undo `pause`. The highest pids go first. These are usually the children, so no shell finds its children
+    stopped."""
     _signal(sorted(_processes(main, shim), reverse=True), signal.SIGCONT)
 
 

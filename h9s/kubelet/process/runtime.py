@@ -1,6 +1,10 @@
 """The process driver: implements `Runtime` with processes of this machine.
 
-Its files are small and local: reading them takes tens of microseconds, and happens on the event loop.
+Its state is in files, so it outlives the howbelet. Each run of a container has a directory. The driver writes
+`config.json` there, and the run exists as long as that file does. The shim adds `shim.json` with its own pid,
+`start.json` with the program's pid once that runs, and `exit.json` when it has ended or could not start.
+
+The files are small and local: reading them takes tens of microseconds, and happens on the event loop.
 """
 
 from __future__ import annotations
@@ -223,6 +227,8 @@ class ProcessRuntime:
             process = await start_program(
                 *images.PYTHON, str(_SHIM), str(directory), env={"PATH": _PATH}, start_new_session=True
             )
+            # This does not wait for the container to end. The process forks the shim, and exits as soon as
+            # the program runs or has failed to start.
             await process.wait()
         ended = read_json(directory / "exit.json")
         if ended is not None and ended["reason"] == CANNOT_RUN:
@@ -315,8 +321,8 @@ class ProcessRuntime:
         return await asyncio.to_thread(lambda: process_usage.stats(main_pids, process_usage.processes()))
 
     async def disk_use(self, pod: ObservedPod) -> dict[str, DiskUse]:
-        """Return the disk use of the logs, and of the working directory. What programs write elsewhere is not
-        removed with the pod, and does not count."""
+        """Return the disk use of the logs by container id, and that of the working directory under "". What
+        programs write elsewhere is not removed with the pod, and does not count."""
         own = PodDirectory(self._root, pod.identity.uid)
         folders = {"": own.work} | {run.id: own.container(run.name, run.attempt) for run in pod.containers}
         return await asyncio.to_thread(lambda: {key: directories.disk_use([folders[key]]) for key in folders})

@@ -18,7 +18,7 @@ from h9s.kubelet.rpc.calls import Context, abort, calling_node, require_apiserve
 
 logger = logging.getLogger(__name__)
 
-#: A node that takes no chunk for so long loses its turn.
+#: A download is ended if its node takes no chunk for so long, so that another node can be served.
 _STALL_SECONDS = 30.0
 
 
@@ -40,7 +40,7 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
     async def UploadImage(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, requests: AsyncIterator[images_pb2.UploadImageRequest], context: Context
     ) -> None:
-        """Keep an archive, if it is whole."""
+        """Receive an archive, and keep it if it has arrived whole."""
 
         async def next_request() -> images_pb2.UploadImageRequest:
             # An empty response asks the caller for its next message.
@@ -62,7 +62,8 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
             try:
                 images = await receive(self._store, first.start, chunks())
             finally:
-                # The upload is also announced if the call is cancelled just when the archive is kept.
+                # This is called after an error too, because the call may be cancelled just after the archive
+                # was stored.
                 self._on_upload()
             await context.write(images_pb2.UploadImageResponse(images=images))
         except OSError as error:

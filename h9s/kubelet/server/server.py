@@ -138,6 +138,8 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         exec. The pods that use a claim are stopped while it is written.
         """
         pod = self._pod(start.namespace, start.pod)
+        # A pod is marked for transfers in one of two ways. A helper pod exists only to mount a claim. A pod
+        # that is marked as stopped has its containers stopped, and its files can be packed.
         is_stopped = pod.metadata.annotations.get(stack_volumes.TRANSFER) == stack_volumes.STOPPED
         runs = await self._runs(start.namespace, start.pod, start.container)
         if not runs:
@@ -161,6 +163,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
             await _relay_exec(
                 await self._runtime.exec(runs[-1].id, options), requests, context, keep_open=False
             )
+        # The wait that `_relay_exec` describes happens here, so that it does not keep pods stopped.
         if start.keep_open:
             await asyncio.Event().wait()
 
@@ -176,6 +179,7 @@ class PodsServer(api_pb2_grpc.PodsServicer):
         is_transfer_pod = bool(runs and claim and stack_volumes.is_helper(pod))
         if self._pushes is None or not is_transfer_pod:
             raise RefusedError(f"pod {start.pod!r} {stack_volumes.NOT_FOR_TRANSFER}")
+        # The caller waits for this first output before it sends the archive.
         await context.write(api_pb2.ExecResponse(stdout=b"\n"))
         try:
             await self._pushes.replace((start.namespace, claim), whole_input(requests))
@@ -410,8 +414,10 @@ async def _relay_exec(
     session: ExecSession, requests: AsyncIterator[api_pb2.ExecRequest], context: Context, *, keep_open: bool
 ) -> None:
     """Relay the session's streams, and close it. With `keep_open`, then wait until the caller ends the call.
-    A caller that may still be writing asks for that: if its write met the end of the call, gRPC would drop
-    the responses that it has not read yet."""
+
+    A caller asks for `keep_open` if it may still be writing when the session ends. If it wrote to a call that
+    has ended, gRPC would drop the responses that it has not read yet.
+    """
     try:
         await relay_exec(session, requests, context)
     except H9sError as error:
@@ -459,6 +465,7 @@ async def serve(
     try:
         if config().ca:
             first = _certificates(current)
+            # `True` means that clients must show a certificate.
             credentials = grpc.dynamic_ssl_server_credentials(first, changed, True)  # type: ignore[arg-type]  # or None
             server.add_secure_port(address, credentials)
         else:

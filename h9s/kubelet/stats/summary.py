@@ -75,7 +75,8 @@ def _pod(node: NodeStats, pod: ObservedPod, rates: CpuRates, volumes: Sequence[C
 def _usage(
     time: str | None, cpu_nanos: int, parts: Sequence[ContainerStats], nano_cores: Iterable[int | None]
 ) -> _Document:
-    """Return the CPU and memory usage of these containers together."""
+    """Return the CPU and memory usage of the containers in `parts` together. `cpu_nanos` is the CPU time used
+    so far, and `nano_cores` has each container's current rate, in billionths of a core."""
     working_set = sum(part.working_set_bytes for part in parts)
     limit = _sum(part.memory_limit_bytes for part in parts)
     return {
@@ -136,6 +137,7 @@ def _sum(values: Iterable[int | None]) -> int | None:
 
 
 def _known(**fields: Any) -> _Document:
+    """Return the fields whose values are not None."""
     return {name: value for name, value in fields.items() if value is not None}
 
 

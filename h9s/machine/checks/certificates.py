@@ -1,4 +1,4 @@
-"""Checks the certificates that this machine's own files have."""
+"""Checks the certificates in this machine's own files."""
 
 from __future__ import annotations
 
@@ -75,6 +75,7 @@ def authority_findings(authorities: bytes, *, now: float) -> Iterator[Verdict]:
             f"the certificate authority cannot be read: {error.message}", "copy ca.crt from another server"
         )
         return
+    # The warning begins 180 days before the last of the authorities expires.
     if end - now < 6 * _SOON_SECONDS:
         yield (warning if end > now else fault)(
             f"the certificate authority expires on {date_of(end)}",

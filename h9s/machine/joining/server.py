@@ -1,6 +1,6 @@
 """Makes this machine a server: of a new cluster, or of one that it joins.
 
-All functions write the machine's identity last. If they are interrupted before, call them again.
+The public functions write the machine's identity last. One that is interrupted earlier can be called again.
 """
 
 from __future__ import annotations
@@ -91,6 +91,7 @@ def _with_transport(settings: MachineSettings, address: str) -> MachineSettings:
     it."""
     transport = first_transport(settings, address)
     findings = list(wireguard_findings(transport, settings, is_worker=settings.worker))
+    # The user has named no transport, so the message has to say why WireGuard was chosen.
     if not settings.network.transport:
         what = "its address is public, so pod traffic between machines will be encrypted"
         findings = [
@@ -123,6 +124,8 @@ async def join_as_server(
     # Get the cluster's CA, and use the token to verify it.
     pinned = await client.pin_ca(token, role=SERVER)
     join = partial(client.join_server, pinned, name=settings.node_name)
+    # The name may still be held by this very machine, from before it lost its disk. The retries give the
+    # cluster time to notice that the holder is gone.
     answer = await retry_on(AlreadyExistsError, join, clock=clock, seconds=NAME_IS_FREE_SECONDS)
     cluster = _cluster(answer)
     address = await asyncio.to_thread(find_address, settings)

@@ -37,6 +37,7 @@ _STEP_SECONDS = 1.0
 _WINDOW_SECONDS = 30.0
 #: The timeout for asking this machine's apiserver whether it leads.
 _STATUS_SECONDS = 5.0
+#: The errors of a write that another writer has come before. The next pass reads the objects again.
 _RACES = (AlreadyExistsError, ConflictError, NotFoundError)
 #: How many Maintenances are kept of each action and outcome.
 _KEPT = 3
@@ -65,20 +66,21 @@ class Coordinator:
             while True:
                 self._changed.clear()
                 try:
-                    await is_set_within(self._changed, await self._look())
+                    await is_set_within(self._changed, await self._do_what_is_due())
                 except H9sError as error:
                     level = logging.DEBUG if isinstance(error, _RACES) else logging.WARNING
                     logger.log(level, "maintenance will be tried again: %s", error.message)
                 await asyncio.sleep(_STEP_SECONDS)
         raise AssertionError("the loop does not end")
 
-    async def _look(self) -> float | None:
+    async def _do_what_is_due(self) -> float | None:
         """Do what is due. Return how long to wait for a change before the next call; None means no limit."""
         if any(map(maintenance.is_active, self._requests.items())):
             self._is_tidy = False
             own = await self._client.cluster_status(self._api_server, timeout=_STATUS_SECONDS)
             if own.role == "leader":
                 requests = maintenance.by_age((await self._client.list(Maintenance)).items)
+                # `by_age` puts the newest first, so this begins with the oldest.
                 for request in filter(maintenance.is_active, reversed(requests)):
                     await self._advance(request, own)
             return 0.0
@@ -96,7 +98,8 @@ class Coordinator:
         apiserver."""
         client, name = self._client, request.metadata.name
         lock = await MaintenanceLock.read(client)
-        # In a thread, since the Leases of virtual addresses share this event loop.
+        # The reader works in a thread, so that it does not hold up the Leases of virtual addresses, which
+        # share this event loop.
         reader = Reader(client, asks_scheduler=False, run=asyncio.to_thread)
         observed = await reader.ask(partial(observe, leader=leader), request)
         observed = replace(observed, obstacle=lock.refusal(name))
@@ -155,6 +158,7 @@ class Coordinator:
             return
         writes = [*uncordons(nodes), *lock.release()]
         seen: Counter[tuple[str, str]] = Counter()
+        # The newest come first, so they are the ones that are kept.
         for request in requests:
             seen[request.spec.action, request.status.phase] += 1
             if seen[request.spec.action, request.status.phase] > _KEPT:
@@ -163,6 +167,7 @@ class Coordinator:
             await self._client.commit(writes)
 
     async def _open_window(self, settings: ClusterSettings) -> None:
+        """Create the Maintenance for a round of reboots, if the reboot window is due."""
         now = self._client.clock.wall()
         if (request := due_reboot(settings, now=now)) is None:
             return

@@ -1,8 +1,11 @@
 """Snapshot files: checksummed, complete or absent. The newest two are kept.
 
-A file has a header, the parts and an end record, in the journal's format. It gets its name when it is
-complete and synced, so a file with a damaged record or without its end is an error. The first version of h9s
-named its files before it wrote them: such a file without an end is an incomplete write, and is removed.
+A file has a header, the parts (the pieces of the saved state) and an end record, in the journal's format. It
+gets its name when it is complete and synced, so a file with a damaged record or without its end is an error.
+
+The first version of h9s named its files before it wrote them, and they lack the record `NAMED_WHEN_WHOLE`.
+Such a file without an end is an incomplete write, and is removed.
+
 Everything here blocks; call it off the event loop.
 """
 
@@ -44,8 +47,8 @@ class SnapshotInfo(NamedTuple):
 
 
 class SnapshotFiles:
-    """The snapshots in one replica's folder. `identity` names the cluster, because replicas exchange the
-    files."""
+    """The snapshots in one replica's folder. `identity` is written into each file's header. It names the
+    cluster and not the replica, because replicas send the files to each other."""
 
     def __init__(self, storage: Storage, *, identity: str, examine_only: bool = False) -> None:
         """Open the folder, and clean up after interrupted writes. With `examine_only`, nothing in the folder
@@ -97,7 +100,8 @@ class SnapshotFiles:
     def write(self, info: SnapshotInfo, parts: Iterable[bytes], *, configuration: bytes = b"") -> None:
         """Write a snapshot. It survives a power failure once this returns. Raises OSError.
 
-        `configuration` has the members at that entry, if they had ever been changed.
+        `configuration` lists Raft's members as of the snapshot's last entry. It is empty if the members had
+        never been changed.
         """
         self._write(info, self._encoded(parts, configuration))
 
@@ -141,6 +145,8 @@ class SnapshotFiles:
             self._storage.remove(info.name)
 
     def _encoded(self, parts: Iterable[bytes], configuration: bytes) -> Iterator[bytes]:
+        # The journal's format gives each record an index and a term. Here both are 0, except that the index
+        # of a part is its number.
         yield records.encode_header(self._identity)
         yield records.encode_record(records.NAMED_WHEN_WHOLE, 0, 0, b"")
         if configuration:

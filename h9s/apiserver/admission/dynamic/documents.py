@@ -1,6 +1,6 @@
 """Stored objects as the JSON that webhooks and policies see, and back. Pure.
 
-Messages are serialized, so that worker processes can take large ones.
+Objects come and go as serialized messages, so that large ones can be handed to a worker process.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ _MAX_REPLICAS = 2**31 - 1
 
 
 class Shown(NamedTuple):
-    """An object, and the version and subresource in which it is shown. A custom object is in that version
-    already."""
+    """A serialized object, and the API version and subresource in which a webhook or policy sees it. A custom
+    object has been converted to that version already."""
 
     type_url: str
     value: bytes
@@ -83,7 +83,8 @@ def _parse(text: bytes) -> Any:
 def _document(shown: Shown) -> Document:
     obj = shown.message()
     metadata = obj.metadata
-    # Show the resourceVersion as the Kubernetes API has it, which is not the plain revision.
+    # Show the resourceVersion in the form of the REST API. The object may have that form already, or a plain
+    # revision of the store, so its revision is read first.
     if metadata.resource_version.isdecimal():
         revision = resource_versions.object_revision(
             int(metadata.resource_version), metadata.namespace, metadata.name

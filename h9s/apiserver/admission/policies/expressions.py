@@ -1,4 +1,9 @@
-"""In a worker: evaluates match conditions, variables, validations and audit annotations."""
+"""Evaluates the CEL expressions of admission: match conditions, variables, validations and audit annotations.
+
+One evaluation is a *job* of a worker process. An expression may ask what a user is allowed to do (an *access
+check*). The job cannot answer that itself. So it returns its open checks, and is run again with their
+answers.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +52,8 @@ class Environment:
         }
 
     def evaluate(self, text: str, result: type | None) -> Any:
-        """Return the value of the expression. Raises ExpressionError if it has none."""
+        """Return the value of the expression. `result` is the type that it must have, or None for any type.
+        Raises ExpressionError if it has no value."""
         try:
             return self._evaluate(text, result)
         except cel.EvaluationError as error:
@@ -112,6 +118,7 @@ def validate(inputs: Inputs, serialized: bytes) -> Outcome:
         try:
             if not environment.evaluate(validation.expression, bool):
                 failures.append(
+                    # `False` is `is_error`: the expression could be evaluated, and its value is false.
                     Failure(_message(validation, environment), False, position, validation.reason)
                 )
         except ExpressionError as error:

@@ -1,4 +1,8 @@
-"""Turns routers into Ingresses that choose the same router for a request as Traefik does."""
+"""Turns Traefik's routers into Ingresses, so that each request goes where Traefik would send it.
+
+A router has a rule, such as `Host(a) || Host(b)`. Each alternative of the rule is a *match*, and becomes one
+or more *routes*. A router's `effects` are what its middlewares do.
+"""
 
 from __future__ import annotations
 
@@ -118,14 +122,17 @@ def _problem(router: Router, match: Match) -> str:
         return (
             "it does not refer to exactly one service of this stack (there is no dashboard without Traefik)"
         )
+    # `lacks` is a condition of the rule that an Ingress cannot test.
     if match.lacks:
         return f"an Ingress cannot route by {match.lacks}"
     return "" if _is_plain(match) else f"an Ingress cannot have the host {match.host[:100]!r}"
 
 
 def _stripping(route: _Route) -> Iterator[_Route]:
-    """Split a route by the prefixes of its `stripPrefix` middleware, which cuts the first one that
-    matches.
+    """Split a route by the prefixes of its `stripPrefix` middleware, which cuts the first one that matches.
+
+    For example, a route for `/` with the prefix `/api` becomes a route for `/api` that cuts it, and one for
+    `/` that cuts nothing.
     """
     prefixes = [] if route.closed else route.router.effects.stripped
     for prefix in prefixes:
@@ -219,6 +226,7 @@ def _add(service: Service, name: str, routes: Sequence[_Route], *, rewrites: boo
     """Add one Ingress for routes that have the same router, backend and annotations."""
     router, port, closed = routes[0].router, routes[0].backend[1], routes[0].closed
     annotations = _annotations(routes[0])
+    # The value says whether any route to this port is open.
     service.routed_ports[port] = service.routed_ports.get(port, False) or not closed
     if closed:
         router.lose(f"all its requests get status 403, because {closed}")

@@ -1,4 +1,4 @@
-"""What the middlewares of a router ask for, as far as an Ingress can do it. Pure."""
+"""Converts the middlewares of a Traefik router into what an Ingress can do in their place. Pure."""
 
 from __future__ import annotations
 

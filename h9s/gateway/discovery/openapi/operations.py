@@ -114,34 +114,35 @@ def operations_of(resource: Resource) -> Iterator[Operation]:
         if verb != "watch" or "list" not in resource.verbs:
             yield _operation(resource, verb, namespaced=resource.namespaced)
     if resource.absence or (resource in OWN_RESOURCES and "create" in resource.verbs):
-        # These resources cannot be patched, but kubectl looks at the PATCH operation to learn that the server
-        # validates fields. Without one it lists all CustomResourceDefinitions, which most users may not do.
+        # A resource with an `absence` never has objects. Neither such a resource nor one of `OWN_RESOURCES`
+        # can be patched, but kubectl looks at the PATCH operation to learn that the server validates fields.
+        # Without one it lists all CustomResourceDefinitions, which most users may not do.
         yield _operation(resource, "patch", namespaced=resource.namespaced)
     if resource.namespaced and "list" in resource.verbs:
         everywhere = _operation(resource, "list", namespaced=False)
         yield everywhere._replace(id=f"{everywhere.id}ForAllNamespaces")
-    for below in resource.subresources.values():
-        for verb in below.verbs:
-            yield _operation(resource, verb, below, namespaced=resource.namespaced)
+    for subresource in resource.subresources.values():
+        for verb in subresource.verbs:
+            yield _operation(resource, verb, subresource, namespaced=resource.namespaced)
 
 
 def _operation(
-    resource: Resource, verb: str, below: Subresource | None = None, *, namespaced: bool
+    resource: Resource, verb: str, subresource: Subresource | None = None, *, namespaced: bool
 ) -> Operation:
     method, word, parameters, takes, returns = _VERBS[verb]
     api_version, kind = resource.api_version, resource.kind
     action = verb if verb in ("list", "watch", "deletecollection") else method
     path = version_path(resource) + ("/namespaces/{namespace}/" if namespaced else "/") + resource.plural
     name = ("Namespaced" if namespaced else "") + kind
-    if below is not None:
-        path = f"{path}/{{name}}/{below.name}"
-        name = name + below.name.capitalize()
-        api_version = below.api_version or api_version
-        kind = below.kind or kind
-        if below.name in _STREAMS:
-            parameters, takes, returns = _STREAMS[below.name], "", "string"
+    if subresource is not None:
+        path = f"{path}/{{name}}/{subresource.name}"
+        name = name + subresource.name.capitalize()
+        api_version = subresource.api_version or api_version
+        kind = subresource.kind or kind
+        if subresource.name in _STREAMS:
+            parameters, takes, returns = _STREAMS[subresource.name], "", "string"
             # Of the streams, only `log` has no kind. It is a plain read, and the others are connections.
-            if below.kind:
+            if subresource.kind:
                 action, word, name = "connect", "connect", method.capitalize() + name
     elif verb == "deletecollection":
         name = f"Collection{name}"
