@@ -76,8 +76,10 @@ class ClusterNamesWatch:
         self._mark = mark
         self._timeout_seconds = timeout_seconds
         self._probe = probe
-        #: This is set once pods need not wait for the DNS any longer: it has answered, the time is up, or the
-        #: apiservers have answered without a DNS address.
+        #: This is set once pods need not wait for the ClusterNetwork any longer: it is known, the apiservers
+        #: have answered that there is none, or the time is up.
+        self._network_settled = asyncio.Event()
+        #: This is set once pods need not wait for the DNS any longer: it has answered, or the time is up.
         self._settled = asyncio.Event()
         self._has_answered = mark.exists()
 
@@ -90,8 +92,15 @@ class ClusterNamesWatch:
         return ClusterNames(spec.cluster_domain, spec.dns_address if self._has_answered else "")
 
     async def settled(self) -> ClusterNames:
-        """Wait until the DNS answers, or has had enough time to start."""
-        if not self._has_answered:
+        """Wait until the DNS answers, or has had enough time to start. A cluster without a DNS address has
+        none to wait for."""
+        if self._has_answered:
+            return self.current
+        await self._network_settled.wait()
+        # Each pod looks at the address again, because a new cluster may get its ClusterNetwork only after
+        # its first node has started.
+        spec = self._network.spec
+        if spec is not None and spec.dns_address:
             await self._settled.wait()
         return self.current
 
@@ -108,12 +117,13 @@ class ClusterNamesWatch:
         while not self._has_answered:
             spec = self._network.spec
             if spec is not None and spec.dns_address:
+                self._network_settled.set()
                 if await asyncio.to_thread(self._probe, spec.dns_address, spec.cluster_domain):
                     self._has_answered = True
                     self._remember()
                     break
             elif self._network.answered.is_set():
-                self._settled.set()
+                self._network_settled.set()
             await asyncio.sleep(pause)
             if self._settled.is_set():
                 pause = _LATER_PAUSE
@@ -121,6 +131,7 @@ class ClusterNamesWatch:
 
     async def _stop_waiting(self) -> None:
         await asyncio.sleep(self._timeout_seconds)
+        self._network_settled.set()
         self._settled.set()
 
     def _remember(self) -> None:

@@ -99,6 +99,20 @@ def test_a_cluster_without_a_network_has_no_names_and_nobody_waits(tmp_path):
     run(work)
 
 
+def test_pods_wait_for_the_dns_of_a_network_that_a_new_cluster_gets_after_the_nodes_start(tmp_path):
+    async def work():
+        network = FakeNetwork(None)
+        network.answered.set()
+        watch = ClusterNamesWatch(network, tmp_path / "mark", timeout_seconds=60.0, probe=Dns(since=5))
+        task, names = await started(watch)
+        assert names == ClusterNames()
+        network.spec = SPEC
+        assert await watch.settled() == ClusterNames("cluster.example", "10.96.0.10")
+        task.cancel()
+
+    run(work)
+
+
 def test_the_dns_is_not_probed_on_another_machine():
     assert not answers("192.0.2.1", "cluster.local")
     assert not answers("127.77.1.1", "cluster.local", port=1)
