@@ -63,6 +63,7 @@ def init(config_path: Path, join: bool) -> None:
         settings.data_dir,
         cluster_id=settings.cluster_id,
         replica_id=settings.replica_id,
+        # A founding member has the incarnation 0.
         incarnation=data_dir.new_incarnation(system_random()) if join else 0,
     )
     click.echo(f"initialized {settings.data_dir} for replica {settings.replica_id}")

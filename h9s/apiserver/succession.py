@@ -84,10 +84,11 @@ class Succession:
         #: The last answer of each witness. It still counts while the machine is silent, because that may only
         #: be a restart.
         self._witnesses: dict[str, Witness] = {}
-        #: The `evidence` of the last look, for both cases. With a leader, there is never more than without.
+        #: The `evidence` of the last look: one list applies while the cluster has a leader, and the other
+        #: while it has none. If the second is empty, so is the first.
         self._evidence_with_leader: list[str] = []
         self._evidence_without_leader: list[str] = []
-        #: True from the start of `run` until the first look with the cluster's whole state has ended.
+        #: True from the start of `run` until one look has ended for which this replica's state was current.
         self.is_looking = False
 
     def moved(self) -> list[str]:
@@ -115,7 +116,8 @@ class Succession:
             return
         if generations.of_certificate(certificate_of(context)) == self._generation:
             return
-        # People keep their certificates, and so does any program that does not name itself as a daemon.
+        # The caller's certificate is of another generation. Only the components of servers, and programs that
+        # name themselves as daemons, are refused for that. People and other programs keep their certificates.
         agent = dict(context.invocation_metadata() or ()).get("user-agent", "")
         is_of_server = (
             caller.role in (pki.ROLE_GATEWAY, pki.ROLE_REPLICA)
@@ -150,7 +152,8 @@ class Succession:
                 pause = min(2 * pause, _LONGEST_PAUSE)
 
     async def _catch_up(self) -> bool:
-        """Return whether the state becomes current within a pause. Until then, it may lack nodes."""
+        """Wait at most `_FIRST_PAUSE` for this replica's state to become current, and return whether it has.
+        An older state may lack nodes that should be asked."""
         with suppress(TimeoutError):
             async with time_limit(_FIRST_PAUSE):
                 while True:
@@ -187,7 +190,8 @@ class Succession:
             )
             # No answer, or one of an earlier generation, leaves the witness as it was.
             if (newest := max(server, node)) >= self._generation:
-                # The apiserver of a trial may only be restarting.
+                # A moved server stays a server while its apiserver is silent, because that may only be a
+                # restart. Otherwise `evidence` would no longer see that it may be a trial of a restore.
                 was_server = name in self._witnesses and self._witnesses[name].is_server
                 has_moved = newest > self._generation
                 self._witnesses[name] = Witness(
@@ -196,7 +200,8 @@ class Succession:
 
         await asyncio.gather(*map(ask, apiservers))
         listed = [self._witnesses[name] for name in self._witnesses.keys() & {*nodes, *apiservers}]
-        # An election between two looks is no sign of anything.
+        # The lack of a leader counts only if there was none at this look either. Otherwise an ordinary
+        # election between two looks would make the cluster seem replaced.
         had_leader = bool(self._store.leadership().leader_id)
         self._evidence_with_leader = evidence(listed, has_leader=True)
         self._evidence_without_leader = evidence(listed, has_leader=had_leader)

@@ -4,6 +4,9 @@ The invariant: data that pods use together goes to one node. Unless the user has
 which those pods could run. As far as the nodes allow, what was on one node stays together and what was apart
 stays apart, so that the pods' affinities hold again. A ClaimRestore of an earlier attempt keeps its node and
 its class.
+
+A *group* is the parts of a backup that pods use together, with those pods. A restore whose spec has no
+`namespace` is that of the whole cluster.
 """
 
 from __future__ import annotations
@@ -127,7 +130,8 @@ class Placement:
     def place_all(self, groups: Iterable[Group]) -> list[list[Delivery]]:
         """Place the groups, and return the deliveries of each one that has got a node."""
         nodes = self._present.nodes
-        # Nodes that are still there keep their own volumes, before others are spread.
+        # Groups whose host paths are in use come first, and then those whose old node still exists. So these
+        # nodes keep their own volumes before the other groups are spread.
         ordered = sorted(
             groups, key=lambda it: (not self._settled_on(it), it.parts[0].node_name not in nodes)
         )
@@ -167,7 +171,8 @@ class Placement:
             name: self._obstacle(node, group) or self._rival_on(name, deliveries)
             for name, node in self._present.nodes.items()
         }
-        # The user's node is the only choice, except for the folders of a whole cluster that pods use already.
+        # A node that the user has named is the only choice. The exception is a restore of the whole cluster,
+        # for a group whose host paths pods use already.
         wanted = self._spec.node_name
         if wanted and (self._spec.namespace or not self._settled_on(group)):
             return {wanted: obstacles.get(wanted, "there is no such node")}
@@ -180,7 +185,8 @@ class Placement:
         self.unplaced += group.parts
 
     def _best_node(self, possible: Sequence[str], group: Group, deliveries: Sequence[Delivery]) -> str:
-        """Return the best of the nodes that can take the group. Each wish only breaks ties of those above."""
+        """Return the best of the nodes that can take the group. The criteria in `cost` are in order of
+        importance, and the comment on each says which node is preferred."""
         in_use = {*self._settled_on(group), *(self._places.get(key) for key in _keys_of(group))}
         claim_restores = [each.claim_restore for each in deliveries if each.claim_restore]
         old_node = group.parts[0].node_name

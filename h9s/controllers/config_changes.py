@@ -36,8 +36,11 @@ _SYNC_SECONDS = 2.0
 
 
 class Version(NamedTuple):
-    """A version of a ConfigMap's or Secret's data. `data` differs when the object's data does. `revision` is
-    the object's when that data was first seen."""
+    """A version of a ConfigMap's or Secret's data.
+
+    `data` is a short text that changes whenever the object's data does. `revision` is the resource version
+    that the object had when that data was first seen.
+    """
 
     data: str
     revision: int
@@ -62,8 +65,8 @@ def version_of(obj: ConfigMap | Secret | None) -> Version:
 
 
 def followed(workload: Workload) -> dict[str, bool]:
-    """Return all that the workload follows, as `configmap/NAME` and `secret/NAME`, and for each whether its
-    pods start without it."""
+    """Return the objects whose changes roll the workload out, as `configmap/NAME` and `secret/NAME`. The
+    value is True if the object is optional, so that the pods start without it."""
     if not follows_changes(workload):
         return {}
     spec = workload.spec.template.spec

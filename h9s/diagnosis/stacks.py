@@ -33,6 +33,7 @@ class ServiceState:
     """The state of one service of a stack. If it `has_failed`, waiting will not help."""
 
     name: str
+    #: The ready and the wanted pods, as in `2/3`.
     replicas: str
     is_up: bool
     has_failed: bool = False
@@ -105,7 +106,7 @@ def mode_of(workload: Workload) -> str:
 
 def replicas_of(workload: Workload, snapshot: Snapshot) -> str:
     """Return the ready and the wanted pods, as in `2/3`. For a Job, completed pods count in place of ready
-    ones."""
+    ones. A pod whose node is down does not count as ready, although its stale status may say so."""
     stale = stale_ready_count(_own_pods(workload, snapshot), snapshot)
     if isinstance(workload, Job) and workload.status.active and mode_of(workload) == "one-off":
         return f"{max(workload.status.ready - stale, 0)}/{workload.spec.completions or 1}"

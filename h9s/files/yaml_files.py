@@ -1,6 +1,7 @@
 """Reads and writes configuration files in YAML.
 
-PyYAML is imported only for files that need it: without it a short howbectl command takes 8 % less time.
+Simple files are parsed here with regular expressions, and PyYAML is imported only for the others. Skipping
+that import saves 8 % of the time of a short howbectl command.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ def read_yaml(path: str | os.PathLike[str], *, what: str) -> Any:
     import yaml
 
     try:
-        # Bytes: by YAML's own rules the first of them tell the encoding.
+        # PyYAML gets the bytes, and detects the encoding from the first few.
         return yaml.safe_load(content)
     except (yaml.YAMLError, UnicodeDecodeError, ValueError) as error:
         raise UsageError(f"{what} {path} is not YAML: {_reason(error)}") from error

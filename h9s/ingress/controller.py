@@ -2,6 +2,9 @@
 
 Changes of endpoints are sent to the running HAProxy as commands; anything else needs a new configuration. If
 HAProxy rejects one, the last one stays in use.
+
+A configuration gives each backend a fixed number of *server slots*, each of which is free or holds one
+endpoint. Commands can fill and free slots, but more slots need a new configuration.
 """
 
 from __future__ import annotations
@@ -183,7 +186,8 @@ class Controller:
         except HaproxyError:
             # The balancer reports that itself.
             wait = _RETRY_SECONDS
-        # Without a wait, HAProxy's configuration is current, which also removes endpoints.
+        # Removed endpoints are gone if the commands have dropped them all (`is_complete`), or if HAProxy's
+        # configuration is current (`wait` is None).
         has_dropped_removed_endpoints = self._structure is not None and (is_complete or wait is None)
         if has_dropped_removed_endpoints or not self._balancer.is_serving:
             # No removed endpoint gets requests any more; new ones may still have to wait.
@@ -261,6 +265,7 @@ class Controller:
                 return wait
             self._next_reload = self._clock.monotonic() + _RELOAD_SECONDS
             running = dict(self._slots)
+            # This stays set if `configure` raises.
             self._has_failed = True
             await self._balancer.configure(render(contents, running, self._listen))
             self._has_failed = False
@@ -341,6 +346,7 @@ class Controller:
 
     async def _read_certificates(self, rules: Rules) -> list[Problem]:
         """Read the certificates that the rules refer to, and return their errors."""
+        # The order is reversed so that, of several Ingresses with one Secret, the first gets its errors.
         named = {certificate.secret: certificate.ingress for certificate in reversed(rules.certificates)}
         errors = await self._certificates.read(named)
         if self._retry is not None:

@@ -39,8 +39,8 @@ _NODE_PREFIX = 25
 #: The first address for Services.
 _SERVICES = IPv4Address("10.64.0.0")
 _SERVICES_PREFIX = 20
-#: Pods that are plain processes run on the machine itself, so their services need local addresses: the upper
-#: half of 127.0.0.0/8, which such pods do not use.
+#: Pods that are plain processes run on the machine itself, so their services need local addresses. The
+#: services get the upper half of 127.0.0.0/8, and the pods' own addresses are in the lower half.
 _LOCAL_SERVICES = IPv4Address("127.128.0.0")
 
 
@@ -111,7 +111,8 @@ def components(layout: Layout, settings: Settings, *, programs: Path) -> dict[st
         on_first[INGRESS] = on_first[INGRESS].with_options(*options, ports={http: "HTTP", https: "HTTPS"})
     extra_options = {
         GATEWAY: (KILL_OPTION, shlex.join(restart_command(layout, programs))),
-        # A laptop may be offline, and without root there is no DNS to wait for.
+        # Cached images are allowed because a laptop may be offline. Pods wait only briefly for the proxy's
+        # DNS server, because without root there is none.
         HOWBELET: ("--allow-cached-images", "--dns-patience=3"),
     }
     all_components = [
@@ -133,6 +134,7 @@ def network_of(base_port: int, runtime: str) -> network_pb2.ClusterNetworkSpec:
     Several clusters may run on one machine. Each has its own addresses, by its base port: clusters whose base
     ports differ by less than 10,000 share none.
     """
+    # The number of the block rises with every ten ports, and so repeats only after 10,240 ports.
     number = base_port // 10 % _CLUSTERS
     services = _LOCAL_SERVICES if runtime == "process" else _SERVICES
     return network_pb2.ClusterNetworkSpec(

@@ -50,8 +50,8 @@ async def apply_now(name: str, layout: Layout) -> None:
 
 
 async def apply_once(admin: Client, name: str, layout: Layout) -> None:
-    """Make this class the default if that is pending, and keep trying until it is done. The service uses
-    this."""
+    """Make this class the default if that is pending, and keep trying until it is done. The machine
+    controller runs this in the background."""
     last_warning = ""
     while is_pending(name, layout) and (missing := await _apply(admin, name, layout)):
         if missing != last_warning:

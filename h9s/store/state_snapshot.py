@@ -1,5 +1,7 @@
 """Encodes and decodes a state snapshot. It has the keys and the remembered requests, but no history.
 
+The *remembered requests* are the ids and outcomes of recent commits, by which the store recognizes a retry.
+
 A restored store continues at a revision that the old cluster cannot have reached (`REVISION_GAP` above the
 snapshot's), with all earlier history compacted. So a watcher of the old cluster is told to list again,
 instead of waiting for revisions that mean something else now.

@@ -2,8 +2,8 @@
 
 Kubernetes refuses a pod whose class is missing, or that gives other values than its class. Earlier versions
 of h9s accepted such pods, and stored workloads must go on making them. So these pods only get a warning, but
-no right to preempt that a class has not given them. Reads are not guarded, because a class's values never
-change.
+no right to preempt that a class has not given them. Reading a class adds no guard to the transaction,
+because a class's values never change.
 """
 
 from __future__ import annotations

@@ -50,7 +50,11 @@ _OWN_ROLES = (ROLE_COMPONENT, ROLE_NODE, ROLE_REPLICA)
 
 
 class Draft:
-    """What the operations of one Commit have read and written so far."""
+    """What the operations of one Commit have read and written so far.
+
+    Each attempt to turn the Commit into a transaction is called a *build*. In the methods, `index` is the
+    position of an operation in the Commit.
+    """
 
     def __init__(self, view: View, context: Context) -> None:
         self._view = view
@@ -154,7 +158,7 @@ class Draft:
         Older objects may exceed the limit. So it does not apply to h9s' own programs, and an update may have
         as many parts as the stored object.
         """
-        # A part takes at least two bytes, so the parts of a shorter object need not be counted.
+        # A part takes at least two bytes, so an object of at most 2 * MAX_PARTS bytes is within the limit.
         if len(operation.object.value) > 2 * MAX_PARTS and not self._is_own_program:
             allowed = max(MAX_PARTS, 0 if old is None else count_parts(old))
             if count_parts(sent, enough=allowed) > allowed:
@@ -252,8 +256,8 @@ class Draft:
             self.admission.charge_quota(None, event, index, enforce=False)
 
     def report_slips(self, index: int) -> None:
-        """Warn the caller about what grants nothing in the role or binding of an operation, after the last
-        operation. Raises InvalidError if the request is strict."""
+        """Warn the caller about the parts of an operation's role or binding that grant nothing. Call this
+        after the last operation. Raises InvalidError if the request is strict."""
         obj = self.granting[index]
         found = role_warnings(obj, self.keys)
         if found and self.context.strict:

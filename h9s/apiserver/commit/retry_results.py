@@ -146,8 +146,11 @@ def _as_of(store: Store, revision: int, changes: dict[str, Change], key: str) ->
 def _key_of(
     operation: api_pb2.Operation, index: int, seed: bytes, changes: dict[str, Change]
 ) -> tuple[Kind, str]:
-    """Return the kind and the key of the operation's object. Of the names that may have been generated, it
-    has the one that the commit has written."""
+    """Return the kind and the key of the operation's object.
+
+    A create with `generateName` tries several names, which all follow from `seed`. They are generated again
+    here, and the one that is among the commit's `changes` is taken.
+    """
     kind, namespace, name = operand_of(operation)
     if name or operation.verb != api_pb2.Operation.CREATE:
         return kind, object_key(kind, namespace, name)

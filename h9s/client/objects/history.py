@@ -67,7 +67,8 @@ class History:
         return (await self._calls.call_any(RESOLVE, request)).revision
 
     async def point(self, *, revision: int = 0, time: float = 0.0) -> Point:
-        """Return a revision, or the latest at a time; with neither, the oldest whose time is known."""
+        """Return the point of `revision`, or of the latest revision at `time`. If neither is given, return
+        the point of the oldest revision whose time is known."""
         request = history_pb2.ResolveRequest(
             at_ms=int(time * 1000), revision=revision, oldest=not (revision or time)
         )

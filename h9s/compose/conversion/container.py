@@ -243,6 +243,7 @@ def _gpus(keys: Keys) -> int:
     ids = keys.take("device_ids")
     is_nvidia_gpu = driver == "nvidia" or (not driver and "gpu" in capabilities)
     if not is_nvidia_gpu:
+        # The empty key stands for the whole entry.
         keys.lose("", "ignored: only NVIDIA GPUs can be requested here; list others under devices")
         return 0
     if ids:

@@ -77,8 +77,9 @@ def observed_status(
 class ObservedDaemonSet:
     """A DaemonSet, all nodes, and its pods and revisions, all at one revision of the store.
 
-    `pods` and `revisions` include objects of its namespace without a controller, and `revisions` any that
-    has the name of the next one. `now` is in seconds since 1970.
+    `pods` and `revisions` also include those of its namespace that have no controller, which it may adopt.
+    `revisions` also includes any ControllerRevision that already has the name that the next one would get.
+    `now` is in seconds since 1970.
     """
 
     daemon_set: apps_pb2.DaemonSet

@@ -69,9 +69,9 @@ def observed_status(
 class ObservedStatefulSet:
     """A StatefulSet with its pods, revisions and claims, all at one revision of the store.
 
-    `pods` and `revisions` include objects of its namespace without a controller, and `revisions` any that has
-    the name of the next one. `claims` are those that match its claim templates, by name. `now` is in seconds
-    since 1970.
+    `pods` and `revisions` also include those of its namespace that have no controller, which it may adopt.
+    `revisions` also includes any ControllerRevision that already has the name that the next one would get.
+    `claims` are those that match its claim templates, by name. `now` is in seconds since 1970.
     """
 
     stateful_set: apps_pb2.StatefulSet
@@ -124,8 +124,8 @@ def _step(observed: ObservedStatefulSet, held: Sequence[core_pb2.Pod], history: 
 def _after_refusal(
     observed: ObservedStatefulSet, view: StatefulSetState, history: History, steps: Steps, error: H9sError
 ) -> Decision:
-    """Return the decision after the apiserver has refused new pods or claims: half as many pods. If it has
-    refused even one, only the other changes."""
+    """Return the decision after the apiserver has refused new pods or claims. It tries half as many pods. If
+    even a single pod was refused, it creates no pod or claim, and makes only the other changes."""
     if len(steps.create) > 1:
         fewer = steps.create[: len(steps.create) // 2]
         return _commit(observed, view, history, Steps(fewer, steps.delete, steps.depends_on_others))

@@ -71,7 +71,8 @@ def node_for(
     selected = claim.metadata.annotations.get(storage.SELECTED_NODE) or ""
     if selected:
         return nodes.get(selected) or ProvisioningError(f"node {selected!r} not found", elsewhere=True)
-    # Each claim always gets the same node, and different claims are spread over the nodes.
+    # The sum of the bytes of the claim's uid picks the node. So each claim always gets the same node, and
+    # different claims are spread over the nodes.
     candidates = sorted(
         node.metadata.name
         for node in nodes.values()

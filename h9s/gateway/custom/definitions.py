@@ -126,7 +126,7 @@ class Definitions:
             return True
 
     async def _current(self, name: str) -> tuple[_Known | None, int]:
-        """Return the definition and the revision at which it was read, or (None, 0) if there is none."""
+        """Return the definition and the store's revision at the read, or (None, 0) if there is none."""
         read = self._reads.setdefault(name, _SharedRead(partial(self._read, name)))
         return await read.result(_READ_SECONDS)
 

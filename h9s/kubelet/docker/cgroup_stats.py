@@ -17,7 +17,8 @@ from h9s.kubelet.kernel.counters import Interface
 from h9s.kubelet.runtime import process_usage
 from h9s.kubelet.runtime.stats import ContainerStats, DeviceIo
 
-#: Version 1 writes "no limit" as the highest multiple of the page size.
+#: Version 1 writes "no limit" as a number just below 2**63, which depends on the page size. So any limit from
+#: 2**62 on counts as none.
 _NO_LIMIT = 1 << 62
 _BLOCK_DEVICES = Path("/sys/dev/block")
 
@@ -108,8 +109,10 @@ def _version_1(stats: ContainerStats, folders: Mapping[str, Path], devices: Path
 
 
 def _by_device(folder: Path | None, name: str) -> dict[str, Counter[str]]:
-    """Return the counts by device, from lines such as `8:0 Read 12`. The recursive file, which includes the
-    cgroups below, came with Linux 4.16."""
+    """Return the counts by device, from lines such as `8:0 Read 12`.
+
+    The file `NAME_recursive` is preferred, because it includes the cgroups below. It came with Linux 4.16.
+    """
     found: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for words in _rows(folder, f"{name}_recursive") or _rows(folder, name):
         if len(words) == 3:

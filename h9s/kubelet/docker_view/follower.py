@@ -1,4 +1,4 @@
-"""Keeps the view of one socket current, and on disk."""
+"""Keeps the Docker view that one pod sees through its socket current, and saves it on disk."""
 
 from __future__ import annotations
 

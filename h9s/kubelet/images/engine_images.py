@@ -46,7 +46,8 @@ class EngineImages:
         self._loader = loader
         self._file = json_checkpoint(path, _parse, sync="content")
         self._records = self._file.load() or {}
-        #: One change at a time: names of one image share a load, and loads would compete for the disk.
+        #: Allows one change at a time, so that an image with several names is loaded only once, and loads do
+        #: not compete for the disk.
         self._changing = asyncio.Lock()
 
     @property
@@ -77,7 +78,8 @@ class EngineImages:
             )
             engine_id = existing_id or await self._load(image_id, archive)
             id_with_name = await self._loader.find(name)
-            # The fallback tag also shows a node that has lost its records that the image is its own.
+            # The image is this node's own if the node has just loaded it, or has tagged it before. If the
+            # records are lost, a fallback tag in the engine still shows that.
             is_ours = (
                 existing_id is None
                 or any(each.tag for each in records_of_image)

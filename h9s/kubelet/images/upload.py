@@ -41,6 +41,7 @@ async def receive(
                     await archive.write(chunk)
         images = await in_thread(read_images, archive.path)
         specs = specs_of(images, name=start.name, platforms=start.platforms)
+        # The steps yield no data. A damaged layer raises InvalidError.
         async for _ in steps_in_thread(verify_layers(archive.path, images)):
             pass
         await store.keep(archive, is_upload=True)
@@ -54,7 +55,8 @@ def specs_of(
 ) -> list[images_pb2.LoadedImageSpec]:
     """Return a spec for each name in an archive. `name`, if given, replaces the archive's own. `platforms`
     are those of the nodes. Raises InvalidError."""
-    # One name can stand for one image on each platform.
+    # One name can stand for only one image on each platform. If there are more images than platforms, some
+    # platform has two.
     if name and len({(image.platform, image.id) for image in images}) > len({i.platform for i in images}):
         raise InvalidError("the archive has several images, and --name is for one")
     # For each name, the id of its image by platform.

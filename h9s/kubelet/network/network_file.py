@@ -18,7 +18,7 @@ NETWORK_FILE = "network.json"
 @dataclass(frozen=True)
 class StoredRanges:
     """The last known ranges. `own` has all pod ranges that this node has had since the last cleanup, the
-    current one last."""
+    current one last. The earlier ones are kept because their gateway addresses may still be on the host."""
 
     own: tuple[IPv4Network, ...]
     ranges: ClusterRanges

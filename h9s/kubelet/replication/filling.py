@@ -89,7 +89,8 @@ class Gauge:
 
 
 def _intervals_left(used_before: int, total: int, free: int) -> float:
-    """Return for how many more intervals the room lasts at the present rate.
+    """Return for how many more intervals the room lasts at the present rate. An interval is the time between
+    the last two measurements. The arguments are either all bytes or all inodes.
 
     The result is infinite for a volume that is nearly empty, or has plenty left, because a short burst is no
     reason to enlarge that.
@@ -113,6 +114,7 @@ def was_just_full(device: str, usage: Usage) -> bool:
     """Return whether all blocks were taken a moment ago. ext4's allocator gets those of a deleted file back
     only with the next commit of the journal, which takes up to 5 s unless a program syncs. The call
     blocks."""
+    # The volume counts as full if the allocator has at most this many free blocks, of 4096 bytes each.
     room = usage.reserved_blocks + _FULL_BYTES // 4096
     with suppress(OSError, ValueError), open(f"/proc/fs/ext4/{device}/mb_groups", "rb", 1024) as groups:
         # After the heading, each line begins with the number of a block group and its count of free blocks.
@@ -132,6 +134,7 @@ def set_brake(minor: int, *, is_on: bool, folder: Path = Path("/sys/class/bdi"))
     """
     device = folder / f"{MAJOR}:{minor}"
     with suppress(FileNotFoundError):
+        # `max_ratio` is 100 by default, and 0 while the brake is on. Any other value is an administrator's.
         if (device / "max_ratio").read_text().strip() == ("100" if is_on else "0"):
             # The order matters, since the ratio tells the next howbelet that the brake is on.
             names = ("max_ratio", "strict_limit") if is_on else ("strict_limit", "max_ratio")

@@ -55,7 +55,8 @@ class RollbackCounter:
 
     async def check(self) -> None:
         """Give the copies up if the disk was rolled back."""
-        # Fence handlers wait for this, so the usual case does not wait for `advance`.
+        # Fence handlers wait for this method, and `advance` may hold the lock. So the lock is taken only if
+        # the disk seems to be behind, and `_check` then compares again.
         if self._counter.disk and self._is_behind(await self._lease()):
             async with self._lock:
                 await self._check()

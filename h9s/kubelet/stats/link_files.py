@@ -45,8 +45,9 @@ class LinkFiles:
 
     def __init__(self, data_dir: Path) -> None:
         self._record = json_checkpoint(data_dir / "log-links.json", dict[str, str], sync="nothing")
-        #: The targets by link: of all links in the record on disk, and of those that this process has made.
+        #: The target of each link in the record on disk.
         self._recorded = self._record.load() or {}
+        #: The target of each link that this process has made.
         self._made: dict[str, str] = {}
 
     @property

@@ -53,6 +53,7 @@ def find_listeners(ports: Collection[int], *, proc: Path = Path("/proc")) -> lis
 
 def _parse(lines: Iterable[str], protocol: str) -> Iterator[tuple[str, Listener]]:
     """Yield each listener with the inode of its socket."""
+    # The first line is the heading.
     for line in islice(lines, 1, None):
         _, own, _, state, _, _, _, _, _, inode, *_ = line.split()
         if state == _LISTENING[protocol]:

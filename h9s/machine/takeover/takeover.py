@@ -24,7 +24,7 @@ class Takeover(Protocol):
 
     @property
     def replaced(self) -> Collection[int]:
-        """The ids of the processes that end."""
+        """The pids of the running processes that the takeover replaces."""
 
     def options(self) -> machine_pb2.MachineConfiguration:
         """Return the settings that the machine had. Raises UsageError."""
@@ -58,12 +58,12 @@ def find_takeover(path: Path, *, role: Role) -> Takeover:
 def add_options(
     options: machine_pb2.MachineConfiguration, found: machine_pb2.MachineConfiguration, *, file: Path
 ) -> None:
-    """Add the settings that the machine had, unless the user gives others by `options` or in `file`. Raises
-    UsageError."""
+    """Add `found`, the settings that the machine had, to `options`. A setting that the user gives in
+    `options` or in the configuration `file` wins, and is cleared from `found`. Raises UsageError."""
     document = read_yaml(file, what="the configuration") if file.exists() else None
     configured = machine_pb2.MachineConfiguration()
     if isinstance(document, dict):
-        # `load_settings` reports the problems.
+        # Mistakes in the file are ignored here, because `load_settings` reports them.
         json_mapping.read(configured, document)
     given = {descriptor.name for descriptor, _ in [*options.ListFields(), *configured.ListFields()]}
     for descriptor, _ in found.ListFields():

@@ -91,8 +91,8 @@ def record_set(name: Name, kind: RdataType, ttl: int, records: Iterable[Rdata]) 
 def to_wire(reply: Message, *, limit: int) -> bytes:
     """Return the response in at most `limit` bytes, with the records in random order.
 
-    If they do not fit, it is marked as truncated but has as many as possible: some programs never retry over
-    TCP.
+    If the records do not fit, the response is marked as truncated. It still has as many records as possible,
+    because some programs never retry over TCP.
     """
     # Do not serialize records that cannot fit: a Service may have thousands of endpoints.
     max_records = limit // _MIN_RECORD_BYTES

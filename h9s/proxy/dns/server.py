@@ -25,7 +25,7 @@ from h9s.proxy.dns.resolver import Resolver
 logger = logging.getLogger(__name__)
 
 _MAX_CONNECTIONS = 1_000
-#: The most UDP queries that may wait for upstream servers, even if for the same answer.
+#: The most UDP queries that may wait for upstream servers. Queries for the same answer each count.
 _MAX_WAITING = 5_000
 #: An idle connection is closed after this time.
 _IDLE_SECONDS = 15.0
@@ -185,15 +185,15 @@ class _Datagrams(asyncio.DatagramProtocol):
         self._transport = transport  # type: ignore[assignment]  # a protocol of datagrams gets no other
 
     def datagram_received(self, data: bytes, addr: tuple[Any, ...]) -> None:
-        self._on_datagram(data, lambda made: self._send(made, addr), addr[0])
+        self._on_datagram(data, lambda response: self._send(response, addr), addr[0])
 
     def error_received(self, exc: Exception) -> None:
         """Log that a client is gone or unreachable."""
         logger.debug("cannot send a response: %r", exc)
 
-    def _send(self, made: bytes, addr: tuple[Any, ...]) -> None:
+    def _send(self, response: bytes, addr: tuple[Any, ...]) -> None:
         if self._transport is not None and not self._transport.is_closing():
-            self._transport.sendto(made, addr)
+            self._transport.sendto(response, addr)
 
 
 def _bound(kind: socket.SocketKind, host: str, port: int) -> socket.socket:

@@ -177,6 +177,7 @@ class PreVote:
             return
         self._granted.add(name)
         voters = self._core.voters
+        # The 1 is this replica's own vote.
         if is_majority(1 + len(self._granted & voters), of=len(voters)):
             self._may_campaign = True
 

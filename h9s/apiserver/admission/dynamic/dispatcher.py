@@ -149,7 +149,8 @@ class AdmissionSnapshot:
     def __init__(self, admission: DynamicAdmission, rules: Sequence[AdmissionRules]) -> None:
         self._mutating = [each for source in rules for each in source.mutating]
         self._validating = [each for source in rules for each in source.validating]
-        # The thread only notes these calls. The event loop makes them after the build.
+        # The thread that builds a transaction never calls these two methods. It only notes which calls are
+        # needed, and the event loop makes them afterwards.
         self.mutate, self.validate = admission.mutate, admission.validate
 
     def snapshot(self) -> AdmissionSnapshot:

@@ -48,6 +48,7 @@ def explain_command(session: Session, path: str, recursive: bool, api_version: s
     # Rewrite the kind as KIND.VERSION.GROUP, which selects that version of a custom kind.
     if api_version:
         group, _, version = api_version.rpartition("/")
+        # The user may have written the group after the kind already, as in `widgets.example.com.spec`.
         rest = ".".join(parts[1:]).removeprefix(group).split(".")
         parts = [f"{parts[0]}.{version}.{group}", *filter(None, rest)] if group else parts
     kind, fields = _split_path(parts, session.kinds)

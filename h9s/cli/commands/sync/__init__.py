@@ -374,6 +374,7 @@ async def _run_after(
 
     `done` is the verb to print after the change. Without `with_warnings`, only new warnings are printed.
     """
+    # `before` has the new spec, but still the status from before the run.
     before = await _change(name, edit, keys or {}, client)
     if done:
         click.echo(f"sync {name} {done}")
