@@ -48,7 +48,8 @@ _ADVICE_SECONDS = 15.0
 class Coordinator:
     """Runs the backups and restores of all targets while this server holds the Lease.
 
-    `client` must be an administrator's. `apiserver_config` names the cluster's keys.
+    `client` must be an administrator's. `apiserver_config` is the settings file of this server's apiserver,
+    through which a backup finds the cluster's keys.
     """
 
     def __init__(
@@ -118,7 +119,8 @@ class Coordinator:
         targets = {each.target.record.metadata.name: each.target for each in self._keepers.values()}
         work: dict[str, Callable[[], Awaitable[object]]] = {uid: it.run for uid, it in self._keepers.items()}
         for backup in self._backups.items():
-            # `_settle_orphan` fails a backup that never began, and that object then stays.
+            # A backup without an owner never began. If its target is gone, `_settle_orphan` marks it as
+            # failed, and after that there is nothing more to do for it.
             is_settled = backup.status.phase == backups.FAILED and not backup.status.owner
             if backup.spec.target_name not in targets and not is_settled:
                 work[backup.metadata.uid] = partial(self._settle_orphan, backup)
@@ -131,6 +133,7 @@ class Coordinator:
             # A restore that has ended, or was never confirmed, is deleted a week after its creation.
             elif age > 7 * DAY:
                 work[restore.metadata.uid] = partial(self._client.commit, [operations.delete(restore)])
+        # `_advise` makes one check and ends. That wakes `_lead`, which starts it again.
         return work | {"advice": self._advise}
 
     def _is_rebuilding(self) -> bool:
@@ -154,7 +157,7 @@ class Coordinator:
         """Delete or fail a backup whose target has been deleted. Only the ClusterBackup is deleted, and its
         data stays on the target."""
         name = backup.spec.target_name
-        # The informer may only not have seen a new target yet, so ask the apiserver.
+        # The target may be so new that the informer has not seen it yet, so ask the apiserver.
         if (await self._client.look_up(BackupTarget, name))[0] is not None:
             return
         if backup.status.owner:

@@ -1,6 +1,7 @@
 """Turns a checked syntax tree into nested closures.
 
-Each closure takes the frame of an evaluation: a list with the Budget, and then a slot for each variable.
+Each closure takes the frame of an evaluation: a list with the Budget, and then a slot for each variable. The
+Budget, `frame[0]`, limits how much the evaluation may cost.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class Compiler:
 
     def cost(self) -> int:
         """Return the cost of the nodes compiled so far, without the bodies of macros, which are charged for
-        each turn."""
+        each iteration."""
         return 1 + self._nodes // _NODES_PER_UNIT
 
     def compile(self, node: Node, scope: Mapping[str, int]) -> Code:
@@ -84,7 +85,7 @@ class Compiler:
     def _macro(self, node: Macro, scope: Mapping[str, int]) -> Code:
         operand = self.compile(node.operand, scope)
         slots = {name: self._new_slot() for name in node.variables}
-        # The nodes of the bodies are counted apart from the others, because they are charged for each turn.
+        # The nodes of the bodies are counted separately, because they are charged for each iteration.
         outside, self._nodes = self._nodes, 0
         bodies = [self.compile(body, {**scope, **slots}) for body in node.bodies]
         cost, self._nodes = self.cost(), outside

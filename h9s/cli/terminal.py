@@ -34,7 +34,8 @@ _PROMPT = "If you don't see a command prompt, try pressing enter."
 
 @contextmanager
 def raw_mode(descriptor: int) -> Iterator[None]:
-    """Pass on every key, Ctrl-C too. Restores the terminal at the end; keeps what was typed before."""
+    """Make the terminal pass on every key, including Ctrl-C, until the block ends. Input that was typed
+    earlier is not discarded."""
     # These are imported here, because Windows has neither.
     import termios
     import tty
@@ -111,7 +112,8 @@ async def stream_until_exit(call: Call, *, tty: bool, interactive: bool) -> int:
 
 
 def exit_with(code: int, what: str, *, quiet: bool) -> NoReturn:
-    """End howbectl with the exit code of a container's `program` or `command`."""
+    """End howbectl with the exit code of a process in a container. `what` names that process in the message,
+    as "program" or "command"."""
     if code and not quiet:
         click.echo(f"{what} terminated with exit code {code}", err=True)
     raise click.exceptions.Exit(code)

@@ -27,6 +27,7 @@ def client_lines(trusted: Sequence[str]) -> list[str]:
     """
     if not trusted:
         return []
+    # One of the `terms` holds if `src` is a trusted proxy.
     lines, terms = range_acls("trusted", trusted)
     lines.append(f"http-request set-var(txn.proxied) bool(true) if {' || '.join(terms)}")
     # Each step replaces `src` by the next address from the end, as long as `src` is a trusted proxy. `before`
@@ -43,8 +44,8 @@ def client_lines(trusted: Sequence[str]) -> list[str]:
 
 
 def header_lines() -> list[str]:
-    """Return the lines that tell the pod about the client in headers. They need the ACL is_https, and must
-    come after its last other use."""
+    """Return the lines that tell the pod about the client in headers. They need the ACL is_https. They change
+    headers that it reads, so they must come after its last other use."""
     originals = [(f"X-Original-Forwarded-{name}", f"X-Forwarded-{name}") for name in ("For", "Host")]
     scheme = "%[req.hdr(X-Forwarded-Proto,1)]"
     return [

@@ -1,8 +1,8 @@
 """Checks passwords for HAProxy.
 
-HAProxy's own check would serve nobody while it computes a hash, and does not know apr1. So HAProxy sends
-this server one line with a hash and a password, both in hexadecimal, and gets `yes`, `no` or `busy`.
-HAProxy remembers the passwords that were accepted.
+HAProxy can check passwords itself, but it would serve no requests while it computes a hash, and it does not
+know Apache's hash format apr1. So HAProxy sends this server one line with a hash and a password, both in
+hexadecimal, and gets `yes`, `no` or `busy`. HAProxy remembers the passwords that were accepted.
 
 HAProxy's workers run as another user, who cannot enter the data directory. So they inherit the socket's
 directory as a file descriptor.
@@ -100,7 +100,7 @@ class PasswordServer:
                 hashed, password = (bytes.fromhex(word) for word in line.decode().split(" "))
                 await loop.sock_sendall(connection, await self._answer(password, hashed))
         except (OSError, ValueError) as error:
-            # Without an answer, HAProxy refuses the request.
+            # Without an answer, HAProxy refuses the request. An error without a text is the time limit's.
             logger.warning("cannot check a password: %s", str(error) or "too many are waiting")
         finally:
             connection.close()

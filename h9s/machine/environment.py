@@ -1,4 +1,4 @@
-"""The variables that the service takes over from the shell that installs it: Docker's, and those of proxies.
+"""The Docker and proxy variables that h9s' systemd service takes over from the shell that installs it.
 
 They are in a file for systemd's `EnvironmentFile=`, which only root can read: a proxy's URL may have a
 password. Commands read it too, so that they find the same engine and proxy as the service.
@@ -33,8 +33,8 @@ def parse(text: str) -> dict[str, str]:
 
 
 def with_variables(text: str, given: Mapping[str, str]) -> str:
-    """Return the text with these variables, and without those that are empty. Other lines stay as they
-    are."""
+    """Return the text of an environment file with the `given` variables set. An empty value removes its
+    variable. Other lines stay as they are."""
     # Some programs prefer https_proxy, others HTTPS_PROXY: a new value replaces both.
     replaced = {name.upper() for name in given}
     kept = [

@@ -19,6 +19,9 @@ SYSTEM_PYTHON = Path("/usr/bin/python3")
 DIGEST_FILE = "h9s-wheel"
 _LIBRARIES = f"lib/python{sys.version_info.major}.{sys.version_info.minor}"
 _FROM_WHEEL = "import sys; sys.path.insert(0, sys.argv[1]); from h9s.machine.repair import main; main()"
+# Python reads the lines between the triple quotes as a string. The shell reads the first of them as `:`,
+# which does nothing, runs the others, and never gets to the Python code. `{python}` is the version's link to
+# `{interpreter}`, and `-ef` tests that both are still the same file.
 _LAUNCHER = """\
 #!/bin/sh
 ''':'
@@ -73,6 +76,7 @@ def write_launchers(folder: Path, programs: Mapping[str, str]) -> None:
     python = folder / "bin/python"
     interpreter = python.resolve(strict=True)
     # A distribution upgrade points `python3` at another version, but often leaves the old one installed.
+    # So link to the interpreter's real file, and not to `python3`.
     for link in folder.glob("bin/python*"):
         if link.is_symlink() and link.readlink() != interpreter:
             replace_link(link, str(interpreter))

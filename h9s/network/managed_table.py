@@ -50,7 +50,7 @@ class ManagedTable:
         """Open the sockets. Raises NftablesError or OSError if nftables cannot be used.
 
         `whole` returns the commands that create the complete table. `survey` is called before them, and may
-        read the old table; it does not block the event loop. `on_made` is called whenever the whole table was
+        read the old table; it runs in another thread. `on_made` is called whenever the whole table was
         replaced.
         """
         self.table = table
@@ -77,8 +77,9 @@ class ManagedTable:
     async def change(self, take: Callable[[], str | Batch | None]) -> None:
         """Call `take` and execute the commands that it returns. They are in effect on return.
 
-        From then on, the result of `whole` must include their effect. If `take` returns None, the whole
-        table is replaced. Raises NftablesError, and the next call then makes up for the failed change.
+        `take` runs under the table's lock. Once it has returned commands, the result of `whole` must include
+        their effect. If `take` returns None, the whole table is replaced. Raises NftablesError, and the next
+        call then makes up for the failed change.
         """
         try:
             async with self._lock:
@@ -100,7 +101,7 @@ class ManagedTable:
     async def ask(self, question: Callable[[Nftables], T]) -> T:
         """Run `question` in the thread for calls to the kernel, in order with the table's changes.
 
-        Raises what it does.
+        Raises whatever `question` raises.
         """
         run = partial(question, self._nftables)
         return await asyncio.get_running_loop().run_in_executor(self._executor, run)

@@ -14,7 +14,7 @@ from h9s.diagnosis.verdict import Subject, Verdict
 
 #: The kinds of subjects that are no objects.
 CLUSTER, CERTIFICATE = "Cluster", "Certificate"
-#: The longest wait, in seconds, before a lost node, a silent cluster or a recovery counts.
+#: The longest wait, in seconds, before a lost node, a cluster that does not answer, or a recovery counts.
 _SHORT_WAIT = 30.0
 
 
@@ -50,7 +50,8 @@ class AlertTracker:
         """Begin without problems. `after` is the number of seconds for which a workload may be unwell."""
         self._after = after
         self._short = min(after, _SHORT_WAIT)
-        #: Since when each subject is unwell, and the progress that its problem had then.
+        #: Since when each subject is unwell, and the progress that its problem had then. Progress is a
+        #: number that grows while a rollout advances.
         self._unwell_since: dict[Subject, tuple[float, int]] = {}
         self._well_since: dict[Subject, float] = {}
 

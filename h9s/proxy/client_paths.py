@@ -2,8 +2,8 @@
 I/O.
 
 These are the endpoints on this machine, and the pods that the client tunnel leads to (see
-`nftables.client_chains`). Clients from outside are not forwarded to any other endpoint. It would see a
-node's address, and its allow-list could mistake the client for one in the local network.
+`nftables.client_chains`). Clients from outside are not forwarded to any other endpoint, because that
+would see a node's address, and its allow-list could mistake the client for one in the local network.
 """
 
 from __future__ import annotations
@@ -31,8 +31,9 @@ def paths_of(own_names: Collection[str], nodes: Iterable[Node], transport: str) 
         if "." not in node.spec.pod_cidr or not connects_pods(node):
             continue
         name, pods = node.metadata.name, IPv4Network(node.spec.pod_cidr)
-        # A machine's end of the tunnel is the gateway of its first node's pod range. Nodes with the same
-        # address are on one machine, except with WireGuard, where two machines may have the same address.
+        # A machine's end of the tunnel is the gateway of its first node's pod range, `pods[1]`. Nodes with
+        # the same address are on one machine, except with WireGuard, where two machines may have the same
+        # address.
         address = next((each.address for each in node.status.addresses if each.type == "InternalIP"), name)
         end = ends.setdefault(name if transport == WIREGUARD else address, pods[1])
         if name in own_names:

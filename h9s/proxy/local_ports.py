@@ -78,15 +78,17 @@ def has_listener(lines: Iterable[str], key: FrontendKey) -> bool:
     Reads no more than needed: with many connections the kernel takes long to produce the rest.
     """
     address = f"{int.from_bytes(socket.inet_aton(key.address), sys.byteorder):08X}"
+    # After a heading, each line begins like `0: 0100007F:0016 00000000:0000 0A`: a number, the local and the
+    # remote address with their ports, and the state. Addresses, ports and states are hexadecimal.
     for line in islice(lines, 1, None):
-        _, own, _, state, _ = line.split(maxsplit=4)
+        _, local, _, state, _ = line.split(maxsplit=4)
         if key.protocol == "TCP" and state != _LISTENING["TCP"]:
             # The kernel lists all TCP listeners before any connection.
             return False
-        host, _, port = own.partition(":")
+        host, _, port = local.partition(":")
         # The address may be mapped into IPv6. All zeros mean that the socket listens at every address.
-        is_ours = host.endswith(address) or not host.strip("0")
-        if is_ours and state == _LISTENING[key.protocol] and int(port, 16) == key.port:
+        has_address = host.endswith(address) or not host.strip("0")
+        if has_address and state == _LISTENING[key.protocol] and int(port, 16) == key.port:
             return True
     return False
 
@@ -112,8 +114,9 @@ class LocalPortFilter:
         self._on_conflict = on_conflict
         self._is_taken = is_taken
         self._machine = Machine()
-        #: The complete rules of Services with external addresses, and the ports that they do not get.
+        #: The complete rules of each Service that has external addresses.
         self._wanted: dict[ServiceKey, ServiceRules] = {}
+        #: The frontends that each of these Services does not get, because their ports are in use.
         self._conflicts: dict[ServiceKey, frozenset[FrontendKey]] = {}
         #: Services whose last change could not be applied.
         self._pending: set[ServiceKey] = set()
@@ -132,7 +135,7 @@ class LocalPortFilter:
                 self._machine = changes.machine
                 services |= self._wanted
             for service in services.keys() & self._wanted.keys():
-                services[service] = self._allowed(service)
+                services[service] = self._check_ports(service)
             await self._inner.apply(Changes(services, changes.machine))
 
     async def run(self) -> NoReturn:
@@ -150,7 +153,7 @@ class LocalPortFilter:
             await asyncio.sleep(_CHECK_SECONDS)
             async with self._lock:
                 before = dict(self._conflicts)
-                allowed = {service: self._allowed(service) for service in self._wanted}
+                allowed = {service: self._check_ports(service) for service in self._wanted}
                 changed = {
                     service: rules
                     for service, rules in allowed.items()
@@ -165,17 +168,20 @@ class LocalPortFilter:
                 except BackendError as error:
                     logger.error("cannot update %d services yet: %s", len(changed), error.message)
 
-    def _allowed(self, service: ServiceKey) -> ServiceRules:
-        """Return a Service's rules without the frontends that it may not take, and report new conflicts."""
+    def _check_ports(self, service: ServiceKey) -> ServiceRules:
+        """Update a Service's `_conflicts` and report the new ones. Return its rules without the frontends
+        that it may not take."""
         rules = self._wanted[service]
         known = self._conflicts.get(service, frozenset())
         conflicts = frozenset(frontend.key for frontend in rules.frontends if self._is_in_use(frontend))
         self._conflicts[service] = conflicts
         for key in sorted(conflicts - known):
             self._on_conflict(service, key)
-        return replace(rules, frontends=tuple(self._without(rules, conflicts)))
+        return replace(rules, frontends=tuple(self._allowed_frontends(rules, conflicts)))
 
-    def _without(self, rules: ServiceRules, conflicts: Collection[FrontendKey]) -> Iterator[Frontend]:
+    def _allowed_frontends(
+        self, rules: ServiceRules, conflicts: Collection[FrontendKey]
+    ) -> Iterator[Frontend]:
         """Yield the frontends that are neither in `conflicts` nor at an external address that is another
         node's."""
         elsewhere = self._machine.other_node_addresses

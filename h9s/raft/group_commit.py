@@ -1,8 +1,10 @@
 """Group commit: transactions that arrive while an entry is being replicated share the next entry.
 
-One message and one sync then serve all of them. The outcome is passed on when the entry is applied, in the
-same turn of the event loop: each further turn would make a write slower. When leadership is lost, the
-outcome of an entry in flight is open; what was not proposed yet was not done.
+One message and one disk sync then serve all of them. Writers get their outcome in the same turn of the event
+loop in which the entry is applied, because each further turn would make a write slower.
+
+An entry is in flight from when it is proposed until it is applied. When leadership is lost, it is unknown
+whether such an entry will be committed. A transaction that was not proposed yet has certainly had no effect.
 """
 
 from __future__ import annotations
@@ -187,7 +189,7 @@ class GroupCommit:
             proposal.resolve(error)
 
     def abandon(self, error: UnavailableError) -> None:
-        """Tell the writers of all entries in flight that the outcome is open: another leader may still
+        """Tell the writers of all entries in flight that the outcome is unknown: another leader may still
         commit them. The request ids make a retry safe."""
         in_flight, self._in_flight = self._in_flight, {}
         for proposals, _ in in_flight.values():

@@ -119,7 +119,8 @@ class KeyspaceView:
         if exact is not None:
             return [(prefix, exact)]
         matching = [name for name in self._groups if name.startswith(prefix) or prefix.startswith(name)]
-        # A later page does not need the groups of earlier ones.
+        # Skip the groups that sort before the group of `after`. A group such as `a/` is kept if `after` is in
+        # `a/b/`, because its key `a/c` comes later.
         last = group_of(after)
         names = sorted(name for name in matching if name >= last or last.startswith(name))
         return [(name, self._groups[name]) for name in names]

@@ -21,7 +21,8 @@ _PART = re.compile(r"([0-9]{1,10})(?:-([0-9]{1,10}))?")
 class Indexes:
     """A set of indexes.
 
-    `ranges` has the first and last index of each run, ascending, with gaps between the runs.
+    A run is a range of consecutive indexes. `ranges` has the first and last index of each run, ascending,
+    with gaps between the runs: `1,3-5` is `((1, 1), (3, 5))`.
     """
 
     ranges: tuple[tuple[int, int], ...] = ()

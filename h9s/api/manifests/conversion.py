@@ -51,7 +51,7 @@ def write_as(document: Document, old_version: str) -> None:
         change.write(document)
 
 
-def _selects_its_template(spec: Document) -> None:
+def _default_selector(spec: Document) -> None:
     """Set a missing selector to the template's labels, as old versions did, and drop the fields that are
     gone."""
     metadata = _map(_map(spec.get("template")).get("metadata"))
@@ -62,17 +62,17 @@ def _selects_its_template(spec: Document) -> None:
         spec.pop(dropped, None)
 
 
-def _waits_for_deletion(spec: Document) -> None:
-    """Convert a spec as `_selects_its_template` does, and set a missing update strategy to OnDelete.
+def _default_to_on_delete(spec: Document) -> None:
+    """Convert a spec as `_default_selector` does, and set a missing update strategy to OnDelete.
 
     In the old version, pods were only replaced once somebody deleted them.
     """
-    _selects_its_template(spec)
+    _default_selector(spec)
     if spec.get("updateStrategy") in (None, {}):
         _set(spec, "updateStrategy", {"type": "OnDelete"})
 
 
-def _budget(spec: Document) -> None:
+def _read_budget(spec: Document) -> None:
     """Convert the selector of a disruption budget.
 
     An empty one used to choose no pods, as a missing one does today.
@@ -84,8 +84,8 @@ def _budget(spec: Document) -> None:
         spec["selector"] = {}
 
 
-def _old_budget(spec: Document) -> None:
-    """Reverse `_budget`: in the old version, an empty selector would choose no pods."""
+def _write_budget(spec: Document) -> None:
+    """Reverse `_read_budget`: in the old version, an empty selector would choose no pods."""
     if spec.get("selector") == {}:
         spec["selector"] = _all_pods()
 
@@ -96,7 +96,7 @@ def _all_pods() -> Document:
     return {"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}
 
 
-def _endpoint_slice(document: Document) -> None:
+def _read_endpoint_slice(document: Document) -> None:
     """Move each endpoint's zone and node out of its topology, where the old version had them."""
     endpoints = document.get("endpoints")
     if not isinstance(endpoints, list):
@@ -111,7 +111,7 @@ def _endpoint_slice(document: Document) -> None:
                 _set(endpoint, name, topology.pop(label))
 
 
-def _old_endpoint_slice(document: Document) -> None:
+def _write_endpoint_slice(document: Document) -> None:
     for endpoint in document.get("endpoints", ()):
         topology = {label: endpoint[name] for name, label in _TOPOLOGY_LABELS.items() if name in endpoint}
         topology |= endpoint.pop("deprecatedTopology", {})
@@ -120,7 +120,7 @@ def _old_endpoint_slice(document: Document) -> None:
             endpoint["topology"] = topology
 
 
-def _ingress(spec: Document) -> None:
+def _read_ingress(spec: Document) -> None:
     if "backend" in spec:
         _set(spec, "defaultBackend", _ingress_backend(spec.pop("backend")))
     for path in _ingress_paths(spec):
@@ -160,7 +160,7 @@ def _ingress_backend(backend: Any) -> Any:
     return converted
 
 
-def _old_ingress(spec: Document) -> None:
+def _write_ingress(spec: Document) -> None:
     if "defaultBackend" in spec:
         spec["backend"] = spec.pop("defaultBackend")
     for holder in (spec, *_ingress_paths(spec)):
@@ -192,22 +192,23 @@ def _in_spec(edit: _Edit) -> _Edit:
 
 
 class _Change(NamedTuple):
-    """What makes an old document into one of today, and the reverse if the old version needs it."""
+    """`read` turns an old document into a current one. `write` does the reverse, and is None if a current
+    document needs no change for the old version."""
 
     read: _Edit
     write: _Edit | None = None
 
 
-_OPEN_SELECTOR = _Change(_in_spec(_selects_its_template))
-_ON_DELETE = _Change(_in_spec(_waits_for_deletion))
+_DEFAULT_SELECTOR = _Change(_in_spec(_default_selector))
+_ON_DELETE = _Change(_in_spec(_default_to_on_delete))
 _AUTOSCALER_V1 = _Change(autoscaler_versions.read_v1, autoscaler_versions.write_v1)
 _AUTOSCALER_V2BETA1 = _Change(autoscaler_versions.read_v2beta1, autoscaler_versions.write_v2beta1)
-_BUDGET = _Change(_in_spec(_budget), _in_spec(_old_budget))
-_ENDPOINT_SLICE = _Change(_endpoint_slice, _old_endpoint_slice)
-_INGRESS = _Change(_in_spec(_ingress), _in_spec(_old_ingress))
+_BUDGET = _Change(_in_spec(_read_budget), _in_spec(_write_budget))
+_ENDPOINT_SLICE = _Change(_read_endpoint_slice, _write_endpoint_slice)
+_INGRESS = _Change(_in_spec(_read_ingress), _in_spec(_write_ingress))
 #: Maps an old apiVersion and a kind to the current apiVersion, and to the change of fields if there is one.
 _CONVERSIONS: dict[tuple[str, str], tuple[str, _Change | None]] = {
-    ("apps/v1beta1", "Deployment"): ("apps/v1", _OPEN_SELECTOR),
+    ("apps/v1beta1", "Deployment"): ("apps/v1", _DEFAULT_SELECTOR),
     ("apps/v1beta1", "StatefulSet"): ("apps/v1", _ON_DELETE),
     ("apps/v1beta2", "DaemonSet"): ("apps/v1", None),
     ("apps/v1beta2", "Deployment"): ("apps/v1", None),
@@ -220,10 +221,10 @@ _CONVERSIONS: dict[tuple[str, str], tuple[str, _Change | None]] = {
     ("coordination.k8s.io/v1beta1", "Lease"): ("coordination.k8s.io/v1", None),
     ("discovery.k8s.io/v1beta1", "EndpointSlice"): ("discovery.k8s.io/v1", _ENDPOINT_SLICE),
     ("extensions/v1beta1", "DaemonSet"): ("apps/v1", _ON_DELETE),
-    ("extensions/v1beta1", "Deployment"): ("apps/v1", _OPEN_SELECTOR),
+    ("extensions/v1beta1", "Deployment"): ("apps/v1", _DEFAULT_SELECTOR),
     ("extensions/v1beta1", "Ingress"): ("networking.k8s.io/v1", _INGRESS),
     ("extensions/v1beta1", "NetworkPolicy"): ("networking.k8s.io/v1", None),
-    ("extensions/v1beta1", "ReplicaSet"): ("apps/v1", _OPEN_SELECTOR),
+    ("extensions/v1beta1", "ReplicaSet"): ("apps/v1", _DEFAULT_SELECTOR),
     ("networking.k8s.io/v1beta1", "Ingress"): ("networking.k8s.io/v1", _INGRESS),
     ("networking.k8s.io/v1beta1", "IngressClass"): ("networking.k8s.io/v1", None),
     ("node.k8s.io/v1beta1", "RuntimeClass"): ("node.k8s.io/v1", None),

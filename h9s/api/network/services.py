@@ -184,6 +184,7 @@ def _keep_node_ports(new: services_pb2.ServiceSpec, old: services_pb2.ServiceSpe
     by_name = {port.name: port.node_port for port in old.ports}
     by_number = {(port.port, port.protocol): port.node_port for port in old.ports}
     taken = {(port.node_port, port.protocol) for port in new.ports}
+    # All matches by name come first, and then those by number. 0 means that there is no match.
     for former_numbers in (
         [by_name.get(port.name, 0) for port in new.ports],
         [by_number.get((port.port, port.protocol), 0) for port in new.ports],

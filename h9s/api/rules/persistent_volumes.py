@@ -1,4 +1,8 @@
-"""Rules for PersistentVolumes, PersistentVolumeClaims and StorageClasses."""
+"""Rules for PersistentVolumes, PersistentVolumeClaims and StorageClasses.
+
+`check.recent` marks a rule that released versions did not have. Its error does not refuse an update if the
+stored object has the same error.
+"""
 
 from __future__ import annotations
 

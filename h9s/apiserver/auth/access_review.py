@@ -44,8 +44,8 @@ _KINDS = {(kind.group, kind.plural): kind for kind in KINDS} | {
 
 
 def denial_of(caller: Identity, access: Attributes, view: View, definitions: Definitions) -> str:
-    """Return why the caller does not have this access; "" if it has. For a "*", the caller needs all that it
-    stands for."""
+    """Return why the caller does not have this access; "" if it has. If the group, resource or verb is "*",
+    the caller needs access to everything that the "*" stands for."""
     # An administrator may do everything, except with some of h9s' own kinds, such as Allocations.
     if caller.role == ROLE_ADMIN and access.group != OWN_GROUP:
         return ""
@@ -120,6 +120,6 @@ def _authorize(caller: Identity, verb: str, kind: Kind, access: Attributes, view
 
 
 def _current(kind: Kind, access: Attributes, view: View) -> ApiObject:
-    """Return the named object, or else an empty one. That is bound to no node, so no node may write it on the
-    grounds that it is its own."""
+    """Return the named object, or an empty one if it does not exist. An empty object is bound to no node, so
+    a node's right to write its own objects does not apply to it."""
     return find(view, kind, access.namespace if kind.namespaced else "", access.name) or kind.message()

@@ -77,8 +77,8 @@ def prepare_create(kind: Kind, new: ApiObject, *, uid: str, now: Timestamp, keep
     """Set the fields that only the server writes, in place, before defaults and validation.
 
     The status starts empty, except for the condition of a pod with scheduling gates. A Node keeps its status,
-    because its howbelet sends it with the new Node. With `keep_liveness`, that status loses the conditions
-    that say which components are alive, which are for the leader to set.
+    because its howbelet sends it with the new Node. `keep_liveness` is for writes by a node, which may not
+    set the conditions that say which components are alive. They are then removed from that status.
     """
     metadata = new.metadata
     metadata.uid = uid
@@ -133,8 +133,9 @@ def prepare_update(kind: Kind, new: ApiObject, old: ApiObject) -> None:
 def _keep_created_with_node(new: core_pb2.Pod, old: core_pb2.Pod) -> None:
     """Keep the record of who chose the pod's node, in place, whatever the client has sent.
 
-    A pod gets that record when it is bound. One from an older version gets it when its spec first changes,
-    since its generation tells nothing afterwards."""
+    `created_with_node` is True if the pod's creator named the node, and False if the pod was bound later. A
+    pod that an older version has placed lacks the field, and the answer is guessed from its generation. A
+    change of the spec raises the generation, so the guess is stored before the first such change."""
     new.ClearField("created_with_node")
     if old.HasField("created_with_node"):
         new.created_with_node = old.created_with_node
@@ -261,7 +262,8 @@ def warning_event(
 def take_status_metadata(obj: ApiObject, sent: meta_pb2.ObjectMeta, old: ApiObject) -> None:
     """Set the metadata that a write to Kubernetes' status subresource changes, in place."""
     metadata = obj.metadata
-    # Kubernetes makes these exceptions.
+    # As in Kubernetes, it changes labels and annotations too, except for the labels of a Deployment and the
+    # labels and annotations of a custom object.
     if not isinstance(obj, apps_pb2.Deployment | CustomObject):
         metadata.labels.clear()
         metadata.labels.update(sent.labels)
@@ -332,8 +334,9 @@ def _grace_seconds(obj: ApiObject, operation: api_pb2.Operation) -> int:
     """Return the grace period of a deletion. Only a pod that is on a node and has not ended yet gets one.
     After its end, no howbelet is needed to end it, and a lost node would delay the deletion for ever.
 
-    0 removes the pod without a word from its node, where it may go on running. So unlike in Kubernetes, a pod
-    that may be replaced gets 0 only from a DELETE that asks for it, which kubectl sends only with `--force`.
+    A grace period of 0 removes the Pod without waiting for its node, so it may still run there when its
+    replacement starts. So unlike in Kubernetes, a pod that a controller may replace gets at least 1 second,
+    unless a DELETE explicitly asks for 0. kubectl does that only with `--force`.
     """
     if operation.HasField("grace_period_seconds") and operation.grace_period_seconds < 0:
         raise InvalidError(f"gracePeriodSeconds {operation.grace_period_seconds} is negative")

@@ -118,6 +118,7 @@ def diff_command(
             last = max(first, last)
         changes: list[ObjectChange] = []
         namespace = session.explicit_namespace or ""
+        # If no kind is named, the filter limits the changes to objects that the user may list.
         readable = None if wanted else history_pb2.HistoryFilter(namespace=namespace)
         for key in _keys(wanted, namespace):
             async for each in client.history.differences(

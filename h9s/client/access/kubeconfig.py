@@ -28,8 +28,8 @@ def kubeconfig_document(
     """Return a kubeconfig with the CAs, certificate and namespace of a client configuration.
 
     `addresses` maps the name of each context to "host:port", and the first is the current one. `server_name`
-    is what clients look for in the gateway's certificate, instead of the host. After `howbectl login`,
-    kubectl asks howbectl for tokens.
+    is what clients look for in the gateway's certificate, instead of the host. If the configuration comes
+    from `howbectl login`, the kubeconfig has no certificate, and makes kubectl ask howbectl for tokens.
     """
     first = next(iter(addresses))
     trust = {"certificate-authority-data": b64encode(config.ca).decode()}
@@ -40,6 +40,7 @@ def kubeconfig_document(
         "client-key-data": b64encode(config.key).decode(),
     }
     if config.login and config.path:
+        # The empty `--context=` makes howbectl use this file's own cluster, whichever context is current.
         arguments = [
             "auth",
             "token",

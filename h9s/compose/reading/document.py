@@ -82,6 +82,7 @@ def _for_libyaml(text: str) -> str:
         index = yaml_text.stops_at(text)
         if index is None or not (found := _BEYOND_LIBYAML.match(text, index)):
             break
+        # Tabs become spaces, and an odd character becomes its code point: `&a.b` becomes `&a_46_b`.
         plain = re.sub(
             r"[^\w&* -]", lambda odd: f"_{ord(odd[0])}_", found[0].replace("\t", " "), flags=re.ASCII
         )
@@ -120,7 +121,7 @@ class _Builder:
             return [self._placed(item, item, (*path, index)) for index, item in enumerate(items)]
         self._loader.flatten_mapping(node)
         mapping = {}
-        # A key of its own comes after one that `<<` brings, and wins.
+        # The keys that `<<` merges in now come first, so the mapping's own key of the same name wins.
         for name, (key, item) in {key.value: (key, item) for key, item in node.value}.items():
             if item.tag in (_RESET, _OVERRIDE):
                 self.document.replaced.append((*path, name))

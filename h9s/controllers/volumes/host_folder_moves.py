@@ -25,16 +25,18 @@ def require_adoptable(claim: PersistentVolumeClaim, workloads: Iterable[ApiObjec
     `workloads` has all workloads of the cluster, and its active pods.
     """
     folder = host_folders.folder_of(claim)
+    # Services that use the same path on another node have a folder of their own there.
     if apart := host_folders.services_apart(claim):
         service, node = next(iter(apart.items()))
         where = f"on node {node}" if node else "on each machine that it runs on"
         raise RefusedError(f"{folder} cannot be adopted: service {service} has its own {where}")
     for workload in workloads:
-        _require_to_follow(claim, workload)
+        _require_switch_to_volume(claim, workload)
 
 
-def _require_to_follow(claim: PersistentVolumeClaim, workload: ApiObject) -> None:
-    """Raise RefusedError if a workload or a pod uses the claim's folder, and would not follow its files."""
+def _require_switch_to_volume(claim: PersistentVolumeClaim, workload: ApiObject) -> None:
+    """Raise RefusedError if a workload or a pod uses the claim's folder, and would keep using it after
+    the move, or might not start again."""
     folder = host_folders.folder_of(claim)
     pod = workload if isinstance(workload, Pod) else template_of(workload)
     if pod is None:

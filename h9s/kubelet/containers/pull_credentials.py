@@ -71,6 +71,7 @@ def _registry(url: str) -> str:
 
 
 def _settings(entry: Mapping[str, Any]) -> tuple[tuple[str, str], ...]:
+    """Return the credentials in one registry's entry as pairs of name and value, without empty ones."""
     user = str(entry.get("username", ""))
     password = str(entry.get("password", ""))
     if entry.get("auth") and not (user or password):

@@ -15,7 +15,7 @@ from h9s.syntax.image_names import parse_reference
 
 logger = logging.getLogger(__name__)
 
-#: An engine that takes longer for one image hangs.
+#: If loading one image takes longer than this, the engine is assumed to hang.
 _LOAD_SECONDS = 3600.0
 
 

@@ -18,6 +18,7 @@ from h9s.kubelet.runtime.configs import ContainerConfig, Mount
 from h9s.kubelet.runtime.interface import RuntimeFailureError
 from h9s.programs.runner import run_program
 
+#: How long a file server may take to say whether a volume is empty.
 _SERVER_SECONDS = 5.0
 
 

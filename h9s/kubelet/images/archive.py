@@ -1,7 +1,7 @@
 """Reads image archives: those of `docker save` and `podman save`, and OCI layouts. All functions block.
 
 Nothing is unpacked, and no engine gets an archive as it came: `engine_archive` makes a new one of a single
-image without names. So an archive cannot bring names along, whatever it contains.
+image without names such as `nginx:1.27`. So whatever an archive contains, loading it cannot tag an image.
 """
 
 from __future__ import annotations
@@ -184,13 +184,14 @@ class _Contents:
                 yield self._image(entry["Config"], entry["Layers"] or (), entry.get("RepoTags") or ())
         if "index.json" in self._members:
             for descriptor in self._json(self._member("index.json"))["manifests"] or ():
+                # If there is a manifest.json, only an index of several platforms can add images to it.
                 if not is_docker or descriptor.get("mediaType") in _INDEX_TYPES:
                     yield from self._described(descriptor, _oci_names(descriptor), depth=0)
         elif not is_docker:
             raise InvalidError(_NO_IMAGES)
 
     def _described(self, descriptor: Any, names: list[str], *, depth: int) -> Iterator[ArchivedImage]:
-        """Yield the images of an OCI manifest or index."""
+        """Yield the images of an OCI manifest or index. `depth` is 0 if index.json itself lists it."""
         self._manifests += 1
         if depth > _MAX_DEPTH or self._manifests > _MAX_IMAGES:
             raise damaged("its indexes are nested too deeply, or have too many manifests")
@@ -203,7 +204,8 @@ class _Contents:
         # BuildKit stores attestations as images of the platform unknown/unknown.
         elif descriptor.get("platform", {}).get("os") == "unknown":
             return
-        # Of some platforms that were not saved, containerd has the manifest and nothing else.
+        # Of some platforms that were not saved, containerd has the manifest and nothing else. These are
+        # skipped, but an image that index.json itself lists must be complete.
         elif depth == 0 or _blob(manifest["config"]) in self._members:
             yield self._image(_blob(manifest["config"]), map(_blob, manifest["layers"]), names)
 

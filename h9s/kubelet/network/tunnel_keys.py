@@ -43,12 +43,12 @@ class TunnelKeys:
 
     def private_key(self) -> str:
         """Return the key to use now."""
-        return self._keys.current or self._coming()
+        return self._keys.current or self._ensure_coming_key()
 
     def follow(self, published: str) -> str:
         """Return the public key that the Node should have, given the one that it has ("" if none). That is a
-        new one if the key is old, or if somebody has removed or changed it. Once the Node shows the new key,
-        this call makes it the current one."""
+        new one if the current key is too old, or if somebody has removed or changed the published key. Once
+        the Node shows the new key, this call makes it the current one."""
         keys, now = self._keys, self._clock.wall()
         if keys.coming and published == public_key(keys.coming):
             logger.info("this node's WireGuard key is %s now", published)
@@ -57,9 +57,9 @@ class TunnelKeys:
         is_valid = keys.current and published == public_key(keys.current)
         if is_valid and not keys.coming and now - keys.since < LIFETIME_SECONDS:
             return published
-        return public_key(self._coming())
+        return public_key(self._ensure_coming_key())
 
-    def _coming(self) -> str:
+    def _ensure_coming_key(self) -> str:
         if not self._keys.coming:
             self._store(replace(self._keys, coming=new_key()))
         return self._keys.coming

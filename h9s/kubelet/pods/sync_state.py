@@ -150,7 +150,7 @@ class PodSyncState:
     eviction: Eviction | None = None
     #: Why the node does not start the new pod yet.
     held_back: Waiting | None = None
-    #: A copy of what `DesiredPods` keeps.
+    #: The resources that are granted to the pod, and those that its runs have, copied from `DesiredPods`.
     sizes: PodSizes = field(default_factory=PodSizes)
     #: Why the node does not grant what the pod asks for.
     resize_pending: Waiting | None = None
@@ -224,8 +224,8 @@ def remember(
             last = newest
         elif last is not None and last.state is State.RUNNING:
             last = _vanished(last, now)
-        # Such a container stays ended after a success. But exit code 0 is no success if it was told to stop,
-        # or has lost its sandbox.
+        # A container that `may_end` is not restarted after a success. But exit code 0 is no success if the
+        # container was told to stop, or has lost its sandbox. `was_stopped` records that.
         if last is not None and last.state is State.EXITED and stack_labels.may_end(pod, container.name):
             has_sandbox = observed.sandbox is not None and observed.sandbox.id == last.sandbox_id
             last = replace(last, was_stopped=last.id in sync_state.stops or not has_sandbox)

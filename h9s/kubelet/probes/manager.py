@@ -36,9 +36,11 @@ from h9s.kubelet.runtime.observed import ObservedPod
 _HOOK_RETRY_SECONDS = 1.0
 #: How long a failed probe waits for the runtime to say whether the container has ended.
 _OBSERVE_SECONDS = 1.0
-#: A command's timeout counts as a failure only if the engine answers within this time afterwards.
+#: An exec probe may time out because the engine hangs. So its timeout counts as a failure only if the engine
+#: then answers a ping within this time.
 _ENGINE_SECONDS = 3.0
-#: A timer that is so late shows that the howbelet itself was not running, and may have missed the answer.
+#: If a probe's timeout fires this much too late, the howbelet itself was not running, and may have missed the
+#: answer.
 _STALL_SECONDS = 1.0
 
 
@@ -55,7 +57,7 @@ class ProbeManager:
         self._recorder = recorder
         self._wake = wake
         self._group = asyncio.TaskGroup()
-        #: Containers that are being stopped but still have a readiness probe.
+        #: Containers that are being stopped but still have a readiness probe. Its failures cause no events.
         self._stopping: set[str] = set()
         self._counts = Counter[ProbeSeries]()
         self._probers: dict[ProbeKey, asyncio.Task[None]] = {}

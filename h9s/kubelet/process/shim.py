@@ -1,8 +1,8 @@
 """The parent of a container's process: it outlives the howbelet, writes the log, and records the exit code.
 
 Run as `python -S -E -I shim.py DIRECTORY`. It imports little, and nothing of h9s, since one starts with each
-container. The directory has `config.json`: argv, env, cwd, stdin, tty, oom_score. The shim adds these files,
-each atomically:
+container. The directory has `config.json`: argv, env, cwd, stdin, tty, oom_score, and optionally mounts with
+scratch, an empty directory for setting them up. The shim adds these files, each atomically:
 
   shim.json   its own pid and start time; a second shim in the directory ends at once
   start.json  the container's pid and start time, once its program runs
@@ -108,7 +108,7 @@ def supervise(done: int) -> None:
 def launch(config: dict[str, Any]) -> tuple[int, dict[int, str], str]:
     """Start the program. Return its pid, the descriptors of its output with their streams, and the error if
     it failed."""
-    # A successful exec closes this pipe without a word. Otherwise the child writes the error into it.
+    # A successful exec closes this pipe while it is empty. Otherwise the child writes the error into it.
     problem_read, problem_write = os.pipe()
     if config["tty"]:
         master, slave = os.openpty()
@@ -326,6 +326,8 @@ def process_record(pid: int) -> dict[str, Any]:
     """Return the pid, and the start time in clock ticks since the boot, by which a reused pid is
     recognized."""
     with open(f"/proc/{pid}/stat", "rb") as file:
+        # The start time is field 22, the 20th after the program's name. The name is in parentheses, and may
+        # itself contain spaces and parentheses.
         start_ticks = int(file.read().rpartition(b")")[2].split()[19])
     return {"pid": pid, "start_ticks": start_ticks, "at": time.time_ns() / 1e9}
 

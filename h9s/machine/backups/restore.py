@@ -73,6 +73,7 @@ def restore(
         secret_keys=keys.secret_keys,
         join_tokens=format_tokens(tokens),
     )
+    # The new cluster begins with exactly the saved state.
     write_restored_server(cluster, settings, layout, saved=state, state=state, clock=clock, rng=rng)
     identity = save_identity(layout)
     logger.info("cluster %s was restored from %s: %s", identity.cluster_id, file, described(summary))

@@ -80,7 +80,9 @@ class ServerSearch:
             await self._visit_all(set(map(_api_address, there.replicas)), here, seen)
 
     async def _tell(self, server: str, status: ClusterStatusResponse, name: str, address: str) -> None:
-        """Announce a member's address to a server, if its status shows that it needs that."""
+        """Tell `server` that the member `name` has the peer address `address`. `status` is that server's.
+        Nothing is sent if it has this address already, or if the member is another replica that it is
+        connected to."""
         for each in status.replicas:
             may_be_outdated = not each.connected or each.id == status.replica_id
             if each.id == name and may_be_outdated and _peer_address(each) != address:

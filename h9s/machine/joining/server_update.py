@@ -64,7 +64,8 @@ def update_server(settings: MachineSettings, layout: Layout, address: str, *, cl
             if config != stored:
                 config.save(path)
     if has_moved:
-        # This file comes last: after an interruption, its former address shows that there is more to do.
+        # This file is changed after the clients' files, because `has_moved` is read from it. If the update is
+        # interrupted before this point, the next start repeats it.
         document = read_yaml(layout.apiserver_config, what="the configuration")
         moved = yaml.safe_dump(with_host(document, before, address), sort_keys=False)
         replace_file(layout.apiserver_config, moved.encode())

@@ -1,5 +1,8 @@
 """Whether a cluster can do without a server for a moment, and whether a machine is back after its restart.
-Pure."""
+Pure.
+
+The `missing_` functions return what is still to be waited for, as a phrase such as "node a to be ready".
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,8 @@ _HOPELESS_RESTARTS = 5
 def restart_problem(leader: cluster_pb2.ClusterStatusResponse, machine: str) -> str:
     """Return why the cluster would lose its majority without this machine's replica; "" if it would not.
 
-    A cluster of one or two servers has no majority without either: the others must be healthy, and writes
-    wait during the restart. `leader` is the leader's status.
+    A cluster of one or two servers loses its majority in any restart, and writes wait meanwhile. There it is
+    enough that the other server, if any, is healthy. `leader` is the leader's status.
     """
     voters = [replica for replica in leader.replicas if replica.voter]
     others = [replica for replica in voters if replica.id != machine]

@@ -48,8 +48,8 @@ class Recipe:
     working_dir: str = ""
     #: Paths with these prefixes are not taken from the packages.
     left_out: tuple[str, ...] = ()
-    #: If the image only imitates the public image of its name, this says with what. It is empty if the image
-    #: has the real programs.
+    #: If the image only imitates the public image of its name, this describes the imitation. It is empty if
+    #: the image has the real programs.
     stands_in: str = ""
     #: Further lines of a Dockerfile, such as VOLUME and HEALTHCHECK.
     instructions: Sequence[str] = ()

@@ -1,9 +1,10 @@
 """Computes the nftables rules that enforce NetworkPolicies for the pods of this machine. No I/O.
 
-For the first packet of a connection, the kernel looks up the source and the destination address. The verdict
-is a chain for the policies that select this pod: it jumps to one chain for each policy, and then drops. Pods
-that the same policies select share this chain. So a new or deleted pod changes only elements, and a changed
-policy only its own chain. The table has only policies that select a pod on this machine.
+For the first packet of a connection, the kernel looks up the source address in the map `egress` and the
+destination address in the map `ingress`. For a pod that policies select, the map leads to a chain that jumps
+to the chain of each of these policies, and then drops. Pods that the same policies select share this chain.
+So a new or deleted pod changes only elements of maps and sets, and a changed policy only its own chain. The
+table has only policies that select a pod on this machine.
 
 A new pod may have its address before the API shows it. While a policy selects a pod without a known address,
 the addresses in this machine's pod ranges that belong to no known pod can neither open nor accept
@@ -172,6 +173,7 @@ class PolicyState:
 
     def _update_address(self, address: str) -> None:
         """Apply the policies of the pod with this address."""
+        # For `table.element`, the value "" puts an element into a set, and None takes it out.
         pods = [self._local[key] for key in self._by_address[address] if key in self._local]
         self.table.element("known-pods", address, "" if pods or address in self._probes else None)
         is_selected = False
@@ -186,10 +188,12 @@ class PolicyState:
                 verdict = f"goto {_chain(direction, policies)}" if policies else None
                 self.table.element(direction, address, verdict)
                 self._release(direction, before)
+        # Policies never block a pod's connections to itself.
         self.table.element("same-pod", f"{address} . {address}", "" if is_selected else None)
         self.table.element("guarded-pods", address, "" if self._protects_machine(pods) else None)
 
     def _protects_machine(self, pods: Iterable[PodInfo]) -> bool:
+        """Return whether an egress policy of these pods also limits their connections to this machine."""
         return any(self._policies[key[0]][key].protects_machine for key in self._selecting("egress", pods))
 
     def _selecting(self, direction: Direction, pods: Iterable[PodInfo]) -> PolicySet:
@@ -264,21 +268,21 @@ class PolicyState:
                 self.table.named_set(each.name, each.kind)
                 self._update_members(each, list(self._by_address))
 
-    def _update_members(self, each: NamedSet, addresses: Iterable[str]) -> None:
-        members = self._members[each]
+    def _update_members(self, named_set: NamedSet, addresses: Iterable[str]) -> None:
+        members = self._members[named_set]
         for address in addresses:
             now = frozenset(
                 member
                 for key in self._by_address[address]
-                for member in each.keys(self._as_peer(key), self._namespaces.get(key[0]))
+                for member in named_set.keys(self._as_peer(key), self._namespaces.get(key[0]))
             )
             before = members.pop(address, frozenset())
             if now:
                 members[address] = now
             for gone in before - now:
-                self.table.element(each.name, gone, None)
+                self.table.element(named_set.name, gone, None)
             for new in now - before:
-                self.table.element(each.name, new, "")
+                self.table.element(named_set.name, new, "")
 
     def _as_peer(self, key: Key) -> PodInfo:
         """Return the pod with the labels by which the rules of policies can select it."""

@@ -7,6 +7,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 
 # Once one of these patterns has begun to match, it cannot fail and backtrack. So any page takes linear time.
+# `_TAG` matches a comment, or a start tag with its name in group 1 and its attributes in group 2.
 _TAG = re.compile(r"""<!--.*?(?:-->|\Z)|<([a-zA-Z]\w*)((?:[^>"']+|"[^"]*"?|'[^']*'?){0,1000})""", re.DOTALL)
 _ATTRIBUTE = re.compile(r"""([^\s=/]+)(?:\s*=\s*(?:"([^"]*)"?|'([^']*)'?|(\S*)))?""")
 _ORIGIN = re.compile(r"(?:https?:)?//([^/?#]*)", re.IGNORECASE)
@@ -50,10 +51,10 @@ class LinkRewriter:
                 continue
             for attribute in _ATTRIBUTE.finditer(text, *tag.span(2)):
                 # Group 1 is the attribute's name. Its value, if any, is the last group that matched.
-                value = attribute.lastindex or 1
-                if value > 1 and attribute[1].lower() in _URL_ATTRIBUTES:
-                    parts += [text[copied : attribute.start(value)], self.url(attribute[value])]
-                    copied = attribute.end(value)
+                value_group = attribute.lastindex or 1
+                if value_group > 1 and attribute[1].lower() in _URL_ATTRIBUTES:
+                    parts += [text[copied : attribute.start(value_group)], self.url(attribute[value_group])]
+                    copied = attribute.end(value_group)
             if pattern := _END_OF_TEXT.get(tag[1].lower()):
                 end = pattern.search(text, position)
                 position = end.start() if end else len(text)
