@@ -2,9 +2,9 @@
 
 They are encrypted when they are written and decrypted when they are read. So the log, snapshots, the history
 on disk and backups hold them encrypted. The names of the objects, and when they change, are not encrypted.
-The cipher is AES-256-GCM. The envelope names the key that was used, and the object's store key is
-authenticated data: a value that is copied to another object cannot be decrypted. Values without an envelope
-are read as they are.
+The cipher is AES-256-GCM. An encrypted value begins with a header that names the encryption key. The object's
+store key (its path in the store) is authenticated data, so a value that is copied to another object cannot be
+decrypted. Values without the header are read as they are.
 
 Every replica has the same file of keys, and no store holds them:
 
@@ -153,7 +153,7 @@ class SecretEncryption:
         )
 
     def is_outdated(self, view: View, key: str) -> bool:
-        """Return whether the stored value is not encrypted with the current key."""
+        """Return whether the Secret at this store key is not encrypted with the current encryption key."""
         if not self._current or not key.startswith(_PREFIX):
             return False
         found = view.get(key)

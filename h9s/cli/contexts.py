@@ -19,8 +19,11 @@ DEFAULT = "default"
 
 
 def load_config(path: Path, name: str | None) -> ClientConfig:
-    """Load the configuration of a context. None means the current one. So does "", except in a file of
-    `howbectl login`, where it means the file's own cluster. Raises UsageError."""
+    """Load the configuration of a context. Raises UsageError.
+
+    If `name` is None or "", the current context is used. There is one exception: if `howbectl login` has
+    written the file, "" means the file's own cluster.
+    """
     config = ClientConfig.load(path)
     if name == "" and config.login:
         return config

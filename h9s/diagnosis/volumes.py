@@ -1,4 +1,7 @@
-"""Claims, volumes, snapshots and backups."""
+"""Judges claims, volumes, volume snapshots and backups.
+
+The parameter `snapshot` is not a volume snapshot. It holds the cluster's objects as the user sees them.
+"""
 
 from __future__ import annotations
 
@@ -57,6 +60,7 @@ def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:
             step = "check its copies with `howbectl volume ls`, and run `h9s doctor` on their machines"
             return Verdict("warning", replicated.reason, "its nodes have not created its volume yet", step)
         verdict = _of_copies(replicated.reason, replicated.message)
+        # The copies are in order, yet there is a message, and the volume has not grown to the requested size.
         if verdict.is_unwell and replicated.reason == replication.REPLICATED and _requests_more(claim):
             size = claim.status.capacity["storage"]
             verdict = verdict._replace(
@@ -226,7 +230,7 @@ def of_target(target: BackupTarget, snapshot: Snapshot) -> Verdict:
 
 
 def of_restore(restore: BackupRestore, snapshot: Snapshot) -> Verdict:
-    """Judge a restore by its phase. One whose steps must not be confirmed is an error."""
+    """Judge a restore by its phase. It is an error if it may replace claims that its plan does not list."""
     if restore.status.phase == backups.PLANNED and restore_steps.may_hide_claims(restore):
         advice = "upgrade all servers, or restore one stack or claim at a time"
         return Verdict("error", "Incomplete plan", backups.HIDDEN_CLAIMS, advice)

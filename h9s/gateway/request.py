@@ -86,7 +86,7 @@ def split_path(raw_path: str) -> Segments | None:
 
 def parse_path(raw_path: str, custom: Resource | None = None) -> ResourcePath | None:
     """Return what a percent-encoded path names; None if it does not lead below an API version. `custom` is
-    the resource that `custom_resource_in` names.
+    the custom resource that the caller has found for the result of `custom_resource_in`, if any.
 
     Raises StatusError if there is no such resource.
     """

@@ -103,7 +103,7 @@ class Haproxy:
         self.on_restart: Callable[[], None] = lambda: None
         #: Called with why HAProxy does not serve the newest configuration, and with "" once it does.
         self.on_problem: Callable[[str], None] = lambda problem: None
-        #: Called with what an HAProxy that has started does not serve.
+        #: Called after a start with the warning of the port check, which says what HAProxy does not serve.
         self.on_warning: Callable[[str], None] = lambda warning: None
         #: Asked before each configuration: why the ports are not HAProxy's to take, or "".
         self.why_not_listen: Callable[[], str] = lambda: ""
@@ -160,6 +160,7 @@ class Haproxy:
     async def is_answering(self) -> bool:
         """Return whether the newest worker answers a command. This waits for as long as HAProxy hangs."""
         try:
+            # With `@1`, the master passes the command on to its current worker.
             answer = await self._ask("@1 show info", seconds=None)
         except OSError:
             # The master has no socket while it reloads.
@@ -167,7 +168,7 @@ class Haproxy:
         return "\nPid: " in answer
 
     def set_hang(self, hang: str) -> None:
-        """Report why HAProxy does not answer, before any other problem. Pass "" once it answers again."""
+        """Report why HAProxy does not answer. This hides any other problem until "" is passed."""
         if hang != self._hang:
             self._hang = hang
             self.on_problem(self._hang or self._problem)
@@ -297,6 +298,7 @@ class Haproxy:
         except OSError as error:
             raise HaproxyError(f"HAProxy cannot be started: {error}") from error
         self._write_pids(*previous, self._process.pid)
+        # A new master has had no workers before.
         await self._wait_for_worker(Workers(0, ()))
         self._started.set()
         if ports.warning:
@@ -310,8 +312,8 @@ class Haproxy:
         self._write_pids(self._process.pid)
 
     def _end_surplus_workers(self, old: Sequence[int]) -> None:
-        """End old workers if there are too many. One WebSocket keeps an old worker, and its memory, for a
-        day."""
+        """End old workers if there are too many. Otherwise a single open WebSocket could keep an old worker,
+        and its memory, for the 24 hours of `hard-stop-after`."""
         now = asyncio.get_running_loop().time()
         self._old_since = {worker: self._old_since.get(worker, now) for worker in old}
         for worker in surplus_workers(self._old_since, now):
@@ -488,6 +490,7 @@ def parse_workers(text: str) -> Workers:
 
 
 def _to_worker(worker: int, commands: Sequence[str]) -> str:
+    """Return a line that makes the master pass the commands on to the worker with this process id."""
     return "; ".join(f"@!{worker} {command}" for command in commands)
 
 

@@ -1,6 +1,8 @@
 """Installs the version in use again, for the Python that the system has now.
 
-Launchers run this module from the kept wheel, so it may import nothing that needs a library.
+Each installed version has a folder (`folder` below), which keeps the wheel that it was installed from. When
+the version's Python is gone, its launchers (such as `bin/h9s`) run this module straight from that wheel.
+No libraries are available then, so this module may import nothing that needs one.
 """
 
 from __future__ import annotations
@@ -106,8 +108,8 @@ def repair_with(python: str, folder: Path, *, find_links: Sequence[str], add: Se
 
 
 async def repair_when_needed(folder: Path, sleep: Callable[[float], Awaitable[None]] = asyncio.sleep) -> None:
-    """Wait until the version that runs has lost its Python, and repair it. Until then it could neither load
-    further modules nor start its helper programs."""
+    """Wait until the version that runs has lost its Python, and repair it. Without its Python, it can
+    neither load further modules nor start its helper programs."""
     while is_for_this_python(folder):
         await sleep(_LOOK_SECONDS)
     for pause in _pauses():

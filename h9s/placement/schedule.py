@@ -1,4 +1,4 @@
-"""Chooses a node for a pod: of those that it fits, the cheapest. Or says why there is none."""
+"""Chooses the node with the lowest score among those that a pod fits, or says why it fits none."""
 
 from __future__ import annotations
 
@@ -83,10 +83,11 @@ class Unschedulable:
 
 
 class _Ranking:
-    """The nodes that have room for one sort of pod, by score, in groups that plugins cannot tell apart.
+    """The nodes that have room for pods with the same requirements, kept so that no pod looks at all nodes.
 
-    So only the first of each group can be the best node. A node's score and group change only with its own
-    pods: no pod has to look at all nodes.
+    Nodes that the plugins (pod affinity and topology spread, for example) cannot tell apart form a group,
+    which is sorted by score. The best node is therefore near the start of one of the groups. A node's score
+    and group change only with its own pods, so `update` moves only the nodes that have changed.
 
     `owner` is "" for a ranking that pods of any owner share. Otherwise, the nodes of a group also have
     equally many pods of that owner.
@@ -135,7 +136,7 @@ class NodeChooser:
         self.work = 0
 
     def pre_filter(self, pod: ObservedPod, volumes: CycleState | None = None) -> list[CycleState]:
-        """Begin a pod's turn, and return the states of the plugins that apply to it. `volumes` is the state
+        """Begin to place a pod, and return the states of the plugins that apply to it. `volumes` is the state
         of the plugin for volumes, which the caller keeps."""
         counts = self._cluster.counts
         counts.forget(only_if_many=True)
@@ -202,9 +203,9 @@ class NodeChooser:
             self._rankings.popitem(last=False)
         self._rankings[ranking_key] = ranking
         self.work += ranking.update(self._cluster, suitable) + len(ranking.groups)
-        # A group is sorted by score, without the cost of the pod's replicas. So a later node can win only if
-        # it has fewer replicas than all before it. In an owner's own ranking, a group's nodes have equally
-        # many.
+        # A node costs more for each pod of the same owner (`replicas`) that it has, but a group is sorted
+        # without that cost. So a later node can win only if it has fewer such pods than all before it. In an
+        # owner's own ranking, a group's nodes have equally many, so the first one is enough.
         for group in ranking.groups.values():
             fewest = None
             for each in group:

@@ -1,4 +1,8 @@
-"""What has become of the workloads of a copied cluster since a moment: their pods, and what is wrong."""
+"""Reports what a planned change does to workloads: which pods start or end, and what goes wrong.
+
+A plan tries the change on a copy of the cluster. `Workloads.begin` marks the state before the change, and
+`Workloads.outcome` compares with it.
+"""
 
 from __future__ import annotations
 
@@ -68,12 +72,12 @@ class _Standing:
     #: Its object, or None if that is gone or of a kind that a plan cannot simulate.
     obj: Any
     #: Whether the change has written it.
-    is_asked: bool
+    is_written: bool
     #: Whether the change is the loss of machines.
     is_loss: bool
     #: Its pods before the change, by uid.
     before: dict[str, core_pb2.Pod]
-    #: Its pods that count now.
+    #: Its pods now. For a DaemonSet, those on nodes that are not ready are left out.
     members: Sequence[core_pb2.Pod]
     on_lost_nodes: Sequence[core_pb2.Pod]
     #: How many of its pods served before. A pod serves if it is ready and not being deleted.
@@ -91,7 +95,7 @@ class _Standing:
             effect = f"runs {self.has} of {self.wanted} pods"
         else:
             effect = "does not get all its new pods"
-        is_down = not self.has and (self.had or self.is_asked)
+        is_down = not self.has and (self.had or self.is_written)
         level: Level = "error" if is_down else "warning"
         return Verdict(level, hindrance.label, f"{effect}: {hindrance.cause}", hindrance.next_step)
 
@@ -140,10 +144,14 @@ class Workloads:
         self, *, written: Sequence[ApiObject] = (), lost: Collection[str] = (), has_majority: bool = True
     ) -> PlanOutcome:
         """Return what has become of the workloads since `begin`. One that was unwell before counts only if it
-        was `written`, or is worse off now."""
+        was `written`, or is worse off now.
+
+        `written` are the objects that the change has written, and `lost` the nodes that it loses.
+        `has_majority` says whether the servers that are left have a quorum.
+        """
         nodes = (each for each in written if isinstance(each, core_pb2.Node))
         self._given_up = {*lost, *(each.metadata.name for each in nodes if each.spec.unschedulable)}
-        asked = {
+        written_workloads = {
             self.of(each)
             for each in written
             if type(each) in _CLASSES.values()
@@ -151,7 +159,7 @@ class Workloads:
         }
         with_lost_pods = {self.of(pod) for name in lost for pod in self._cluster.pods_by_node.get(name)}
         outcome = PlanOutcome(nodes=lost)
-        for workload in sorted({*self._before, *asked, *with_lost_pods}):
+        for workload in sorted({*self._before, *written_workloads, *with_lost_pods}):
             after = self._pods[workload]
             before = self._before.get(workload, after)
             changes = sorted(
@@ -159,9 +167,9 @@ class Workloads:
                 key=lambda each: (plans.FATES.index(each.fate), each.node, each.name),
             )
             outcome.pods.extend(changes)
-            if changes or workload in asked:
+            if changes or workload in written_workloads:
                 try:
-                    found = self._judge(workload, before, lost, workload in asked, has_majority)
+                    found = self._judge(workload, before, lost, workload in written_workloads, has_majority)
                 except Exception as error:  # noqa: BLE001 - one odd workload must not end the whole plan
                     found = _hindrance("Blocked", f"cannot be evaluated: {error!r}")
                 if found is not None:
@@ -205,6 +213,7 @@ class Workloads:
                 if pod.metadata.HasField("deletion_timestamp") and _is_preempted(pod):
                     self._preempted.add(uid)
             elif members[uid] is old:
+                # No new version has replaced the entry, so the pod has left this workload.
                 del members[uid]
             if _serves(pod):
                 self._serving[workload] += sign
@@ -252,19 +261,19 @@ class Workloads:
         workload: Workload,
         before: dict[str, core_pb2.Pod],
         lost: Collection[str],
-        is_asked: bool,
+        is_written: bool,
         has_majority: bool,
     ) -> Verdict | None:
         """Return what the change does to a workload, or None if there is nothing to say.
 
-        A workload that needs no pods comes first, since no missing pod is a fault of it. Lasting trouble
-        comes before a pause, since only one finding is shown.
+        A workload that needs no pods is handled first, since it is no fault that it has none. Lasting
+        trouble comes before a pause, since only one finding is shown.
         """
         obj = self._object(workload)
         if isinstance(obj, batch_pb2.Job) and conditions.is_true(obj.status.conditions, "Complete"):
             return None
-        standing = self._standing(workload, before, lost, is_asked=is_asked)
-        is_written_daemon_set = isinstance(obj, apps_pb2.DaemonSet) and is_asked
+        standing = self._standing(workload, before, lost, is_written=is_written)
+        is_written_daemon_set = isinstance(obj, apps_pb2.DaemonSet) and is_written
         if is_written_daemon_set and not standing.wanted and not obj.status.desired_number_scheduled:
             advice = "Label a node, or fix its nodeSelector, affinity or tolerations."
             return _hindrance("DoesNotFit", "does not start: no node matches it", advice)
@@ -273,7 +282,7 @@ class Workloads:
         return self._trouble(standing, has_majority=has_majority) or self._pause(standing)
 
     def _standing(
-        self, workload: Workload, before: dict[str, core_pb2.Pod], lost: Collection[str], *, is_asked: bool
+        self, workload: Workload, before: dict[str, core_pb2.Pod], lost: Collection[str], *, is_written: bool
     ) -> _Standing:
         """Count the workload's pods before and after the change."""
         obj = self._object(workload)
@@ -281,20 +290,20 @@ class Workloads:
         on_lost_nodes = [pod for pod in members if pod.spec.node_name in lost]
         had = self._serving_before.get(workload, self._serving[workload])
         has = self._serving[workload] - sum(map(_serves, on_lost_nodes))
-        wanted = _wanted(obj, 0 if is_asked else had)
+        wanted = _wanted(obj, 0 if is_written else had)
         if isinstance(obj, apps_pb2.DaemonSet):
             # Its pod on a node that is away is not missed, unless there is no other.
             members = [pod for pod in members if pod.spec.node_name in ("", *self._nodes.ready)]
-            wanted = _daemons_wanted(members, before, is_asked=is_asked) or min(had, 1)
+            wanted = _daemons_wanted(members, before, is_written=is_written) or min(had, 1)
         return _Standing(
-            workload, obj, is_asked, bool(lost), before, members, on_lost_nodes, had, has, wanted
+            workload, obj, is_written, bool(lost), before, members, on_lost_nodes, had, has, wanted
         )
 
     def _trouble(self, standing: _Standing, *, has_majority: bool) -> Verdict | None:
         """Return what lastingly keeps the workload from having its pods, or None if nothing does."""
         # New pods come first: they have the template that is asked about.
         suspects = [pod for pod in standing.members if pod.metadata.uid not in standing.before]
-        if standing.is_asked:
+        if standing.is_written:
             suspects += [pod for pod in standing.members if pod.metadata.uid in standing.before]
         cause = self._cause(standing.workload, suspects)
 
@@ -308,7 +317,7 @@ class Workloads:
         if cause is not None:
             return standing.verdict(self._with_advice_for_rollout(standing, cause))
         # No pod has a problem, but what was written may still not come about.
-        return _unfulfilled(standing) if standing.is_asked else None
+        return _unfulfilled(standing) if standing.is_written else None
 
     def _why_not_replaced(self, standing: _Standing, cause: Verdict | None, *, has_majority: bool) -> Verdict:
         """Return why lost pods are not replaced, in the order in which a replacement would be held up."""
@@ -465,10 +474,11 @@ def _fate_of_new_pod(pod: core_pb2.Pod, *, is_gone: bool, is_lost: bool) -> str:
 
 
 def _daemons_wanted(
-    members: Sequence[core_pb2.Pod], before: dict[str, core_pb2.Pod], *, is_asked: bool
+    members: Sequence[core_pb2.Pod], before: dict[str, core_pb2.Pod], *, is_written: bool
 ) -> int:
-    """Return how many of a DaemonSet's pods should serve. One that did not before counts only if asked."""
-    excused = set() if is_asked else {uid for uid, pod in before.items() if not _serves(pod)}
+    """Return how many of a DaemonSet's pods should serve. One that did not before counts only if the change
+    has written the DaemonSet."""
+    excused = set() if is_written else {uid for uid, pod in before.items() if not _serves(pod)}
     return sum(1 for pod in members if pod.metadata.uid not in excused and not pods.is_terminal(pod))
 
 

@@ -22,7 +22,7 @@ from h9s.restic.process import Run, in_memory
 _LOW_PRIORITY = 10
 #: The exit code for a snapshot that lacks files.
 _INCOMPLETE = 3
-#: The length of ids as restic shows them. Version 0.14 reports no more of a new snapshot's.
+#: The length of ids as restic shows them. Version 0.14 reports a new snapshot's id only in this form.
 _SHORT = 8
 
 
@@ -54,7 +54,8 @@ class Repository:
     """A restic repository, with a method for each command.
 
     `cache` is a folder for restic's cache, which is encrypted. `on_holder` is called with (HOST/PID, True)
-    for each process that may take a lock, and with (HOST/PID, False) if it has left none.
+    when a restic process starts that may lock the repository, and with (HOST/PID, False) when that process
+    has ended and has surely left no lock behind.
     """
 
     access: ResticRepository
@@ -70,8 +71,8 @@ class Repository:
         return str(json.loads(await self._read("cat", "masterkey"))["encrypt"])
 
     async def key_id(self) -> str:
-        """Return the id of the key that the password opens. If restic is not given this id, it tries one key
-        after the other, which takes half a second for each."""
+        """Return the id of the password's key: restic stores one such key for each password. If restic is not
+        given this id, it tries one key after the other, which takes half a second for each."""
         keys = json.loads(await self._read("key", "list"))
         return next(str(key["id"]) for key in keys if key["current"])
 
@@ -236,8 +237,8 @@ class Repository:
 
 
 def _has_vanished(path: Path) -> bool:
-    """Return whether a file is surely gone. JSON cannot hold every name, so a file whose name has a replaced
-    character may be there all the same."""
+    """Return whether a file is surely gone. The path comes from restic's JSON, in which bytes that are not
+    UTF-8 have become U+FFFD. A file with that character in its path may still exist under its real name."""
     try:
         path.lstat()
     except OSError as error:

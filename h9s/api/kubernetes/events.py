@@ -16,7 +16,8 @@ _CORE_NAMES = {
     "deprecatedLastTimestamp": "lastTimestamp",
     "deprecatedCount": "count",
 }
-#: Names are swapped in both directions, so that a field that is sent under the other group's name is unknown.
+#: Names are swapped in both directions. So if a client of events.k8s.io sends the core name `message`, it
+#: becomes `note`, which is an unknown field in a core event.
 _SWAPPED = _CORE_NAMES | {core: name for name, core in _CORE_NAMES.items()}
 #: A requirement of a field selector: the first part of its field, and the rest up to an unescaped comma.
 _REQUIREMENT = re.compile(r"(\w+)((?:\\.|[^,])*)")

@@ -3,7 +3,8 @@
 The notifier talks to an address outside the cluster, so it gets only what it needs:
 
 - It reads the kinds that diagnoses read.
-- Of Secrets, it reads its own setting. Of all others, it sees only an outline without any secret value.
+- Of Secrets, it reads the one that holds the settings of notifications. Of all others, it sees only an
+  outline without any secret value.
 - It writes only its own state: the ConfigMaps that list what it has reported, and its identity Lease.
   It reads no other ConfigMap.
 
@@ -78,8 +79,8 @@ def authorize_keep_alive(notifier: Identity, lease: str) -> None:
 def visible_part(secret: Secret) -> Secret:
     """Return what the notifier sees of a Secret.
 
-    It sees all of its own setting. Of another Secret, it sees the name, the type, the names of the keys, and
-    the certificates that a TLS Secret shows to every visitor.
+    It sees all of the Secret with its settings. Of another Secret, it sees the name, the type, the names of
+    the keys, and the certificates that a TLS Secret shows to every visitor.
     """
     metadata = secret.metadata
     if (metadata.namespace, metadata.name) == (notifications.NAMESPACE, notifications.NAME):

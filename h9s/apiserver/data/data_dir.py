@@ -108,8 +108,8 @@ def read(data_dir: Path) -> DataIdentity:
 
 
 def require(data_dir: Path, *, cluster_id: str, replica_id: str) -> DataIdentity:
-    """Return the folder's identity. Raises UsageError unless it is this replica's, and if that was
-    removed."""
+    """Return the folder's identity. Raises UsageError if the folder is another replica's, or if this
+    replica was removed from its cluster."""
     identity = read(data_dir)
     if (identity.cluster_id, identity.replica_id) != (cluster_id, replica_id):
         raise UsageError(
@@ -144,8 +144,8 @@ def locked(data_dir: Path) -> Iterator[None]:
 
 
 def set_aside(data_dir: Path, *, name: str, but: str = "") -> Path:
-    """Move all but the identity, the audit log and `but` to a subfolder, and return its path. Raises
-    UsageError."""
+    """Move the folder's content to `set-aside/<name>`, and return that path. The identity, the audit log and
+    the entry named `but` stay where they are. Raises UsageError."""
     subfolder = data_dir / SET_ASIDE / name
     with usage_error_from_os(f"cannot set the content of {data_dir} aside"):
         subfolder.mkdir(parents=True, exist_ok=True)

@@ -1,7 +1,9 @@
 """Reads the stacks of all namespaces as a docker.sock shows them.
 
-A view is made here, and not from a pod's own watches, so that its ServiceAccount needs no right to read pods
-and Secrets. Only the fields that are copied below leave the apiserver.
+This Docker view is made in the apiserver, so that the ServiceAccount of a pod that reads it needs no right to
+read pods and Secrets. Only the fields that are copied below leave the apiserver.
+
+The parameter `view` is not the Docker view. It is the state of the store at one revision.
 """
 
 from __future__ import annotations
@@ -61,7 +63,7 @@ class DockerViewReader:
         for namespace in self.shown_namespaces(view):
             sources = [stored_in(view, kind, namespace) for kind in _KINDS]
             known = self._parts.get(namespace)
-            # The view returns the same mapping for as long as none of its objects changes.
+            # The store returns the same mapping for as long as none of its objects changes.
             if known is None or not all(map(operator.is_, sources, known[0])):
                 known = sources, await self._part(view, namespace)
             parts[namespace] = known
@@ -119,7 +121,7 @@ def _owner(message: ApiObject) -> tuple[str, str]:
 
 def _service(view: View, workload: Deployment | DaemonSet | Job, container: Container) -> DockerService:
     """Return the service of one container, without its running containers. Its description comes from a
-    Secret, or is inferred from the workload if there is no such Secret for this namespace."""
+    Secret, or is inferred from the workload if that Secret is missing or names another namespace."""
     namespace = workload.metadata.namespace
     named = find(view, Service, namespace, container.name) or Service()
     secret = find(view, Secret, namespace, docker_view.description_name(container.name))

@@ -46,6 +46,7 @@ class Envelope(NamedTuple):
     def wrap(self, request: bytes) -> bytes:
         """Return the review of a request, which is a JSON object with some fields but without uid."""
         head = f'{{"kind":"{self.kind}","apiVersion":"{self.api_version}","request":{{"uid":"{self.uid}",'
+        # `head` has already opened the request's object, so the request's own `{` is skipped.
         return b"".join((head.encode(), memoryview(request)[1:], b"}"))
 
     def unwrap(self, answer: bytes) -> dict[str, Any]:
@@ -72,8 +73,11 @@ def require_equal(path: str, found: object, expected: str) -> None:
 
 
 def field_of(parent: dict[str, Any], path: str, cls: type[T]) -> T:
-    """Return the field of an answer that the end of the path names; empty if it is missing. Raises
-    CallError."""
+    """Return a field of `parent`, or an empty `cls` if it is missing. Raises CallError for another type.
+
+    `path` is the field's whole path in the answer, such as `response.allowed`. Its last part is the key in
+    `parent`.
+    """
     value = parent.get(path.rpartition(".")[2])
     if value is None:
         return cls()

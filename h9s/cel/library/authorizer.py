@@ -12,7 +12,7 @@ from h9s.cel.library.overloads import Overload
 from h9s.cel.values import TYPE_NAMES
 from h9s.syntax import names
 
-#: The cost of one check, as in Kubernetes. An expression can afford two.
+#: The cost of one check, as in Kubernetes. The limit of an expression, 1,000,000, allows two.
 _CHECK_UNITS = 350_000
 
 
@@ -97,7 +97,7 @@ def _check(budget: Budget, builder: _Builder, verb: str) -> _Decision:
 
 
 OVERLOADS = [
-    # The parser makes this call of the variable `authorizer.requestResource`.
+    # The parser turns the variable `authorizer.requestResource` into a call of this method.
     Overload(
         ".requestResource", (Authorizer,), _ResourceCheck, lambda of: _ResourceCheck(of.allows, of.question)
     ),

@@ -60,7 +60,8 @@ class Source:
 
     pod: str
     container: str
-    #: The log that a node has saved, or None if the log is read from the pod.
+    #: The log that a node has saved, or None if the log is read from the pod. For a run that has ended,
+    #: None means the run before the container's last restart.
     saved: SavedLog | None = None
     is_required: bool = True
 
@@ -140,7 +141,7 @@ def _has_started(status: core_pb2.ContainerStatus) -> bool:
 
 async def _of_deleted_pod(client: Client, wanted: Wanted) -> list[Source]:
     """Return the saved logs of a pod that is gone: each container's last run, or with `previous` the one
-    before. With only `since`, return all runs since then."""
+    before. With `since` and without `previous`, return all runs since then."""
     assert wanted.argument is not None
     name = wanted.argument.name
     saved = await _find(client, FindSavedLogsRequest(pod=name), wanted)

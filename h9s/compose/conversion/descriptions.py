@@ -17,7 +17,7 @@ from h9s.compose.conversion.traefik.proxy import Proxy
 
 
 def add_description(service: Service, host: Service) -> None:
-    """Add the Secret with a service's labels. `host` is the service whose network it uses.
+    """Add the Secret with a service's labels. `host` is the service whose network it uses, usually itself.
 
     Traefik drops a router that two containers define differently. So the labels belong to the service and
     not to a pod, and old and new replicas show the same labels during an update.
@@ -73,7 +73,8 @@ def outlast_proxies(service: Service) -> None:
     There is no delay if the new pod cannot start before the old one has ended.
     """
     routing, lifecycle = service.stack.routing, service.container["lifecycle"]
-    # A sole writer, or a pod with ports on its machine, must end before the new one starts.
+    # A pod that must be the only writer of its data, or has ports on its machine, must end before the new
+    # one starts.
     blocks_successor = service.writes_alone or service.container.get("ports") or "hostNetwork" in service.pod
     if not service.is_proxied or service.name in routing.proxy_services or blocks_successor:
         return

@@ -49,6 +49,8 @@ def read_env_file(
     the variables of earlier files. A line with only a name takes its value from `known`. With `raw`,
     quotes and `$` are ordinary characters.
     """
+    # If the project has encrypted files, `stored` has placeholders for their secrets. `reveal` puts the
+    # secrets in for parsing, and `origin.variable` returns a placeholder again for an encrypted variable.
     origin = files.SOURCE.get()
     stored = files.read_bytes(path)
     content = origin.reveal(stored)

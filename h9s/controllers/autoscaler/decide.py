@@ -32,8 +32,8 @@ class ObservedAutoscaler:
     """An autoscaler, its target (None if it does not exist) and the target's pods, all at one revision of the
     store.
 
-    `usages` are keyed by the pod's uid. `now` is in seconds since 1970. `target_problem` says why there is no
-    target, if not because it is missing.
+    `usages` are keyed by the pod's uid. `now` is in seconds since 1970. `target_problem` says why the target
+    is None. It is "" if the target simply does not exist.
     """
 
     autoscaler: autoscaling_pb2.HorizontalPodAutoscaler
@@ -80,6 +80,7 @@ class _Round:
         self._set_condition(
             ABLE, "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale"
         )
+        # `current` is the number of replicas in the target's spec. `current_replicas` is that in its status.
         current, self.status.current_replicas = replicas_of(target)
         self.history = self.history.continued(self.observed.now, current)
         least = self.spec.min_replicas if self.spec.HasField("min_replicas") else 1

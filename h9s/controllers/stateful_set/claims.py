@@ -15,6 +15,7 @@ from h9s.api.objects import new_owner_ref
 from h9s.client import operations
 from h9s.controllers.stateful_set import identity
 
+#: Claims by name.
 Claims = Mapping[str, volumes_pb2.PersistentVolumeClaim]
 
 
@@ -48,8 +49,8 @@ def apply_retention_policy(
     pods: Iterable[tuple[int, core_pb2.Pod]],
     claims: Claims,
 ) -> list[api_pb2.Operation]:
-    """Return the operations that set the owners of these pods' claims as the retention policy requires. A pod
-    whose ordinal is not wanted any more is being scaled down."""
+    """Return the operations that set the owners of these pods' claims as the retention policy requires. Each
+    pod comes with its ordinal. A pod whose ordinal is not wanted any more is being scaled down."""
     wanted = identity.ordinals(stateful_set)
     changes = []
     for ordinal, pod in pods:

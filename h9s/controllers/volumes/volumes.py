@@ -1,6 +1,7 @@
 """Keeps the phase of PersistentVolumes, and reclaims them when their claim is deleted.
 
-Data is deleted only if the claim is known to be gone: the commit fails if it is not.
+Data is deleted only if the claim is known to be gone: the commit that deletes a volume also checks its claim,
+and fails if that has changed meanwhile.
 """
 
 from __future__ import annotations
@@ -144,6 +145,7 @@ def _still_without_claim(observed: VolumeState) -> tuple[api_pb2.Operation, ...]
     if not observed.volume.spec.HasField("claim_ref"):
         return ()
     ref, claim = observed.volume.spec.claim_ref, observed.claim
+    # Revision 0 requires that no claim of this name exists.
     revision = 0 if claim is None else int(claim.metadata.resource_version)
     cls = volumes_pb2.PersistentVolumeClaim
     return (operations.check(cls, ref.name, ref.namespace, mod_revision=revision),)

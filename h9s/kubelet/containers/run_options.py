@@ -18,7 +18,7 @@ class ContainerConfigError(RuntimeFailureError):
 
 
 class VolumeError(RuntimeFailureError):
-    """A volume of the pod cannot be mounted (yet); none of its containers starts before."""
+    """A volume of the pod cannot be mounted (yet); none of the pod's containers starts until it is."""
 
     reason = "FailedMount"
     waiting_reason = "ContainerCreating"

@@ -2,8 +2,8 @@
 
 The program is a static ELF executable of some 200 bytes that calls pause(2) forever, or ppoll(2) on
 machines without it. As process 1 it ignores every signal but SIGKILL, which is therefore the sandboxes'
-stop signal. It lets the kernel reap its children: if a pod's containers share their processes, it is the
-parent of all orphans.
+stop signal. If a pod's containers share their processes, it is the parent of all orphans. It sets SIGCHLD to
+SIG_IGN, so that the kernel reaps them.
 """
 
 from __future__ import annotations
@@ -46,17 +46,17 @@ def executable(architecture: str, code: Mapping[str, bytes]) -> bytes:
         "<HHIQQQIHHHHHH",
         2,  # an executable
         machine,
-        1,
-        _BASE_ADDRESS + offset,
-        _HEADER_SIZE,
-        0,
-        0,
+        1,  # the version of ELF
+        _BASE_ADDRESS + offset,  # the entry point
+        _HEADER_SIZE,  # where the program header starts
+        0,  # no section headers
+        0,  # no flags
         _HEADER_SIZE,
         _PROGRAM_HEADER_SIZE,
-        1,
-        0,
-        0,
-        0,
+        1,  # the number of program headers
+        0,  # the size of a section header
+        0,  # the number of section headers
+        0,  # the index of the section with the sections' names
     )
     # One segment: the whole file, readable and executable, aligned for the largest page size.
     segment = struct.pack("<IIQQQQQQ", 1, 5, 0, _BASE_ADDRESS, _BASE_ADDRESS, size, size, 0x10000)

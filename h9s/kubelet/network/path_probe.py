@@ -89,7 +89,7 @@ class PathProbe:
         timing: ProbeTiming = ProbeTiming(),
     ) -> None:
         """Create the probe. `names` returns the DNS that pods use. `on_change` is called when `conditions`
-        has changed."""
+        has changed. `is_cut_off` returns whether the node's heartbeats reach no leader."""
         self._network = network
         self._nodes = nodes
         self._node_name = node_name
@@ -104,7 +104,8 @@ class PathProbe:
         self._since: dict[str, float] = {}
 
     def conditions(self) -> list[meta_pb2.Condition]:
-        """Return the node's condition. The list is empty while the condition of the last run still stands."""
+        """Return the node's condition. The list is empty until this probe has a result, so that the
+        condition from before the howbelet's restart stays."""
         return [self._condition] if self._condition is not None else []
 
     async def run(self) -> NoReturn:

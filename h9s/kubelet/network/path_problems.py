@@ -15,7 +15,8 @@ _MANUAL = "(docs/networking/firewalls.md)"
 
 
 class Cause(enum.Enum):
-    """Why a path is broken. The values are the condition's reasons, and the first that applies is given."""
+    """Why a path is broken. The values are the reasons of the node's condition. If there are several
+    causes, the reason is the one that comes first here."""
 
     NO_DNS_SERVER = "DNSNotServed"
     DNS_BLOCKED = "DNSBlocked"

@@ -36,6 +36,7 @@ class ClusterRanges:
 
     pods: IPv4Network
     services: IPv4Network
+    #: The VXLAN id of the overlay.
     overlay_number: int
 
 
@@ -48,6 +49,7 @@ class NodeRange:
     ranges: ClusterRanges
     address: IPv4Address | None
     transport: str = DIRECT
+    #: The networks outside the cluster that may reach pods and cluster IPs by a route.
     trusted: tuple[IPv4Network, ...] = ()
     private_key: str = field(default="", repr=False)
     port: int = 0
@@ -92,8 +94,12 @@ class Route:
 
 @dataclass(frozen=True)
 class Overlay:
-    """The VXLAN device. `machines` has the host behind each hardware address, and `gateways` the hardware
-    address of each gateway."""
+    """The VXLAN device. `number` is its VXLAN id, `local` the host address from which it sends, and
+    `address` the gateway of this node's pod range.
+
+    `machines` pairs the hardware address of each other host's device with that host's address. `gateways`
+    pairs the gateway of each other pod range with the hardware address of the device that leads to it.
+    """
 
     name: str
     number: int

@@ -40,7 +40,7 @@ def drbd_problem(release: str, root: Path = Path("/")) -> str:
 
 
 def install_command(release: str, root: Path = Path("/")) -> str:
-    """Return the command that installs all modules of this kernel, and of the kernels that follow it."""
+    """Return the command that installs all modules of this kernel, and of its later updates."""
     if not _has_apt(root):
         return f"dnf install kernel-modules-{release} kernel-modules-extra-{release}"
     kind = flavour(release)

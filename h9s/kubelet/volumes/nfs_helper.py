@@ -1,5 +1,5 @@
 """The program that touches NFS and SMB volumes for the howbelet. Each of its system calls may wait for a
-server forever, and unlike a thread it can be killed.
+server forever. It is a separate process because a process can be killed then, and a thread cannot.
 
   check VOLUME SUB_PATH TARGET ...   ask each volume's server, bind-mount a SUB_PATH that is not "" at TARGET,
                                      and print "directory" or "file" for each
@@ -25,7 +25,7 @@ def check(volume: Path, sub_path: str, target: Path) -> bool:
     os.statvfs(volume)
     if not sub_path:
         return True
-    # This is imported late, because it takes longer than all the rest.
+    # This is imported late, because the import takes longer than all the rest of the program.
     from h9s.kubelet.volumes import sub_paths
 
     sub_paths.unpin(target)

@@ -15,7 +15,8 @@ from h9s.machine.firewall.needs import ClusterFacts
 
 logger = logging.getLogger(__name__)
 
-#: Replicas cannot be watched. A new one waits this long at most until it is let in.
+#: Replicas cannot be watched, so they are polled at this interval. A new one waits this long at most until
+#: the firewall lets it in.
 _REPLICAS_SECONDS = 3.0
 
 
@@ -68,7 +69,8 @@ class ClusterWatch:
 
     async def _follow_servers(self) -> NoReturn:
         """Keep asking the replicas for the servers' addresses, because a server without pods has no Node.
-        Replicas also answer without a majority, which a firewall may have cost them."""
+        Replicas answer this even without a majority. That matters, since a firewall may be why they have
+        none."""
         while True:
             try:
                 replicas = (await self._client.cluster_status()).replicas

@@ -107,9 +107,9 @@ def gateways_from_here(
 ) -> set[tuple[str, int]]:
     """Return the addresses at which this machine can try to reach the gateways.
 
-    `listed` are the gateways' own addresses, and `servers` are those in this machine's client configuration.
-    A machine outside the servers' NAT knows them only by the external hosts at which it has joined. It also
-    tries the gateways' ports on those hosts.
+    `listed` are the gateways' own addresses. `servers` are the apiservers' addresses in this machine's client
+    configuration, and `join` those of `--join`. A machine outside the servers' NAT knows the servers only by
+    the external hosts at which it has joined. It therefore also tries the gateways' ports on those hosts.
     """
     hosts = {server.rpartition(":")[0] for server in servers}
     join_hosts = {one.rpartition(":")[0] for one in join}

@@ -81,7 +81,8 @@ def name(message: Any) -> str:
 
 
 def container_columns(template: str, *, wide: bool = True) -> tuple[Column, Column]:
-    """Return the columns of the containers and their images in the pod template at this path."""
+    """Return the columns of the containers and their images in a pod template. `template` is the path of
+    that template in the object, such as `spec.template`."""
     containers = attrgetter(f"{template}.spec.containers")
     return (
         Column("Containers", lambda found: joined(each.name for each in containers(found)), wide=wide),

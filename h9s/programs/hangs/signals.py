@@ -15,10 +15,10 @@ logger = logging.getLogger(__name__)
 
 #: Makes a daemon write the stacks of all its threads to its log. It goes on running.
 STACKS_SIGNAL = signal.SIGUSR2
-#: How long a hung process gets for that before it is killed.
+#: How long a hung process gets to write its stacks before it is killed.
 STACKS_SECONDS = 0.5
 #: These real-time signals stop a daemon's event loop, and let it turn again. If both arrive together, Python
-#: handles them in the order of their numbers.
+#: handles them in the order of their numbers, so the loop resumes.
 HANG_SIGNAL = 40
 RESUME_SIGNAL = 41
 

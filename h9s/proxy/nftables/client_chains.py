@@ -1,5 +1,5 @@
-"""The part of the table that keeps clients' addresses. It exists only while a Service asks for that. No
-I/O.
+"""The part of the proxy's nftables table that lets pods see their clients' addresses. It exists only while a
+Service asks for that. This module does no I/O.
 
 The machine that a client connects to rewrites only the destination, and keeps the source. The answers must
 therefore return through that machine. If the pod is on another one, both directions take the *client
@@ -51,9 +51,10 @@ def hardware_address(end: IPv4Address) -> str:
 
 
 def mark_of(end: IPv4Address, pod_range: str) -> int:
-    """Return the mark of connections that have entered at another machine. It stays while nodes come and
-    go."""
-    # A node's range has at least four addresses.
+    """Return the mark of connections that have entered at the machine whose end of the tunnel is `end`.
+    `pod_range` is that of the whole cluster. A machine's mark does not change when other nodes come and go.
+    """
+    # A node's range has at least four addresses, so each end gets its own number. 0 is for ENTERED_HERE.
     number = (int(end) - int(IPv4Network(pod_range).network_address)) // 4 + 1
     # The number skips the WireGuard bit, which must stay clear.
     high, low = divmod(number, _WIREGUARD_BIT)

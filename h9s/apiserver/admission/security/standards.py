@@ -99,7 +99,7 @@ class _Pod:
         return f"{who} {says}" if who else ""
 
     def lacking(self, field: str, says: str) -> str:
-        """Return a sentence about the containers for which neither they nor the pod set the field."""
+        """Return a sentence about the containers that do not set the field; "" if the pod sets it for all."""
         is_shared = self.spec.security_context.HasField(field)  # type: ignore[arg-type]
         who = self.who(lambda context: not is_shared and not context.HasField(field), says)
         return f"pod or {who}" if who else ""
@@ -139,7 +139,9 @@ def _baseline(pod: _Pod) -> Iterator[Violation]:
     elif pod.is_baseline:
         yield Violation("seccompProfile", _without_seccomp(pod))
     names = (each.name for each in spec.security_context.sysctls)
-    yield Violation("forbidden sysctls", ", ".join(name for name in names if not _has(_SYSCTLS, name, pod)))
+    yield Violation(
+        "forbidden sysctls", ", ".join(name for name in names if not _is_allowed(_SYSCTLS, name, pod))
+    )
 
 
 def _restricted(pod: _Pod) -> Iterator[Violation]:
@@ -200,6 +202,7 @@ def _forbidden_profiles(pod: _Pod, keys: Iterable[str], *allowed: str) -> list[s
 
 
 def _without_seccomp(pod: _Pod) -> str:
+    """Return a sentence about who explicitly turns seccomp off; "" if nobody does."""
     says = 'must not set securityContext.seccompProfile.type to "Unconfined"'
     return pod.who(lambda context: _is_unconfined(context.seccomp_profile), says, with_pod=True)
 
@@ -225,7 +228,7 @@ def _probed_hosts(container: Any) -> Iterator[str]:
 def _selinux(pod: _Pod) -> str:
     def forbidden(owner: Any) -> Iterator[str]:
         options = owner.security_context.se_linux_options
-        if not _has(_SELINUX_TYPES, options.type, pod):
+        if not _is_allowed(_SELINUX_TYPES, options.type, pod):
             yield f"type {options.type}"
         yield from (name for name in ("user", "role") if getattr(options, name))
 
@@ -237,7 +240,7 @@ def _selinux(pod: _Pod) -> str:
     return f"{who} set forbidden securityContext.seLinuxOptions: {_joined('; ', types, *others)}"
 
 
-def _has(allowed_since: Mapping[str, int], name: str, pod: _Pod) -> bool:
+def _is_allowed(allowed_since: Mapping[str, int], name: str, pod: _Pod) -> bool:
     """Return whether the version by which the pod is judged allows this name."""
     return name in allowed_since and allowed_since[name] <= pod.version
 
@@ -256,6 +259,7 @@ def _plural(noun: str, items: Collection[str]) -> str:
 
 
 def _use(who: str) -> str:
+    """Add the verb to a subject: `container "a" uses`, but `containers "a", "b" use`."""
     return f"{who} {'use' if who.partition(' ')[0].endswith('s') else 'uses'}"
 
 

@@ -340,6 +340,7 @@ def promote(
         return
     claim = _claim_name(claim)
     make_change = partial(replication_changes.promotion, node=node, now=now_timestamp(session.clock))
+    # The last argument is the question that the user must confirm. With "", nothing is asked.
     promoted = replication_commit.change(session, claim, make_change, "" if yes else "Promote it?")
     replication_commit.wait_until_mounted(session, promoted, timeout)
     click.echo(f"persistentvolumeclaim/{claim} promoted on {promoted.status.primary}")
