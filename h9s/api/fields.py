@@ -131,7 +131,8 @@ def _unescaped(value: str) -> str:
 
 
 def is_in_content(path: str) -> bool:
-    """Return whether a custom object has this field in its JSON."""
+    """Return whether a custom object has this field in its content, the JSON that holds everything except
+    `apiVersion`, `kind` and `metadata`."""
     return path.partition(".")[0] not in _NOT_CONTENT
 
 

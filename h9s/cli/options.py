@@ -63,7 +63,7 @@ def _store_impersonation(ctx: click.Context, param: click.Parameter, value: Any)
 
 
 def global_options(*, hidden: bool) -> list[click.Option]:
-    """Return new instances of the global options, for one command."""
+    """Return new instances of the global options, for one command. With `hidden`, its help lists only -n."""
 
     def option(*names: str, field: str, **attributes: Any) -> click.Option:
         return click.Option(names, expose_value=False, callback=_store_in_session(field), **attributes)
@@ -139,8 +139,8 @@ class HowbectlCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Rewrite `-o=yaml` and `--wait=false`, then parse."""
         if (session := ctx.find_object(Session)) is not None:
-            # Decide before parsing whether this is a plan, because usage errors of a plan have another exit
-            # code.
+            # Usage errors usually exit with 2, but for `plan` and `stack deploy --plan`, 2 means that there
+            # are changes. Their usage errors exit with 1, so these commands are recognized before parsing.
             is_named = "plan" in args if ctx.parent is None else self.name == "plan"
             session.plans = is_named or ("--plan" in args and self.name in ("howbectl", "stack", "deploy"))
         return super().parse_args(ctx, _normalize(self, ctx, args))

@@ -22,12 +22,13 @@ async def wait_until(
     on_missing: Callable[[str], None] | None = None,
     clock: Clock = _SYSTEM_CLOCK,
 ) -> float:
-    """Repeat `check` until it returns "", which means that nothing is missing; return the seconds that it
-    took.
+    """Repeat `check` until nothing is missing, and return the seconds that it took.
 
-    `watch` is called after each check and raises an error if waiting is useless. `on_missing` is called when
-    the missing part changes. After `timeout`, raises TimeoutExpiredError with what is missing; the last check
-    always begins after the timeout, even if the machine was paused.
+    `check` returns a text that says what is still missing, or "". `on_missing` gets that text whenever it
+    changes. `watch` is called after each failed check, and raises an error if waiting is useless.
+
+    After `timeout`, raises TimeoutExpiredError with `what` and the last text. The last check always begins
+    after the timeout, even if the machine was paused.
     """
     begin = checked_at = clock.monotonic()
     reported = ""

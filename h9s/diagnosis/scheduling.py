@@ -30,6 +30,7 @@ _CANDIDATES = 5
 _MEBIBYTE = 2**20
 #: Stands for the node in a change, until the scheduler has chosen it.
 _NODE = "<node>"
+#: Follows a node and a number of its pods in a message, as in "n1 has 2 of lower priority that ...".
 _SPARED = (
     "of lower priority that it cannot preempt: pods whose workload sets nodeName, or that were created "
     "before the cluster was upgraded to support priorities"
@@ -94,8 +95,8 @@ def mismatches(spec: PodSpec, nodes: Sequence[Node]) -> tuple[str, tuple[tuple[s
 
 
 def change_after(refusal: Unschedulable, pod: Pod, state: SchedulingState) -> str:
-    """Return what would give a node to the refused pod, as an instruction without a full stop. This changes
-    nothing."""
+    """Return the smallest change that would give the refused pod a node, as an instruction without a full
+    stop. Changes are tried on copies, so `pod` stays as it is."""
     if writers.is_sole_writer(pod) and (second := writers.of_second_writer(pod, state.placed_pods())):
         return second.next_step
     if not refusal.rejections:
@@ -135,6 +136,7 @@ def room_for_rollout(members: Sequence[Pod], state: SchedulingState | None) -> s
         state.observe(None, old)
         if not fits:
             return ""
+    # With one old pod and one new pod, nothing serves between the end of the one and the start of the other.
     first = "accept a short downtime, and let the old pod" if len(active) == 2 else "let an old pod"
     return f"{first} stop first: set spec.strategy.rollingUpdate.maxUnavailable to 1" if tried else ""
 
@@ -169,6 +171,7 @@ def _cost(reason: Reason) -> float:
     """Return how much it costs to remove a reason. Putting a node back to work costs less than giving up
     resources, which costs less than giving up a rule."""
     if reason.shortage:
+        # This goes from 1, if almost all of the request is free, to 2, if nothing is.
         return 2 - max(reason.shortage.free, 0) / reason.shortage.requested
     return {"schedulable": 0.5, "ready": 0.9}.get(reason.filter, 2.5)
 
@@ -186,6 +189,7 @@ def _change_for(rejection: NodeRejection, pod: Pod, state: SchedulingState) -> s
         if not new or not all(new):
             return ""
         changes += dict.fromkeys(new)
+        # The result is a node's name if the pod fits, and else the scheduler's refusal.
         result = state.try_pod(pod)
         if isinstance(result, str):
             node = result

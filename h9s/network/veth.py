@@ -1,4 +1,8 @@
-"""Creates veth pairs between a bridge of the host and another network namespace."""
+"""Creates veth pairs between a bridge of the host and another network namespace.
+
+Requests go to the kernel over netlink. One about a device (a "link") begins with the header
+`LINK.pack(family, type, index, flags, mask)`, where `mask` says which flags are meant. Attributes follow it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Shows the settings that are in force, with their sources and without credentials."""
+"""Shows the settings that are in force, with their sources and without credentials.
+
+The *document* is the YAML of `howbectl cluster settings`. It has one *section* for each group of settings,
+and one for the machines. A group's *place* is where in the cluster's objects its values are stored.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,8 @@ class InForce:
 
     #: The objects of each place that was readable.
     objects: Mapping[Place, list[Any]]
-    #: By section, what `places.read` has returned.
+    #: By section, its values (see `places.read`). If each object has values of its own, the inner key is the
+    #: object's name. Otherwise the only inner key is "".
     values: Mapping[str, Mapping[str, Group]]
     #: By section, why its values could not be read.
     problems: Mapping[str, str]
@@ -107,6 +112,7 @@ def _section(group: type[Group], found: InForce) -> Section:
 def shown(field: Field, value: Any) -> Any:
     """Return a value as the document has it, with `HIDDEN` for each credential."""
     if field.type is MAPPING:
+        # The only mapping is the options of the DNS provider. Its value is a tuple of pairs.
         return {key: text if key in PUBLIC_OPTIONS else HIDDEN for key, text in value}
     if value is None:
         return None

@@ -1,5 +1,9 @@
 """What makes a schema structural: each field has one type, which is declared outside of allOf, anyOf, oneOf
-and not. Only then can objects be pruned, defaulted and merged by it."""
+and not. Only then can objects be pruned, defaulted and merged by it.
+
+Those four keywords are the *junctors*. In the functions here, `node` is one part of a schema as JSON, and
+`schema` is the same part after parsing.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +45,7 @@ def root_errors(node: Node, schema: Schema, path: str) -> _FieldErrors:
     for name in ("additionalProperties", "nullable", "default"):
         is_set = node.get(name) not in (None, False)
         # Unlike the other two keywords, additionalProperties is refused even if it is false.
+        # `schema.values` is set whenever that keyword is given.
         if is_set or (name == "additionalProperties" and schema.values):
             yield FieldError(f"{path}.{name}", "Forbidden: must not be used at the root", FieldCode.FORBIDDEN)
     yield from _resource_errors(schema, path)
@@ -128,6 +133,7 @@ def _list_errors(schema: Schema, path: str) -> _FieldErrors:
             f"{path}.items.nullable", f"Forbidden: cannot be nullable {demand}", FieldCode.FORBIDDEN
         )
     if schema.list_type == "set":
+        # `list_type` defaults to "atomic", so scalar items pass.
         if items.list_type != "atomic" or (items.type == "object" and items.map_type != "atomic"):
             yield FieldError(f"{path}.items", f"Invalid value: must be scalar or atomic {demand}")
     elif not schema.list_keys:

@@ -127,6 +127,8 @@ def keep_unchanged(new: ApiObject, live: ApiObject, api_version: str) -> None:
 
 
 def _read(document: Document, kind: Kind, *, is_limited: bool = True) -> tuple[ApiObject, KubernetesReader]:
+    """Return the object of a document, and the reader, which holds the errors and the unknown paths. With
+    `is_limited`, raises TooLargeError if the document has too many objects nested in it."""
     message = kind.message()
     reader = KubernetesReader(is_limited=is_limited)
     try:
@@ -199,6 +201,7 @@ def _rewrite_template(spec: Any) -> None:
     if not isinstance(stored, dict) or stored.get("$patch") != "replace":
         return
     template = core_pb2.PodTemplateSpec()
+    # `read` fills the template and returns the errors, so this branch is for a valid template.
     if not json_mapping.read(template, stored, ignore=frozenset({"$patch"})):
         written = {"$patch": "replace", **_WRITER.write(template)}
         written["metadata"].setdefault("creationTimestamp", None)

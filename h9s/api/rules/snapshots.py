@@ -30,6 +30,7 @@ def restore_defaults(restore: ClaimRestore) -> None:
 @rules.spec
 def restore_errors(restore: ClaimRestore) -> FieldErrors:
     spec = restore.spec
+    # This is the mode that the other fields imply. `spec.mode` must be empty or agree with it.
     mode = snapshots.mode_of(restore)
     errors = check.reference("spec.claimName", spec.claim_name)
     errors += check.subdomain("spec.storageClassName", spec.storage_class_name)

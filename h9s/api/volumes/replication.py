@@ -45,7 +45,7 @@ PORTS = range(17400, 18400)
 
 #: The states of a copy.
 NEW, CURRENT, STALE = "New", "Current", "Stale"
-#: The states of the link.
+#: The states of the link between the two copies.
 OPEN, CLOSING, CLOSED = "Open", "Closing", "Closed"
 #: The phases.
 CREATING, REPLICATED, DEGRADED = "Creating", "Replicated", "Degraded"
@@ -156,8 +156,8 @@ def grows_by_itself(claim: volumes_pb2.PersistentVolumeClaim) -> bool:
 
 
 def replace_after(storage_class: volumes_pb2.StorageClass) -> float:
-    """Return the class's `REPLACE_AFTER` in seconds. Raises ValueError, but not for a class that was
-    stored."""
+    """Return the class's `REPLACE_AFTER` in seconds. Raises ValueError for an invalid duration, which a
+    stored class never has."""
     return parse_duration(storage_class.metadata.annotations.get(REPLACE_AFTER, "10m"))
 
 

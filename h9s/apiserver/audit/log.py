@@ -36,10 +36,11 @@ from h9s.pki import Identity
 #: Each text in a line is cut to this length, because callers choose the texts.
 _MAX_LENGTH = 512
 _MAX_ANNOTATIONS = 32
+#: The value of an annotation is cut to this length instead.
 _MAX_NOTE_LENGTH = 2048
 #: How many operations are logged for a commit whose outcome is unknown. Such a commit may not have been
 #: checked yet, so it can have any number of operations.
-_MAX_OPEN_OPERATIONS = 1000
+_MAX_UNCERTAIN_OPERATIONS = 1000
 _MAX_CACHED = 1024
 _CALLER_FIELDS = ("user", "role", "groups", "impersonator", "gateway", "source", "userAgent")
 _FIELDS = ("verb", "apiGroup", "resource", "subresource", "namespace", "name", "path")
@@ -132,7 +133,7 @@ class AuditLog:
         """Write a line for each operation of a commit, or only for the one that has failed, if there is one.
 
         `annotations` is what admission policies and webhooks add to each line. `of_operations` is what Pod
-        Security adds to some.
+        Security adds to single lines, by the index of the operation.
         """
         if self._writer is None or isinstance(result, NotLeaderError):
             return
@@ -143,7 +144,7 @@ class AuditLog:
             is_outcome_unknown = result.operation is None and result.retriable
             first = result.operation or 0
             indexes = range(len(operations))[
-                first : first + (_MAX_OPEN_OPERATIONS if is_outcome_unknown else 1)
+                first : first + (_MAX_UNCERTAIN_OPERATIONS if is_outcome_unknown else 1)
             ]
         else:
             head, results = b'%b,"revision":%d' % (self._head(caller, None), result.revision), result.results
@@ -184,7 +185,7 @@ class AuditLog:
             return b"}\n"
         if kind.is_custom:
             kind = self._definitions.custom_kinds().by_name(kind.group, kind.kind) or kind
-        # A generated name is known only from the result.
+        # A generated name is known only from the result, which begins with the object's type URL and bytes.
         if not name and stored is not None and stored[1]:
             name = from_any(PbAny(type_url=stored[0], value=stored[1])).metadata.name
         key = (operation.verb, operation.patch, operation.subresource, kind.resource, namespace)

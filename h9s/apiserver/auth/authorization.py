@@ -14,7 +14,8 @@ exceptions:
 - It may only delete Users, backups, and what intercepts requests (such as webhooks), or release them from
   their owners.
 - h9s's own components have only the permissions that they need (`component_permissions`), and write no roles
-  either. The notifier has the fewest (`notifier_role`).
+  either. The notifier has the fewest (`notifier_role`). `permissions_of` returns these permissions, and None
+  for any other caller, which only its role limits.
 
 A node (a howbelet, and the howbe-proxy and howbe-ingress beside it) reads everything but join tokens, Users
 and custom objects. It reads ConfigMaps and Secrets only by name, and only these:
@@ -145,7 +146,6 @@ def is_through_gateway(caller: Identity) -> bool:
 def authorize_keep_alive(caller: Identity, lease: str) -> None:
     """Allow KeepAlive only to the administrators and components that could as well renew the Lease."""
     permissions = permissions_of(caller)
-    # None means that the caller is not one of h9s's own components, so only its role limits it.
     may_renew = permissions is None or permissions.may_write(_LEASE_KIND, api_pb2.Operation.UPDATE)
     if caller.role not in (ROLE_ADMIN, ROLE_COMPONENT) or not may_renew:
         raise forbidden(caller, "keep identity leases alive")
@@ -177,8 +177,8 @@ def authorize_provider_trial(caller: Identity) -> None:
 
 
 def authorize_browser_call(caller: Identity) -> None:
-    """Check a call of SignIn, SignOut or AskProvider. The audit log believes what the caller says about the
-    browser."""
+    """Check a call of SignIn, SignOut or AskProvider. Only gateways may make them, because the audit log
+    records what the caller says about the browser without checking it."""
     if caller.role != ROLE_GATEWAY:
         raise forbidden(caller, "sign others in or out: it is not a gateway")
 
@@ -394,7 +394,8 @@ def _may_write(caller: Identity, verb: api_pb2.Operation.Verb.ValueType, kind: K
     if controls_upgrades(kind, name) and verb != api_pb2.Operation.DELETE:
         return caller.role in _UNRESTRICTED
     if kind in _PRIVILEGED_KINDS and verb in (api_pb2.Operation.CREATE, api_pb2.Operation.UPDATE):
-        # Other programs with a component's certificate could always write roles and bindings.
+        # A program that has a component's certificate, but is not one of h9s's own components, may write
+        # roles and bindings.
         return caller.role in _UNRESTRICTED or (kind.group == RBAC_GROUP and permissions_of(caller) is None)
     return kind not in _ADMINISTERED_KINDS or caller.role in _UNRESTRICTED
 

@@ -96,6 +96,8 @@ def _compare(data_dirs: tuple[Path, ...], settings: Settings | None) -> tuple[Lo
         clusters.add(identity.cluster_id)
     if len(clusters) > 1:
         raise UsageError(f"these belong to different clusters: {', '.join(sorted(clusters))}")
+    # The first comparison only finds the newest log. Its configuration, or else the settings, name the voters
+    # that the second comparison needs to tell whether committed entries may be missing.
     comparison = LogComparison(replicas)
     most_up_to_date = comparison.most_up_to_date
     configuration = most_up_to_date.report.configuration if most_up_to_date is not None else None

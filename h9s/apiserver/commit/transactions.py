@@ -5,7 +5,11 @@ If a guard does not hold when the transaction is applied, nothing happens, and t
 transaction again. Guards marked `client` are the client's own preconditions (a resourceVersion, or that a
 name is free): when one of them fails, the client gets the error.
 
-Webhooks and worker processes are asked between two builds: see `deferred_calls`.
+Webhooks and worker processes are asked between two builds. These questions are the *calls*: see
+`deferred_calls`.
+
+A large transaction is built in *steps*, with pauses for the event loop between them. The *weight* of an
+operation estimates how long it takes to build: see `weights`.
 
 Later operations of a Commit see what earlier ones wrote, so that a namespace and its content can be created
 together.
@@ -42,8 +46,8 @@ from h9s.store.protocol import View
 
 MAX_OPERATIONS = 1000
 MAX_TRANSACTION_BYTES = 1536 * 1024
-#: A request with more operations than this is built in steps of `_STEP_OPERATIONS`, some 10 ms each. One
-#: batch of a controller stays within the limit. Its pods are all alike, so it is quick to build.
+#: A request with more operations than this is built in steps of `_STEP_OPERATIONS`, some 10 ms each. The
+#: limit is high enough for one batch of a controller, whose pods are all alike and so are quick to build.
 _MAX_UNINTERRUPTED_OPERATIONS = 101
 _STEP_OPERATIONS = 25
 #: Steps are shorter if there are calls, because each object is copied for the webhooks.
@@ -137,6 +141,8 @@ def build_in_steps(
                     _add(draft, creates, index, operation)
         if calls is None or not calls.are_pending:
             yield from fill_token_secrets(draft, operations)
+        # Warn about parts of roles and bindings that grant nothing, and about Ingresses that get no requests.
+        # This comes last, because the answer may depend on later operations.
         for granting in draft.granting:
             yield
             draft.report_slips(granting)

@@ -1,4 +1,7 @@
-"""What every read passes first: finding its kind, and the caller's permission for it and its past."""
+"""What every read passes first: finding its kind, and the caller's permission for it and its past.
+
+A user's call is *direct* unless a gateway makes it for a REST request, which `caller.request` then describes.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ class Read:
     kind: Kind | None
     #: The name that a field selector `metadata.name=...` asks for, or "". Rules with resourceNames match it.
     selected: str
-    #: Whether the caller asks for the past as such. A list or watch at a given revision does not count,
+    #: Whether the caller asks explicitly for the history. A list or watch at a given revision does not count,
     #: because clients need that to page and to resume; `require_visible` limits how far back it may go.
     is_history: bool
 
@@ -71,6 +74,7 @@ class ReadAccess:
         kind = kind_by(key.group, key.kind) if (key.kind or verb == "get") and not is_custom else None
         read = Read(caller, verb, key, kind, _selected_name(fields), is_history)
 
+        # `confirmed` may call this a second time, after the replica has caught up.
         def decide() -> None:
             if is_custom:
                 read.kind = self._authorizer.definitions.kind(key.group, key.kind)

@@ -25,6 +25,7 @@ _SLICE = 200
 #: A page is serialized in one piece, at 2 ms or more per MiB, and blocks the event loop.
 MAX_PAGE_BYTES = 4 * 1024 * 1024
 _MAX_KEPT_VIEWS = 32
+#: A view is not cached if more objects than this have changed since its revision: it holds their old values.
 _MAX_KEPT_OBJECTS = 20_000
 #: A view that is at most this many revisions old is built on the event loop, an older one in a thread.
 _MAX_RECENT_REVISIONS = 100
@@ -77,7 +78,8 @@ class PagedListViews:
         if store.oldest_recent_revision <= revision and store.revision - revision <= _MAX_RECENT_REVISIONS:
             return store.view(revision)
         if not keys.is_single:
-            # Sort the keys now if they are not sorted: an older view would have to sort them again.
+            # This scan only makes the store sort its current keys. An older view would otherwise have to
+            # sort them again.
             store.view().scan(keys.first, limit=1)
         return await store.read_history(lambda past: past.view(revision, keys))
 

@@ -4,9 +4,9 @@ The caller has no certificate yet, so TLS authenticates only the server, and the
 caller. The name of a node that is ready is refused: two howbelets with the same name would compete for the
 same pods. A node that is not ready may join again and gets a new certificate.
 
-There are tokens in the store, which expire (`howbectl worker join`), and the cluster's own in a file: one for
-servers, one for workers (`h9s.client.machines.join_tokens`). Whoever has the one for servers gets the CA's
-key.
+There are two sorts of tokens. Those of `howbectl worker join` are in the store, and expire. The cluster's own
+two tokens are in a file: one for servers, one for workers (`h9s.client.machines.join_tokens`). Whoever has
+the one for servers gets the CA's key.
 """
 
 from __future__ import annotations
@@ -85,7 +85,11 @@ class JoinService(Service, cluster_pb2_grpc.JoinServicer):
     async def Introduce(
         self, request: cluster_pb2.IntroduceRequest, _caller: Identity, _context: ServicerContext
     ) -> cluster_pb2.IntroduceResponse:
-        """Return the trusted CAs, with a proof for holders of each token."""
+        """Return the trusted CAs, with a proof for each of the cluster's own tokens.
+
+        A proof is an HMAC with a key derived from the token. With it, a caller that has the token can check
+        that these CAs are the cluster's.
+        """
         if len(request.nonce) < _SHORTEST_NONCE:
             raise InvalidError(f"nonce: expected at least {_SHORTEST_NONCE} bytes")
         tokens, ca = self._require_tokens(), self.identity.current.ca.certificate
@@ -210,7 +214,11 @@ def check_token(view: View, token_id: str, secret: str, *, now: float) -> None:
 
 
 def require_not_ready(view: View, node_name: str) -> None:
-    """Raise AlreadyExistsError if a node of this name is ready."""
+    """Raise AlreadyExistsError if a node of this name is ready.
+
+    A node stays ready for a while when its howbelet does not report but its machine answers. Such a node has
+    the reason HOWBELET_RESTARTING, and its name is not refused.
+    """
     node = find(view, core_pb2.Node, "", node_name) or core_pb2.Node()
     ready = conditions.get(node.status.conditions, READY)
     if ready is not None and ready.status == "True" and ready.reason != HOWBELET_RESTARTING:

@@ -73,7 +73,8 @@ class JoinTokenFile:
         return self._tokens
 
     async def prove(self, role: str, *, nonce: bytes, ca: bytes) -> bytes:
-        """Return the proof for holders of this role's token; empty if there is none."""
+        """Return an HMAC that proves to a holder of this role's token that `ca` is the cluster's. The result
+        is empty if the role has no token."""
         token = self.load().of(role)
         if not token:
             return b""

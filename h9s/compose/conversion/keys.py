@@ -95,7 +95,10 @@ _ADVICE = {
 
 
 class Keys:
-    """A mapping of the project. Methods raise InvalidError, with the place, for a value that is wrong."""
+    """A mapping of the project. Methods raise InvalidError, with the place, for a value that is wrong.
+
+    `path` is the keys that lead to this mapping, and `places` finds where a path is in the Compose files.
+    """
 
     def __init__(self, values: Model, path: KeyPath, places: Places) -> None:
         self.path = path
@@ -191,6 +194,7 @@ class Keys:
         """Take the key, and warn that it works otherwise than in Docker.
 
         Equal messages share a line, so what differs from case to case, such as a path, belongs in `about`.
+        Warnings that are `harmless` come last.
         """
         self._taken.add(key)
         self._notes.append(Note(self._path_of(key), message, message, about, harmless))

@@ -72,6 +72,7 @@ class DesiredReplicaSets:
 
     def has_old_pods(self, running: Iterable[core_pb2.Pod]) -> bool:
         """Return whether a pod of an old ReplicaSet may still run."""
+        # `pods_of` is the number of pods that a ReplicaSet has or will have.
         old_uids = {rs.metadata.uid for rs in self.old}
         return any(map(rollout.pods_of, self.old)) or any(
             (owner := controller_of(pod)) is not None and owner.uid in old_uids and not pods.is_terminal(pod)
@@ -89,12 +90,12 @@ class DesiredReplicaSets:
                 changes.append(operations.update(changed))
             elif rollout.pods_of(replica_set):
                 changes.append(operations.unchanged(replica_set))
-            event_notes.extend(self._scaled(replica_set, changed.spec.replicas))
+            event_notes.extend(self._scaling_events(replica_set, changed.spec.replicas))
         if self.created is not None:
             created = self._resized(self.created)
             revisions.annotate_size(created, desired=limits.desired, maximum=limits.maximum)
             changes.append(operations.create(created))
-            event_notes.extend(self._scaled(self.created, created.spec.replicas))
+            event_notes.extend(self._scaling_events(self.created, created.spec.replicas))
         status = observed_status(deployment, self.new, self.old, now=now)
         if self.new is not None and is_complete(deployment, status):
             changes.extend(operations.delete_unchanged(rs) for rs in self._expired())
@@ -148,7 +149,7 @@ class DesiredReplicaSets:
         surplus = len(idle) - self.deployment.spec.revision_history_limit
         return sorted(idle, key=revisions.revision_of)[: max(0, surplus)]
 
-    def _scaled(self, before: apps_pb2.ReplicaSet, size: int) -> list[EventNote]:
+    def _scaling_events(self, before: apps_pb2.ReplicaSet, size: int) -> list[EventNote]:
         """Return the event about the new size of a ReplicaSet, if that has changed."""
         was = before.spec.replicas
         if was == size:
@@ -194,6 +195,7 @@ def decide(observed: ObservedDeployment) -> Decision:
     desired = DesiredReplicaSets(deployment, list(claimed.held))
     if deployment.spec.paused or rollout.is_scaling(desired.limits, claimed.held):
         # Halfway through a Recreate, all ReplicaSets have the size 0, and scaling would start the new one.
+        # So scaling waits until the old pods are gone.
         is_halfway = desired.new is not None and not any(rs.spec.replicas for rs in claimed.held)
         if not (is_halfway and rollout.is_recreated(deployment) and desired.has_old_pods(observed.pods)):
             desired.scale()

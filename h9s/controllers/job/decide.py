@@ -103,7 +103,8 @@ def _run(observed: ObservedJob, changes: JobChanges) -> Decision:
         return _suspend(changes)
     _begin(changes)
     requeue_after = seconds_until_deadline(job, now)
-    # Pods are created only when all that have ended are counted.
+    # Pods are created only when all that have ended are counted. `count` adds them to the commit, and
+    # returns False if they do not all fit into it.
     if changes.count(_countable(changes.job_pods)):
         most = observed.most if observed.namespace_active else 0
         wait = scaling.scale(changes, observed.backoff_seconds, now=now, most=most)
@@ -152,6 +153,7 @@ def _finish(changes: JobChanges, final: meta_pb2.Condition) -> Decision:
         changes.end(with_logs)
         others = [pod for pod in changes.job_pods.active if pod not in with_logs]
         changes.delete(others, as_failed=final.type == FAILED)
+    # The Job ends only if, after this commit, no pod runs and all are counted.
     if changes.is_quiet:
         if final.type == COMPLETE:
             changes.status.completion_time.CopyFrom(changes.now)
@@ -209,8 +211,11 @@ def _ended(job_pods: JobPods) -> list[core_pb2.Pod]:
 
 
 def _countable(job_pods: JobPods) -> list[core_pb2.Pod]:
-    """Return the terminated pods that can be counted now: all but those that are counted when they are
-    replaced."""
+    """Return the terminated pods that can be counted now: all except those that await their replacement.
+
+    If each index has its own failure limit, the last failed pod of an index holds the number of its failures.
+    That pod therefore stays uncounted until it is replaced.
+    """
     waiting = {pod.metadata.uid for pod in job_pods.awaiting_replacement.values()}
     return [pod for pod in _ended(job_pods) if pod.metadata.uid not in waiting]
 

@@ -47,7 +47,8 @@ def handlers(
 ) -> dict[str, Handler]:
     """Return the handler of each of `resources.OWN_RESOURCES`, by its kind. It serves all verbs.
 
-    `own_client` has the gateway's identity.
+    `own_client` has the gateway's identity. `kill_command` kills and restarts the replica whose name is
+    appended to it. Only a local cluster has one.
     """
     raft = Raft(own_client, clock=clock, kill_command=kill_command)
     return {

@@ -102,7 +102,8 @@ async def _advance(client: Client, name: str, uids: list[str] | None, options: D
         filter(None, await gather_bounded(_evict(client, it, options) for it in chosen.pods_to_evict))
     )
     warnings = [*filter(None, [copies.warning]), *chosen.warnings]
-    # Once the pods are gone, the drain waits for the claims whose replicated volumes must leave the node.
+    # `copies.spared` and `copies.last` together are the replicated volumes with a copy on the node. Once the
+    # pods are gone, the drain waits for their switchovers. `switching` names the claims that it waits for.
     switching = ""
     if not left and (copies.spared or copies.last):
         switching = await drain_steps.claims_switching_over(client, name, options)

@@ -52,8 +52,8 @@ def checks_user_itself(http: web.BaseRequest) -> bool:
 
 class Raft:
     """The handlers of Replicas and Failovers. `client` has the gateway's own identity, which replicas accept
-    without a leader. `kill_command` kills the replica that is named after it, and starts it again. It is
-    empty if there is no such command."""
+    without a leader. `kill_command` kills the replica whose name is appended to it, and starts it again. It
+    is empty if there is no such command."""
 
     def __init__(self, client: Client, *, clock: Clock, kill_command: Sequence[str] = ()) -> None:
         self._client = client
@@ -89,7 +89,8 @@ class Raft:
         return state
 
     async def _ask_all(self, recent_seconds: int = 1, *, grace: float) -> RaftState:
-        """Ask all replicas at once. After the first answer, the others have `grace` seconds."""
+        """Ask all replicas at once. After the first answer, the others have `grace` seconds. Each answer has
+        the latencies of the last `recent_seconds`."""
         answers = await ask_replicas(
             self._client, recent_seconds=recent_seconds, timeout=_ANSWER_SECONDS, grace=grace
         )
@@ -141,7 +142,7 @@ class Raft:
     async def _authorize_kill(
         self, request: ApiRequest, state: RaftState, name: str, *, dry_run: bool
     ) -> None:
-        # Ask the replica to be killed last, because it might die before it writes the kill to its audit log.
+        # The replica `name` is asked last, because it might die before it writes the kill to its audit log.
         servers = sorted(state.servers_by_preference(), key=lambda one: state.answers[one].replica_id == name)
         await self._ask_one(
             servers,

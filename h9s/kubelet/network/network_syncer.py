@@ -132,6 +132,7 @@ class NetworkSyncer:
                 # A full disk must not prevent pods from being connected.
                 logger.warning("cannot save this node's pod range: %s", error)
             self._applied = current_ranges
+        # The public WireGuard key that the Node should show. `follow` renews it when that is due.
         key = ""
         if spec.transport == WIREGUARD:
             key = await asyncio.to_thread(self._keys.follow, node.metadata.annotations.get(WIREGUARD_KEY, ""))
@@ -178,6 +179,7 @@ class NetworkSyncer:
         await asyncio.sleep(self._away_seconds)
         if self.nodes.synced.is_set() or (known := self._file.load()) is None:
             return
+        # `known.own` has the pod ranges that this node has had, with the current one last.
         logger.warning(
             "the apiservers are unavailable: using the pod range %s of the last run", known.own[-1]
         )

@@ -119,6 +119,7 @@ def _require_name(config: ClientConfig, node_name: str, path: Path) -> None:
 
 TOKEN_VARIABLE = "H9S_JOIN_TOKEN"
 
+#: The encoding of a token file, by the byte order mark at its start. A file without one is UTF-8.
 _ENCODINGS = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
 #: How many bytes of a token file are read. No token is as long.
 _LONGEST = 64 * 1024

@@ -44,7 +44,8 @@ class TargetBackup:
     """The backup on a target from which a new cluster is founded.
 
     `keys` has the same form as a target's Secret. An empty `name` means the newest backup. `nodes` is how
-    many nodes the restore waits for; None means as many as the backup has.
+    many ready nodes the restore of volumes and images waits for; None means as many as are ready in the
+    backup.
     """
 
     url: str
@@ -64,7 +65,9 @@ class TargetBackup:
         """Found a cluster from the backup, and return this machine's identity. Where `tokens` has an empty
         token, the cluster keeps the one from the backup. Raises H9sError; nothing was changed then."""
         spec = BackupTargetSpec(url=self.url, timeout_seconds=_TIMEOUT_SECONDS)
-        backup = await choose_backup(lambda name: Repository(access_to(spec, self.keys, name)), self.name)
+        backup = await choose_backup(
+            lambda repository: Repository(access_to(spec, self.keys, repository)), self.name
+        )
         state = await read_state(Repository(access_to(spec, self.keys)), backup)
         if JOIN_TOKENS in state.files:
             with in_memory(state.files[JOIN_TOKENS]) as path:

@@ -32,7 +32,7 @@ TTL_SECONDS = 5
 Owner: TypeAlias = tuple[str, ...]
 #: A name's labels in lower case, which dictionaries compare much faster than names.
 _Key: TypeAlias = tuple[bytes, ...]
-_Kinds: TypeAlias = dict[RdataType, tuple[Rdata, ...]]
+_RecordsByType: TypeAlias = dict[RdataType, tuple[Rdata, ...]]
 
 #: The owner of the zone's own records, such as that of its name server.
 _APEX: Owner = ()
@@ -72,9 +72,9 @@ class Zone:
         #: The reverse domains of the cluster's address ranges.
         self._reverse = frozenset(key for text in ranges for key in _reverse_domains(text))
         #: The records of each owner, by name.
-        self._owned: dict[Owner, dict[_Key, _Kinds]] = {}
+        self._owned: dict[Owner, dict[_Key, _RecordsByType]] = {}
         #: The records at each name, by their owners.
-        self._at: defaultdict[_Key, dict[Owner, _Kinds]] = defaultdict(dict)
+        self._at: defaultdict[_Key, dict[Owner, _RecordsByType]] = defaultdict(dict)
         #: For each domain, the number of names below it that have records. Such a domain exists too.
         self._names_below: Counter[_Key] = Counter()
         self._pods = Name((b"pod", *self.domain.labels))
@@ -91,7 +91,7 @@ class Zone:
     def replace(self, owner: Owner, records: Records) -> None:
         """Replace an owner's records; without records, remove the owner."""
         old = self._owned.pop(owner, {})
-        new = {_key(name): kinds for name, kinds in records.items()}
+        new = {_key(name): by_type for name, by_type in records.items()}
         if new:
             self._owned[owner] = new
         if old == new:
@@ -105,10 +105,10 @@ class Zone:
                 for above in self._above(key):
                     if not self._names_below[above]:
                         del self._names_below[above]
-        for key, kinds in new.items():
+        for key, by_type in new.items():
             if key not in self._at:
                 self._names_below.update(self._above(key))
-            self._at[key][owner] = kinds
+            self._at[key][owner] = by_type
 
     def __len__(self) -> int:
         """Return the number of names with records."""
@@ -119,8 +119,10 @@ class Zone:
         return _key(name) in self._at
 
     def searched(self, name: Name) -> tuple[str, str]:
-        """Return NAME and NAMESPACE of `NAME.NAMESPACE.svc.DOMAIN`, which a pod tries first, or empty texts
-        for other names."""
+        """Return NAME and NAMESPACE of `NAME.NAMESPACE.svc.DOMAIN`, or two empty texts for other names.
+
+        When a program in a pod looks up a bare NAME, its search path makes it ask for this form first.
+        """
         key = _key(name)
         if key[2:] != (b"svc", *self._domain_key):
             return "", ""
@@ -141,8 +143,8 @@ class Zone:
         )
 
     def apex(self, name: Name) -> Name | None:
-        """Return the apex of the zone that the name is in, or None: the cluster's domain or a reverse
-        domain."""
+        """Return the apex (the top domain) of the name's zone, which is the cluster's domain or a reverse
+        domain. Return None for a name outside the zone."""
         labels = self._labels_of_apex(_key(name))
         return name.split(labels)[1] if labels else None
 
@@ -151,7 +153,7 @@ class Zone:
         key = _key(name)
         there = self._at.get(key)
         if there is not None:
-            return _of_kind(self._without_aliases(key, there), kind)
+            return _of_type(self._without_aliases(key, there), kind)
         if not self._labels_of_apex(key):
             return LookupResult(Outcome.NOT_IN_ZONE)
         if key in self._always:
@@ -160,15 +162,16 @@ class Zone:
             return self._pod(name, kind)
         return LookupResult(Outcome.NO_DATA if self._names_below[key] else Outcome.NX_DOMAIN)
 
-    def _without_aliases(self, key: _Key, there: dict[Owner, _Kinds]) -> Iterable[_Kinds]:
+    def _without_aliases(self, key: _Key, there: dict[Owner, _RecordsByType]) -> Iterable[_RecordsByType]:
         """Return the records at a name. If it is the name of one Service and an alias of others, that
         Service wins.
         """
         if len(there) == 1:
             return there.values()
-        # This is the label SERVICE of a name that ends in SERVICE.NAMESPACE.svc.DOMAIN.
+        # This is the label SERVICE of a name that ends in SERVICE.NAMESPACE.svc.DOMAIN. It is compared with
+        # the second part of each owner, which is the name of its Service.
         service = tuple(label.decode("ascii", "replace") for label in key[: -len(self._domain_key) - 2][-1:])
-        return [kinds for owner, kinds in there.items() if owner[1:2] == service] or there.values()
+        return [by_type for owner, by_type in there.items() if owner[1:2] == service] or there.values()
 
     def _pod(self, name: Name, kind: RdataType) -> LookupResult:
         """Look up a name such as `10-244-1-7.default.pod.cluster.local`.
@@ -222,13 +225,13 @@ def _key(name: Name) -> _Key:
 _REVERSE = _key(ipv4_reverse_domain)
 
 
-def _of_kind(owned: Iterable[_Kinds], kind: RdataType) -> LookupResult:
+def _of_type(owned: Iterable[_RecordsByType], kind: RdataType) -> LookupResult:
     records: dict[Rdata, None] = {}
-    for kinds in owned:
+    for by_type in owned:
         if kind is ANY:
-            records.update(dict.fromkeys(record for some in kinds.values() for record in some))
+            records.update(dict.fromkeys(record for some in by_type.values() for record in some))
         else:
-            records.update(dict.fromkeys(kinds.get(kind, kinds.get(CNAME, ()))))
+            records.update(dict.fromkeys(by_type.get(kind, by_type.get(CNAME, ()))))
     return LookupResult(Outcome.FOUND, tuple(records)) if records else LookupResult(Outcome.NO_DATA)
 
 

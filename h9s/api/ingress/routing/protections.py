@@ -18,6 +18,7 @@ from h9s._pb.services_pb2 import Service
 GUARDS_NOTHING = "h9s.io/guards-nothing"
 #: The reason of the event about an Ingress that a protection closes.
 UNAPPLIED = "ProtectionNotApplied"
+#: How many protections a message names at most, and how often an annotation's value is split at commas.
 _MAX_NAMED = 20
 
 #: The annotations of ingress-nginx, of NGINX Inc., and of the other controllers in these domains.
@@ -32,6 +33,7 @@ FOR_A_CONTROLLER = re.compile(
 _ONLY_FOR_INGRESSES = re.compile(r"nginx\..*|.*/router\..*")
 
 # The following patterns are for the part of a key after its slash.
+#: These annotations surely keep clients out. Those of `_MAY_REFUSE` may do so.
 _REFUSES = re.compile(
     r"auth-(?!cache-|keepalive).*|basic-auth.*|.*source-range.*|(allow|deny|white|black)-?list"
 )

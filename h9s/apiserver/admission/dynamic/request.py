@@ -44,8 +44,8 @@ class AdmissionRequest:
 def operation_of(
     operation: api_pb2.Operation, caller: Identity, new: ApiObject | None, old: ApiObject | None
 ) -> tuple[str, str]:
-    """Return the operation and the subresource with which Kubernetes would make this change. The operation
-    must not be a CHECK."""
+    """Return the operation and the subresource with which Kubernetes would make this change. The argument
+    `operation` is one of a Commit, and must not be a CHECK."""
     match operation.verb:
         case api_pb2.Operation.CREATE:
             return CREATE, ""

@@ -54,8 +54,8 @@ class BoundPolicies(Generic[P, B]):
             return pairs
         # Rules name versions, and the versions of a custom kind change with its definition. So the definition
         # is part of the cache key.
-        revision = kind.definition and (kind.definition.metadata.uid, kind.definition.metadata.generation)
-        key = (kind.group, kind.kind, revision, operation, subresource)
+        definition = kind.definition and (kind.definition.metadata.uid, kind.definition.metadata.generation)
+        key = (kind.group, kind.kind, definition, operation, subresource)
         if key not in self._candidates:
             if len(self._candidates) >= _MAX_CACHED:
                 self._candidates.clear()
@@ -87,4 +87,5 @@ def version_to_show(policy: Policy, binding: Binding, request: AdmissionRequest)
 def _by_rules(
     rules: Iterable[pb.NamedRuleWithOperations], match: pb.MatchResources, request: AdmissionRequest
 ) -> str | None:
+    """Return the API version in which one of the rules selects the request, or None if none does."""
     return matching_version(rules, request, equivalent=match.match_policy != "Exact")

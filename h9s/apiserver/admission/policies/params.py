@@ -41,6 +41,7 @@ def needed_to_write(new: Any, old: Any, view: View, custom_kinds: CustomKinds) -
     """Return the permission to read parameters that the writer of a policy or binding needs, or None if the
     write names no new parameters. A policy's messages can show its parameters, so the writer could otherwise
     read any object."""
+    # The keys of `_POLICIES` are the types of bindings.
     is_policy = type(new) not in _POLICIES
     if is_policy:
         if not new.spec.HasField("param_kind") or (old and old.spec.param_kind == new.spec.param_kind):

@@ -31,6 +31,7 @@ from h9s.settings.table import BackupTargets
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
+#: With `keeps`, an option that is not given is None, so that the stored value stays.
 _option = partial(setting_option, BackupTargets, keeps=True)
 _settings = combined(
     credential_options,
@@ -61,6 +62,7 @@ def add(session: Session, /, name: str, url: str, **options: Any) -> None:
     """
     if problem := backups.url_problem(url):
         raise UsageError(f"the URL {problem}")
+    # This removes the credential options from `options`. The rest are fields of the spec.
     data = read_files(options)
     ask_for_missing(url, data, is_new=True)
 

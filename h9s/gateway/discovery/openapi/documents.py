@@ -59,8 +59,8 @@ def _paths(resources: Iterable[Resource], schemas: Schemas) -> Document:
     return paths
 
 
-def _typed(name: str, schemas: Schemas) -> Document:
-    return {"schema": {"type": name}} if schemas.v3 else {"type": name}
+def _typed(type_name: str, schemas: Schemas) -> Document:
+    return {"schema": {"type": type_name}} if schemas.v3 else {"type": type_name}
 
 
 def _operation(operation: Operation, schemas: Schemas, *, is_custom: bool) -> Document:
