@@ -61,6 +61,7 @@ class Restoration:
         """
         restore = await self._client.get(BackupRestore, self._name)
         has_ended = restore.status.phase in (backups.SUCCEEDED, backups.FAILED)
+        # A pending restore still needs its plan, even if it is not confirmed.
         awaits_confirmation = restore.status.phase != backups.PENDING and not restore.spec.confirmed
         if has_ended or awaits_confirmation:
             return
@@ -79,6 +80,7 @@ class Restoration:
             # The apiservers are away. The restore goes on when they are back.
             raise
         except (H9sError, OSError) as error:
+            # `has_changed` says that the restore has begun to change what the cluster had.
             if status.restore.status.has_changed:
                 outcome = "Only a part was restored: run the restore again"
             else:

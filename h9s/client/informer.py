@@ -264,6 +264,7 @@ class Informer(Collection[M]):
         Raises errors that a retry would not fix (ForbiddenError), and what handlers raise.
         """
         if not self._resync_seconds:
+            # This never returns, so the rest is only for informers with resyncs.
             await self._list_and_watch()
         try:
             async with asyncio.TaskGroup() as group:

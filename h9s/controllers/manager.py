@@ -60,8 +60,8 @@ COMPONENT = "howbe-controller-manager"
 
 
 class ControllerManager:
-    """All controllers and the cache that they share. Standbys keep their cache current, to take over at
-    once."""
+    """All controllers and the cache that they share. A process that does not lead keeps its cache current
+    too, so that it can take over at once."""
 
     def __init__(self, client: Client, settings: Settings) -> None:
         self._cluster = Cluster(client)

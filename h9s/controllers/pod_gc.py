@@ -34,7 +34,7 @@ def decide(ended: Sequence[core_pb2.Pod], threshold: int) -> Decision:
 
 
 def decide_for_node(node: core_pb2.Node | None, members: Iterable[core_pb2.Pod]) -> Decision:
-    """Remove the pods that wait for a node which is out of service to confirm their end."""
+    """Remove the deleted pods of a node that is out of service, since it cannot confirm that they stopped."""
     if node is None or not _is_out_of_service(node):
         return NOTHING_TO_DO
     waiting = first_batch([pod for pod in members if _awaits_its_node(pod)])
@@ -54,6 +54,7 @@ def _is_out_of_service(node: core_pb2.Node) -> bool:
 
 
 def _awaits_its_node(pod: core_pb2.Pod) -> bool:
+    """Return whether the pod is deleted, and its node has yet to stop it."""
     return pod.metadata.HasField("deletion_timestamp") and not pods.is_deleted_for_good(pod)
 
 
@@ -74,6 +75,7 @@ class PodGarbageCollector(Controller[str]):
     async def decide(self, key: str) -> Decision:
         if key != _EVERYTHING:
             return decide_for_node(self._cluster.nodes.get("", key), self._cluster.pods_by_node.get(key))
+        # This index has the terminated pods under True.
         return decide(self._cluster.pods_by_end.get(True), self._threshold)
 
 

@@ -43,8 +43,10 @@ def addresses_of(node: core_pb2.Node) -> list[str]:
 def with_annotation(
     node: core_pb2.Node, addresses: Collection[str], others: Mapping[str, Collection[str]] | None = None
 ) -> core_pb2.Node | None:
-    """Return the Node with these addresses in its annotation, and with the other lists in theirs. An empty
-    list removes its annotation. Return None if nothing changes."""
+    """Return the Node with these addresses in its annotation, or None if nothing changes.
+
+    `others` has the values of further annotations, by name. An empty list removes its annotation.
+    """
     updated = core_pb2.Node()
     updated.CopyFrom(node)
     for name, values in {ADDRESSES_ANNOTATION: addresses, **(others or {})}.items():
@@ -70,7 +72,7 @@ def with_addresses(
 ) -> networking_pb2.Ingress | None:
     """Return the Ingress with the correct status; None if nothing changes. `own` are this machine's
     addresses. `allowed` is the result of `allowed_addresses`; without a ready node, those of all nodes are
-    used."""
+    used. `is_ours` says whether this machine serves the Ingress; if not, its addresses are removed."""
     current = [each.ip for each in ingress.status.load_balancer.ingress if each.ip]
     if is_ours:
         known = {*current, *own}
@@ -92,6 +94,7 @@ def is_ready(node: core_pb2.Node) -> bool:
     """Return whether the node's condition Ready is true, and its howbe-ingress is on and reports no
     problem."""
     own = conditions.get(node.status.conditions, INGRESS_CONTROLLER_READY)
+    # Without that condition, only an annotation can say that no howbe-ingress listens on the node.
     is_out_of_service = has_given_up_ports(node) if own is None else own.status == "False"
     return conditions.is_true(node.status.conditions, READY) and not is_out_of_service
 
@@ -110,7 +113,8 @@ class StatusSyncer:
         announced: Callable[[], Mapping[str, Collection[str]]] = dict,
     ) -> None:
         """Follow the nodes and the Ingresses. `addresses` are where this machine is reached; without any, it
-        is reached at its node's addresses. `announced` returns other lists for annotations of the Node."""
+        is reached at its node's addresses. `announced` returns the values of further annotations for the
+        Node, by name, such as the ports at which this machine listens."""
         self._announced = announced
         self._client = client
         self._tracker = tracker
@@ -181,6 +185,7 @@ class StatusSyncer:
         updated = with_annotation(node, self._addresses, announced)
         try:
             if updated is None:
+                # The informer will have no change to report, so start the next sync from here.
                 self._changed.set()
             else:
                 await self._client.update(updated)

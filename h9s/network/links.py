@@ -171,7 +171,11 @@ class Links:
     def add_veth(
         self, name: str, *, bridge: int, mtu: int, namespace: int, inner_name: str, inner_address: str
     ) -> None:
-        """Create a veth pair from the bridge into another network namespace; `namespace` is an open file."""
+        """Create a veth pair from the bridge into another network namespace.
+
+        `bridge` is the bridge's index, and `namespace` a file descriptor of the namespace. The end in the
+        namespace gets the name `inner_name` and the hardware address `inner_address`.
+        """
         with _step(f"add veth pair {name}"):
             veth.add(
                 name,
@@ -250,7 +254,10 @@ class Links:
             self._route.route("del", **_route_arguments(route), proto=protocol)
 
     def divert(self, index: int, *, mark: int, table: int, protocol: int) -> None:
-        """Route all packets that have this bit in their mark to the device, by a routing table of its own."""
+        """Route all packets that have this bit in their mark to the device, by a routing table of its own.
+
+        `mark` is the bit. The number of the table also serves as the priority of the rule that selects it.
+        """
         with _step("set the route for marked packets"):
             self._route.route(
                 "replace", dst="0.0.0.0/0", oif=index, table=table, scope="link", proto=protocol

@@ -26,7 +26,8 @@ class StorageCache:
         )
         #: A view of this cache: always current.
         self.objects = StorageObjects(self._claims, self._volumes, self._classes, self._volumes_by_claim)
-        #: The pods with a node that use each claim, and that node.
+        #: By claim: the node of each assigned pod that uses it. Pods and claims both have the key (namespace,
+        #: name), so `ClaimKey` serves for both.
         self._pods: defaultdict[ClaimKey, dict[ClaimKey, str]] = defaultdict(dict)
 
     def observe(self, old: Any, new: Any) -> None:

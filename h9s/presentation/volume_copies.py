@@ -1,4 +1,4 @@
-"""Where the data of volumes is, and how each copy is, in words. Pure."""
+"""Describes where the data of volumes is, and the state of each copy. Pure."""
 
 from __future__ import annotations
 
@@ -44,6 +44,7 @@ def state_of(record: ReplicatedVolume, copy: VolumeCopy, ready: Collection[str] 
     `ready` has the ready nodes, if they are known.
     """
     words = ["Failed" if copy.failure else copy.state]
+    # A record that has come back with a backup is not trusted until the copies have reported.
     if record.status.restored:
         words = ["Unknown"]
     elif copy.node_name == record.status.primary:

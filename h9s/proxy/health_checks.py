@@ -33,7 +33,7 @@ class HealthChecks:
         #: The addresses and ports to listen at.
         self._wanted: set[tuple[str, int]] = set()
         self._servers: dict[tuple[str, int], asyncio.Server] = {}
-        #: Those of them for which a failure has been logged.
+        #: The wanted addresses and ports for which a failure has been logged.
         self._failed: set[tuple[str, int]] = set()
 
     async def update(self, changed: dict[ServiceKey, HealthCheck | None], addresses: frozenset[str]) -> None:
@@ -104,7 +104,7 @@ class HealthChecks:
 
 
 def _listener(address: str, port: int) -> socket.socket:
-    """Return a socket for the address, which another machine may have now if several share it.
+    """Return a socket that is bound to the address, even if another machine holds that address for now.
 
     Raises OSError.
     """

@@ -15,7 +15,7 @@ _MAX_HEADER_BYTES = 512 << 10
 
 
 def parse_size(text: str) -> int:
-    """Return the bytes of a size as nginx writes it. Raises ValueError."""
+    """Return the bytes of a size as nginx writes it, such as `8m`, but at most 2**62. Raises ValueError."""
     found = re.fullmatch(r"([0-9]{1,18})([kmg]?)", text.lower())
     if found is None:
         raise ValueError("expected a size such as 512k, 8m or 1g")

@@ -29,7 +29,7 @@ Key = tuple[str, str, str, str]
 
 @dataclass
 class FakeObjects:
-    """Objects with their history. Revisions are dense and start at 1."""
+    """Objects with their history. Revisions start at 1 and have no gaps."""
 
     revision: int = 0
     compact_revision: int = 0
@@ -123,6 +123,7 @@ class FakeObjects:
                 after = _merged(operation, after, earlier)
             if operation.verb != api_pb2.Operation.CHECK:
                 changed[key] = (before, after)
+        # A deleted object is answered as it was before, and any other as it is afterwards.
         answers = {key: before for key, (before, _) in changed.items() if before is not None}
         if changed and not request.dry_run:
             self._change(changed)

@@ -43,7 +43,7 @@ def nodes_with_endpoints(slices: Iterable[services_pb2.EndpointSlice]) -> set[st
 
 
 def turns(candidates: Mapping[str, Collection[str]], counts: Counter[str], node: str) -> dict[str, int]:
-    """Return, for each free address that `node` may hold, how many other nodes come before it.
+    """Return, for each free address that `node` may hold, how many other nodes may try to take it first.
 
     Nodes with fewer addresses come first. `candidates` has the possible holders of each address, and
     `counts` the number of addresses of each node. All nodes get the same order from the same data.
@@ -52,6 +52,7 @@ def turns(candidates: Mapping[str, Collection[str]], counts: Counter[str], node:
     found: dict[str, int] = {}
     for address in sorted(candidates):
         order = sorted(candidates[address], key=lambda name: (counts[name], _digest(address, name)))
+        # Assume that the first node takes this address, so that the next ones are spread over the others.
         if order:
             counts[order[0]] += 1
         if node in order:

@@ -40,6 +40,7 @@ def _prune(value: Any, schema: Schema, location: Location, pruned: list[Location
                     _prune(item, schema.items or _NO_FIELDS, (location, index), pruned, keep=keep)
     elif isinstance(value, dict):
         for name, field in list(value.items()):
+            # An embedded resource has apiVersion, kind and metadata, whatever its schema says.
             if schema.embedded and name in RESOURCE_FIELDS:
                 if name == "metadata" and isinstance(field, dict):
                     _prune_metadata(field, (location, name), pruned)
@@ -99,6 +100,7 @@ class _Defaulter:
 
     def _default(self, name: str, schema: Schema) -> Any:
         """Return a new copy of the schema's default for the field `name`, and count its size."""
+        # `schema.default` is JSON text, and the field adds `"name":default,` to the object.
         self._added += len(name) + len(schema.default) + len('"":,')
         if self._added > MAX_DEFAULTS_BYTES:
             raise InvalidError(

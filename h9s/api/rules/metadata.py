@@ -61,7 +61,8 @@ def label_and_annotation_errors(metadata: meta_pb2.ObjectMeta, path: str) -> Fie
         # `apply` writes this annotation, and it is as long as the manifest: it does not count.
         if key != LAST_APPLIED:
             size += len(key) + len(value)
-        # As in Kubernetes, the prefix may have upper case letters, unlike that of labels.
+        # As in Kubernetes, the key's prefix may have upper case letters, unlike that of labels. So a key that
+        # fails is checked again in lower case, and `check.error` adds nothing if that passes.
         if names.label_key_problem(key):
             errors += check.error(f"{path}.annotations[{key}]", names.label_key_problem(key.lower()))
     if size > MAX_ANNOTATIONS_BYTES:

@@ -41,6 +41,7 @@ FOLDER_MISSING = "HostFolderMissing"
 MISSING, EMPTY, FILLED, ON_NETWORK, UNKNOWN = "Missing", "Empty", "Filled", "Shared", "Unknown"
 
 _PREFIX = "host-"
+#: With a dash and a hash of 8 characters after it, a claim's name has at most 63 characters.
 _LONGEST_NAME = 54
 #: The endings of the sockets of container engines.
 _ENGINES = ("/docker.sock", "/podman.sock", "/containerd.sock")
@@ -152,12 +153,12 @@ def node_of(claim: PersistentVolumeClaim) -> str:
 
 
 def volume_name(claim: PersistentVolumeClaim) -> str:
-    """Return the name of the volume that names the claim's folder."""
+    """Return the name of the volume whose hostPath is the claim's folder."""
     return _PREFIX + claim.metadata.uid
 
 
 def is_folder(volume: PersistentVolume) -> bool:
-    """Return whether the volume only names a folder of a machine."""
+    """Return whether the volume is the hostPath that a tie is bound to."""
     is_marked = volume.metadata.name.startswith(_PREFIX) and FOLDER in volume.metadata.annotations
     return is_marked and volume.spec.HasField("host_path")
 
@@ -165,7 +166,7 @@ def is_folder(volume: PersistentVolume) -> bool:
 def is_adopted(claim: PersistentVolumeClaim) -> bool:
     """Return whether a volume of the cluster has taken the place of the claim's folder."""
     name = claim.spec.volume_name
-    # Only a volume that names the folder itself has this prefix: see `volume_name`.
+    # Only a volume whose hostPath is the folder itself has this prefix: see `volume_name`.
     return bool(folder_of(claim) and name) and not name.startswith(_PREFIX)
 
 

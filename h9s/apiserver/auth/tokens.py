@@ -2,6 +2,9 @@
 
 Every replica has that key, so tokens need not be stored. All trusted CAs verify them, so they outlive the
 change to another CA until the old one is removed.
+
+The *provider* is the OpenID Connect provider through which users may log in. Its *setting* is the Secret that
+configures it.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ SERVICE_ACCOUNT_PREFIX = "system:serviceaccount:"
 
 _ALGORITHM = "ES256"
 #: The claims that name the objects of a ServiceAccount's token, and of a User's token.
-_CLAIM, _OWN_CLAIM = "kubernetes.io", "h9s.io"
+_ACCOUNT_CLAIM, _OWN_CLAIM = "kubernetes.io", "h9s.io"
 _SESSION_CLAIM, _SYNC_CLAIM = "h9s.io/session", "h9s.io/sync"
 #: Signed links have an issuer of their own, so that `verify` never accepts one as a token.
 _LINK_ISSUER = "h9s.io/sign-in-link"
@@ -123,7 +126,7 @@ class Tokens:
 
     def verify_link(self, text: str) -> Link:
         """Return what `sign_link` has signed, expired or not. Raises UnauthenticatedError."""
-        claims = _verified_claims(text, self._current().public, _LINK_ISSUER)
+        claims = _verified_claims(text, self._current_keys().public, _LINK_ISSUER)
         session = claims[_SESSION_CLAIM]
         owner = Identity(claims["sub"], session["role"], session["uid"], tuple(session.get("groups", ())))
         return Link(owner, session["lease"], claims["exp"], session["exp"], session.get("provider", ""))
@@ -137,7 +140,7 @@ class Tokens:
 
     def verify_login(self, text: str) -> Identity:
         """Return the user that `sign_login` has signed, expired or not. Raises UnauthenticatedError."""
-        claims = _verified_claims(text, self._current().public, LOGIN_ISSUER)
+        claims = _verified_claims(text, self._current_keys().public, LOGIN_ISSUER)
         return identity(claims["sub"], **claims[_OWN_CLAIM], expires_at=claims["exp"])
 
     @property
@@ -149,7 +152,7 @@ class Tokens:
         # This is imported late, so that a cluster without tokens starts faster.
         import jwt
 
-        keys = self._current()
+        keys = self._current_keys()
         claims = {
             "iss": ISSUER,
             **own_claims,
@@ -165,9 +168,11 @@ class Tokens:
         return token
 
     def verify(self, text: str, audiences: Sequence[str] = (ISSUER,)) -> Token:
-        """Return the content of a token of this cluster for one of the audiences. Raises
-        UnauthenticatedError, whose message has no part of the token."""
-        keys = self._current()
+        """Return the content of a token of this cluster for one of the audiences, expired or not.
+
+        Raises UnauthenticatedError, whose message has no part of the token.
+        """
+        keys = self._current_keys()
         token = keys.verified.get(text)
         if token is None:
             token = _token_of(_verified_claims(text, keys.public, ISSUER))
@@ -191,11 +196,11 @@ class Tokens:
 
         keys = [
             {"use": "sig", "kid": key_id, "alg": _ALGORITHM, **ECAlgorithm.to_jwk(key, as_dict=True)}
-            for key_id, key in self._current().public.items()
+            for key_id, key in self._current_keys().public.items()
         ]
         return json.dumps({"keys": keys}).encode()
 
-    def _current(self) -> _Keys:
+    def _current_keys(self) -> _Keys:
         if self._ca() is not self._keys.ca:
             self._keys = _Keys(self._ca())
         return self._keys
@@ -248,7 +253,10 @@ def _subject_claims(owner: ApiObject, others: Sequence[ApiObject]) -> dict[str, 
     namespace, name = owner.metadata.namespace, owner.metadata.name
     if not namespace:
         return {"sub": name, _OWN_CLAIM: objects}
-    return {"sub": f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}", _CLAIM: {"namespace": namespace, **objects}}
+    return {
+        "sub": f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}",
+        _ACCOUNT_CLAIM: {"namespace": namespace, **objects},
+    }
 
 
 def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey], issuer: str) -> dict[str, Any]:
@@ -271,7 +279,10 @@ def _verified_claims(text: str, keys: Mapping[str, ec.EllipticCurvePublicKey], i
 
 def _token_of(claims: Mapping[str, Any]) -> Token:
     """Return the token with these verified claims. It is that of a session, of a User, or of a
-    ServiceAccount."""
+    ServiceAccount.
+
+    The token holds only while certain objects exist. `objects` has their kind, namespace, name and uid.
+    """
     extra = {"credential-id": f"JTI={claims['jti']}"}
     groups: tuple[str, ...] = ()
     role = ROLE_USER
@@ -279,8 +290,7 @@ def _token_of(claims: Mapping[str, Any]) -> Token:
         owner = claims[_SESSION_CLAIM]
         role = owner["role"]
         lease = owner["lease"]
-        # The session holds while these objects exist. An administrator has no User, and a provider's user has
-        # the provider's setting instead.
+        # An administrator has no User, and a provider's user has the provider's setting instead.
         objects = [("User", "", claims["sub"], owner["uid"])] if role == ROLE_USER else []
         if "provider" in owner:
             objects = [setting_object(owner["provider"])]
@@ -290,7 +300,7 @@ def _token_of(claims: Mapping[str, Any]) -> Token:
         owner = claims[_OWN_CLAIM]["user"]
         objects = [("User", "", owner["name"], owner["uid"])]
     else:
-        own = claims[_CLAIM]
+        own = claims[_ACCOUNT_CLAIM]
         namespace = own["namespace"]
         owner = own["serviceaccount"]
         groups = service_account_groups(namespace)

@@ -19,7 +19,8 @@ from h9s.errors import H9sError
 
 T = TypeVar("T")
 
-#: This is enough for one batch of a controller, so that its pods do not wait for each other's webhooks.
+#: A controller creates up to 100 pods in one commit. This is enough for all of them, so that they do not wait
+#: for each other's webhooks.
 _MAX_CONCURRENT_CALLS = 101
 #: How many calls start in one turn of the event loop. Each compares its object with all webhooks and policies
 #: before it first waits.
@@ -75,6 +76,7 @@ class DeferredCalls:
         self._pending = {}
 
         async def work(number: int) -> None:
+            # The first `_STARTS_PER_TURN` workers start at once, the next as many a turn later, and so on.
             for _ in range(number // _STARTS_PER_TURN):
                 await asyncio.sleep(0)
             while waiting:

@@ -1,8 +1,8 @@
 """Decides when no proxy sends traffic to a pod any more, from EndpointSlices and the proxies' progress.
 
 A pod is withdrawn when no slice has it as ready and every active proxy has applied that. A proxy is active
-while it reports, so one on a dead machine delays nobody for long. A new leader has no reports yet, so it
-waits as long for them. Pure: times are seconds of one monotonic clock.
+for `silence_seconds` after each report, so one on a dead machine delays nobody for long. A new leader has no
+reports yet, so it first waits `silence_seconds` for them. Pure: times are seconds of one monotonic clock.
 """
 
 from __future__ import annotations
@@ -79,6 +79,7 @@ class EndpointWithdrawals:
                 self._record_unready(uid, revision)
 
     def _record_unready(self, uid: str, revision: int) -> None:
+        # Removing the entry first moves it to the end, so that the oldest entries are forgotten first.
         self._withdrawn.pop(uid, None)
         self._withdrawn[uid] = revision
         while len(self._withdrawn) > _MAX_PODS:

@@ -36,8 +36,11 @@ _READ_VIEW = Attributes("list", OWN_GROUP, docker_view.RESOURCE)
 
 @dataclass(kw_only=True, eq=False)
 class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
-    """Shows the stacks as Docker would. Any replica answers, but behind a read barrier, because an old state
-    would bring back pods that are gone."""
+    """Shows the stacks as Docker would. Any replica answers, but it first catches up with the leader,
+    because an old state would bring back pods that are gone.
+
+    In the comments, "the view" is the Docker view. A variable `view` is the state of the store.
+    """
 
     reader: DockerViewReader
 
@@ -65,6 +68,7 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
                 f" bind the ClusterRole {docker_view.ROLE} to it, as an administrator's"
                 " `howbectl stack deploy --docker-socket cluster` does"
             )
+        # Of the parts that the caller has already, only the digest is sent.
         known = set(request.known)
         parts = await self.reader.read(view)
         return DockerView(
@@ -111,7 +115,7 @@ class DockerViewsService(Service, docker_view_pb2_grpc.DockerViewsServicer):
 
     def _may_read(self, view: View, namespace: str, account: str) -> bool:
         """Return whether the ServiceAccount exists and may read the view. No binding gives the view to a
-        confined namespace, because the binding may be left over from an earlier one."""
+        confined namespace, because the binding may be left over from an earlier namespace."""
         if _is_confined(view, namespace):
             return False
         user = Identity(

@@ -16,7 +16,8 @@ from h9s.errors import InvalidError, UnauthenticatedError
 from h9s.monitoring.certificates import CertificateInfo
 from h9s.pki import Identity
 
-#: The least number of bytes of an attempt id, which must not be guessed. See `auth.session_leases`.
+#: The least number of bytes of an attempt id. The id is random, and the same in each retry of a sign-in. It
+#: must not be guessed, because a retry succeeds like the first call. See `auth.session_leases`.
 _SHORTEST_ATTEMPT = 16
 #: What the audit log calls the making of a link, a sign-in and a sign-out.
 _LINK = Attributes("create", OWN_GROUP, "signinlinks")
@@ -57,7 +58,7 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
             )
         except UnauthenticatedError as error:
             answer = self.failed_sign_ins.count(request.request.source_address, error)
-            # Failures beyond the rate limit are kept out of the audit log.
+            # Beyond the rate limit, `count` returns another error. Such failures stay out of the audit log.
             if answer is error:
                 self.audit.record(
                     behind(caller, request.request, Identity(name="", role="")), _SIGN_IN, error
@@ -84,5 +85,5 @@ class SessionsService(Service, access_pb2_grpc.SessionsServicer):
 
 
 def behind(gateway: Identity, request: access_pb2.RequestInfo, user: Identity) -> Identity:
-    """Return the user, with where its request came from."""
+    """Return the user behind a gateway, with the request, its source address and the gateway's name."""
     return replace(user, request=request, source=request.source_address, gateway=gateway.name)

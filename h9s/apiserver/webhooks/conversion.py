@@ -22,7 +22,7 @@ _OBJECT_BYTES = 1024
 
 
 class Converter:
-    """Converts custom objects by the strategy of their definition, which is None or Webhook."""
+    """Converts custom objects by the strategy of their definition, which is "None" or "Webhook"."""
 
     def __init__(self, *, client: WebhookClient, workers: Workers, rng: random.Random) -> None:
         self._client = client
@@ -53,6 +53,7 @@ class Converter:
     ) -> list[bytes]:
         name, declared = definition.metadata.name, definition.SerializeToString()
         queue = f"conversion/{name}"
+        # The size decides whether a step runs at once or in a worker process.
         size = len(declared) + sum(len(each) + _OBJECT_BYTES for each in objects)
         given = declared, objects, api_version
         if definition.spec.conversion.strategy != "Webhook":

@@ -98,6 +98,7 @@ def _parse_goal(goal: str) -> Callable[[Any], bool]:
 def _field_condition(goal: str) -> Callable[[Any], bool]:
     """Parse `jsonpath={.FIELD}[=VALUE]`: the field must exist, or have this value. Raises UsageError."""
     text = goal.removeprefix("jsonpath=")
+    # The path ends with its closing brace, or without braces before the "=". `rest` is "=VALUE" or empty.
     end = text.find("}") + 1 if text.startswith("{") else text.find("=")
     path_text, rest = (text[:end], text[end:]) if end > 0 else (text, "")
     if rest and not rest.startswith("="):

@@ -51,6 +51,7 @@ def backend_text(backend: networking_pb2.IngressBackend) -> str:
 
 
 def _tls_text(tls: networking_pb2.IngressTLS, related: Related) -> str:
+    # This is None if the user may not list the Secrets.
     names = related.secret_names
     missing = tls.secret_name and names is not None and tls.secret_name not in names
     remark = " (there is no such Secret)" if missing else ""

@@ -80,8 +80,8 @@ async def _read_existing(
 ) -> ReadResult | NotFoundError:
     _, needs_conversion = split_fields(argument.kind, query.field_selector)
     if argument.kind.definition is not None and not needs_conversion:
-        # Read the objects as they are stored, so that they can be deleted while their conversion webhook is
-        # down.
+        # Without its definition, a custom kind is read as it is stored. Its objects can then be deleted while
+        # their conversion webhook is down.
         argument = replace(argument, kind=replace(argument.kind, definition=None))
     try:
         return await read_argument_or_error(client, argument, query)

@@ -78,7 +78,7 @@ USAGE = _rpc(api_pb2.UsageRequest, api_pb2.UsageResponse)
 USAGE_HISTORY = _rpc(api_pb2.UsageHistoryRequest, api_pb2.UsageHistoryResponse)
 UPLOAD_IMAGE = _rpc(images_pb2.UploadImageRequest, images_pb2.UploadImageResponse)
 EVICT = _rpc(api_pb2.EvictRequest, api_pb2.EvictResponse)
-#: The server answers once, at the end.
+#: A proxy streams its reports in this call. The server answers once, at the end.
 REPORT = _rpc(network_pb2.ProxyReport, network_pb2.ProxyReportResponse)
 AWAIT_WITHDRAWAL = _rpc(network_pb2.AwaitWithdrawalRequest, network_pb2.AwaitWithdrawalResponse)
 RESOLVE = _rpc(history_pb2.ResolveRequest, history_pb2.ResolveResponse)

@@ -29,7 +29,7 @@ def convert_placement(service: Service) -> None:
     terms = [term for text in keys.take("constraints", ()) if (term := _constraint(keys, text))]
     # A platform has the form OS/ARCHITECTURE[/VARIANT].
     if architecture := service.keys.take("platform", "").partition("/")[2].partition("/")[0]:
-        terms.append(_is(_ARCHITECTURE, "==", architecture))
+        terms.append(_requirement(_ARCHITECTURE, "==", architecture))
     affinity = pod.setdefault("affinity", {})
     if terms:
         affinity["nodeAffinity"] = {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": terms}]}}
@@ -83,7 +83,7 @@ def _constraint(keys: Keys, text: str) -> Model | None:
         reason = "have no Swarm IDs" if attribute.lower() == "node.id" else "are not chosen by address"
         keys.lose("constraints", f"{text!r} is ignored: nodes {reason}; use node.hostname")
         return None
-    return _is(_label(keys, "constraints", attribute), operator, value)
+    return _requirement(_label(keys, "constraints", attribute), operator, value)
 
 
 def _spread(keys: Keys) -> str:
@@ -95,12 +95,13 @@ def _spread(keys: Keys) -> str:
     return ""
 
 
-def _is(label: str, operator: str, value: str) -> Model:
+def _requirement(label: str, operator: str, value: str) -> Model:
     value = _ARCHITECTURES.get(value, value) if label == _ARCHITECTURE else value
     return {"key": label, "operator": "In" if operator == "==" else "NotIn", "values": [value]}
 
 
 def _label(keys: Keys, key: str, attribute: str) -> str:
+    """Return the node label for an attribute of Swarm. An unknown one is an error in the setting `key`."""
     for prefix in _LABEL_PREFIXES:
         if attribute.lower().startswith(prefix):
             return attribute[len(prefix) :]

@@ -32,6 +32,7 @@ def interpolate(
         parts.append(text[position : reference.start()])
         position = reference.end()
         name = reference["plain"] or reference["name"]
+        # "}" stands for no operator, as in `${NAME}` and `$NAME`.
         operator = reference["operator"] or "}"
         if reference["invalid"]:
             raise _malformed(text, reference.start())

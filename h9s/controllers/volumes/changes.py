@@ -12,8 +12,9 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s.api.volumes import storage
 from h9s.client import operations
 
-# The phases of claims, and then the further phases of volumes.
+# The phases of claims. Volumes can be Pending or Bound too.
 PENDING, BOUND, LOST = "Pending", "Bound", "Lost"
+# The phases that only volumes have.
 AVAILABLE, RELEASED, FAILED = "Available", "Released", "Failed"
 
 S = TypeVar("S", volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume, ReplicatedVolume)

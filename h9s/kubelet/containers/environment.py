@@ -219,6 +219,7 @@ def service_variables(pod: core_pb2.Pod, services: Iterable[services_pb2.Service
         if is_linked and metadata.namespace == pod.metadata.namespace:
             chosen[metadata.name] = service
         elif (metadata.namespace, metadata.name) == API_SERVICE:
+            # A Service of the same name in the pod's own namespace takes precedence.
             chosen.setdefault(metadata.name, service)
     variables: dict[str, str] = {}
     for _, service in sorted(chosen.items()):

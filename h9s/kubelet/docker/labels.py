@@ -33,7 +33,7 @@ CONTAINER_ROLE = "container"
 
 @dataclass(frozen=True)
 class Owner:
-    """The cluster and node that containers belong to: several of them may share one engine."""
+    """The cluster and node that containers belong to. Several clusters and nodes may share one engine."""
 
     cluster: str
     node: str

@@ -1,8 +1,7 @@
-"""Records an event if a program ended at once because its address is in use, where pods share the host's
-ports.
+"""Records an event if a program failed at once because its address is in use.
 
-On such a runtime, a program that listens on all addresses conflicts with every other one on the same port.
-Only the program knows what it tried, so the event quotes its last output.
+With some runtimes, all pods share the machine's ports. A program that listens on all addresses then conflicts
+with every other one on the same port. Only the program knows what it tried, so the event quotes its output.
 """
 
 from __future__ import annotations
@@ -35,6 +34,7 @@ class PortConflicts:
     def __init__(self, runtime: Runtime, recorder: PodEventRecorder) -> None:
         self._runtime = runtime
         self._recorder = recorder
+        #: The ids of the exited containers that have been checked.
         self._seen: set[str] = set()
 
     async def check(self, pod: core_pb2.Pod, observed: ObservedPod) -> None:
@@ -47,7 +47,7 @@ class PortConflicts:
         for run in ended:
             if run.id not in self._seen:
                 self._seen.add(run.id)
-                if _ended_at_once(run) and (words := find_address_in_use(await self._last_output(run.id))):
+                if _failed_at_once(run) and (words := find_address_in_use(await self._last_output(run.id))):
                     self._tell(pod, run, words, observed)
 
     def _tell(self, pod: core_pb2.Pod, run: ObservedContainer, words: str, observed: ObservedPod) -> None:
@@ -64,7 +64,7 @@ class PortConflicts:
         return (await end_of_log(self._runtime, container_id, lines=_LINES)).decode(errors="replace")
 
 
-def _ended_at_once(run: ObservedContainer) -> bool:
+def _failed_at_once(run: ObservedContainer) -> bool:
     if not run.exit_code or run.started_at is None or run.finished_at is None:
         return False
     return run.finished_at - run.started_at < _SECONDS

@@ -44,7 +44,8 @@ from h9s.network import own_name_servers
 
 logger = logging.getLogger(__name__)
 
-#: When to write a token again after a failure. The next renewal would come after the old one has expired.
+#: How soon to try again if a token could not be written. Waiting for its next renewal would be too late: the
+#: token in the file expires before that.
 _RETRY_SECONDS = 30.0
 _NO_DNS = PodWarning(
     "MissingClusterDNS",
@@ -78,8 +79,9 @@ class RunOptionsGenerator:
         """Create the generator.
 
         `find` returns a pod of this node by its uid. `names` is the cluster's DNS, or None if there is none.
-        `connects` says that the howbelet connects the pods, and not their runtime. `can_mount` says whether
-        the runtime can give containers any volume. `devices` is None if the node has none.
+        `connects` says that the howbelet connects the pods to the network, and not their runtime.
+        `can_mount` says whether the runtime can give containers any volume. `devices` is None if the node has
+        none. `sockets` provides the Docker sockets that containers mount.
         """
         self._objects = objects
         self._volumes = volumes
@@ -137,6 +139,7 @@ class RunOptionsGenerator:
                 pod_ip=pod_ip,
                 host_ip=self._host_ip,
                 allocatable=self.allocatable,
+                # Like those of Services, the variables of devices come before the container's own.
                 services={**await self._service_variables(pod), **grant.variables},
             )
         # NFS is mounted without the lock, because updates of the volumes of all pods wait for that lock.
@@ -272,6 +275,7 @@ class RunOptionsGenerator:
             raise ContainerConfigError(error.message) from error
 
     async def _prepare(self, pod: core_pb2.Pod, no_token: list[str]) -> dict[str, volume_manager.VolumePath]:
+        """Set up the pod's volumes, and return their paths by name. `no_token` is as for `_shown`."""
         used = volume_manager.used_volumes(pod)
         if not used:
             return {}

@@ -1,5 +1,8 @@
-"""The nftables table that lets only its peer reach a copy, and cuts off the pods of a frozen volume. The
-functions are pure."""
+"""The nftables table for replicated volumes. The functions are pure.
+
+Each copy listens at a port, and only its *peer*, the node with the other copy, may connect to that. The table
+also cuts off the pods of a frozen volume.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ def ruleset(peers: Mapping[int, str], frozen_pods: Collection[str]) -> str:
     """Return the commands that create the table.
 
     `peers` has the address of each copy's peer, by port. `frozen_pods` has the addresses of frozen pods, or
-    their ports on this machine. Anything else is left out.
+    their ports on this machine. A text that is neither an IPv4 address nor a port is ignored.
     """
     return _EMPTY + renewal(peers, frozen_pods)
 

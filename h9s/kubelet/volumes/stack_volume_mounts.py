@@ -33,8 +33,8 @@ def without_volume(container: core_pb2.Container, image_volumes: Sequence[str]) 
 def with_image_volumes(
     pod: core_pb2.Pod, container: core_pb2.Container, image_volumes: Sequence[str]
 ) -> tuple[core_pb2.Pod, core_pb2.Container]:
-    """Return the pod and the container with mounts for the image's VOLUMEs, if the pod keeps them. Raises
-    NeedsClaimError."""
+    """Return the pod and the container with mounts for the image's VOLUMEs, if the pod's annotation names
+    a claim for them. Raises NeedsClaimError if that claim is not among the pod's volumes."""
     claim = pod.metadata.annotations.get(stack_volumes.IMAGE_VOLUMES)
     paths = without_volume(container, image_volumes)
     # A container for debugging is no part of the service, and must not get its pod replaced.
@@ -47,6 +47,7 @@ def with_image_volumes(
     for path in paths:
         folder = stack_volumes.folder_in_claim(container.name, path)
         container.volume_mounts.add(name=volume, mount_path=path, sub_path=folder)
+    # Have the new mounts filled with the image's files while they are empty.
     annotations = pod.metadata.annotations
     filled = stack_labels.container_annotation(
         annotations, stack_labels.FILL_FROM_IMAGE, container.name
@@ -61,6 +62,7 @@ def lenders(pod: core_pb2.Pod, container: str) -> Iterator[tuple[str, str, bool]
     """Yield the containers that lend this one their unnamed volumes, by Compose's `volumes_from`. Each comes
     as the pod's volume, the lender's name, and whether the mount is read-only."""
     text = stack_labels.container_annotation(pod.metadata.annotations, stack_volumes.VOLUMES_FROM, container)
+    # Each line is `CLAIM/CONTAINER` or `CLAIM/CONTAINER:ro`.
     for line in text.splitlines():
         claim, _, other = line.removesuffix(":ro").partition("/")
         # The name becomes part of a path, so a line with any other character than a name has is ignored.
@@ -80,6 +82,7 @@ def with_lent_volumes(
     for volume, other, read_only in lenders(pod, container.name):
         if volume not in places:
             raise VolumeError(f"volumes_from needs the volumes of {other} on this machine, not on NFS")
+        # A claim has a folder for each container, and in that a folder for each of its unnamed volumes.
         folder = places[volume] / other
         try:
             names = sorted(os.listdir(folder)) if folder.is_dir() and not folder.is_symlink() else []

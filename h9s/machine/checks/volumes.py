@@ -31,6 +31,7 @@ def _only_copies(nodes: Sequence[Node], snapshot: Snapshot) -> Iterator[Verdict]
                 f"if {name} is lost, so is the only copy of {names}",
                 step or f"`howbectl plan --without-node {name}` shows what to do about each",
             )
+    # Unplaced volumes are host paths that name no node, so it is not known which node has their data.
     if names := ", ".join(map(_name, copies.unplaced)):
         yield warning(
             f"if one node is lost, so is the only copy of {names}",
@@ -55,6 +56,7 @@ def _offers(nodes: Sequence[Node], *, is_used: bool) -> Iterator[Verdict]:
     """Yield the problems that nodes report with replicated volumes. Unless the cluster uses such volumes
     (`is_used`), only copies that belong to no volume count."""
     for node in nodes:
+        # A node's offer is what it says about its ability to store copies.
         name, offer = node.metadata.name, replication.offer_of(node)
         if offer.problem and is_used:
             yield warning(f"{name} cannot store copies of replicated volumes", offer.problem)

@@ -22,7 +22,9 @@ from h9s.machine_parts.layout import HOWBELET, MACHINE_CONTROLLER, Layout
 from h9s.machine_parts.settings import MachineSettings
 from h9s.network.route_table import main_routes
 
+#: How long to wait for the cluster's answer.
 _ANSWER_SECONDS = 15.0
+#: The pause between two attempts to take the lock.
 _LOCK_SECONDS = 0.2
 
 
@@ -51,8 +53,8 @@ def _range_of(device: str) -> str:
 
 
 async def ask_needs(machine: Machine, layout: Layout, *, seconds: float) -> Needs:
-    """Return the machine's needs, by what the cluster says within this time. Raises UsageError without
-    credentials."""
+    """Return what the machine's firewall has to let through, as far as the cluster tells within `seconds`.
+    Raises UsageError without credentials."""
     config = ClientConfig.load(layout.client_config(MACHINE_CONTROLLER if machine.is_server else HOWBELET))
     async with Client(
         with_generation(config), clock=SystemClock(), rng=system_random(), name="h9s"
@@ -86,7 +88,11 @@ async def exclusive(layout: Layout) -> AsyncIterator[None]:
 
 
 async def open_firewalls(identity: MachineIdentity, settings: MachineSettings, layout: Layout) -> list[str]:
-    """Open what is needed, unless the machine controller was faster. Returns the lines that tell the user."""
+    """Allow the cluster's traffic in each active firewall, and return the lines to print for the user.
+
+    The machine controller may have added the rules already. If h9s does not manage the firewall, or fails to
+    change it, the lines say what the user has to allow.
+    """
     firewalls = active_firewalls()
     if not firewalls:
         return []

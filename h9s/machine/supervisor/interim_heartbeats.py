@@ -25,7 +25,8 @@ from h9s.machine_parts.layout import HOWBELET, Layout
 
 logger = logging.getLogger(__name__)
 
-#: The node's pods cannot be reached meanwhile, so it gets no more time than a machine that is merely busy.
+#: How long heartbeats are sent. The node's pods cannot be reached meanwhile, so it gets no more time than a
+#: machine that is merely busy.
 _LONGEST_SECONDS = 20.0
 _INTERVAL_SECONDS = 0.5
 _FAILURE = "no heartbeats are sent until the howbelet runs again"
@@ -38,13 +39,15 @@ def start_interim_heartbeats(node_name: str, former: str, layout: Layout) -> Non
         config = load_checked(layout.client_config(HOWBELET))
         known = load_members(config) or config.servers
         if others := tuple(each for each in known if not each.startswith(f"{former}:")):
+            # Without a path, the client neither reads nor writes the file that lists the members.
             config = replace(config, servers=others, path=None)
             async with Client(config, clock=SystemClock(), rng=system_random(), name="h9s") as client:
                 await beat_until_moved(client, node_name, former)
 
     def detach() -> None:
         # Close the inherited files, so that this process does not keep the supervisor's lock. It also stops
-        # claiming the name, or it would be refused as a clone once the Node has its new address.
+        # sending the machine's name and address with its calls, or it would be refused as a clone once the
+        # Node has its new address.
         os.closerange(3, os.sysconf("SC_OPEN_MAX"))
         OWN.claimant = None
         signal.pthread_sigmask(signal.SIG_SETMASK, ())

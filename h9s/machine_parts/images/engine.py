@@ -84,7 +84,7 @@ def ensure_images(images: Mapping[str, Recipe]) -> list[str]:
 
 
 class _ImageBuilder:
-    """Builds images in one engine."""
+    """Builds images in one engine. `stack` cleans up the Debian packages that it fetches for them."""
 
     def __init__(self, client: docker.DockerClient, stack: ExitStack) -> None:
         self._client = client

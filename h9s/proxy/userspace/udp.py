@@ -1,5 +1,5 @@
 """Forwards UDP: a client's datagrams go to one endpoint as long as it keeps sending, and answers come
-back."""
+back. This pairing of a client with an endpoint is called a *flow*."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class UdpListener(_Datagrams):
 
     @property
     def is_idle(self) -> bool:
-        """Whether no connection is open, which is always so: nothing goes on after `close`."""
+        """Whether no connection is left to wait for after `close`. UDP never has one."""
         return True
 
     def datagram_received(self, data: bytes, addr: Any) -> None:

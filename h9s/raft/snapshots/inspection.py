@@ -30,7 +30,7 @@ class DataReport:
     snapshots: list[SnapshotInfo] = field(default_factory=list)
     machine: StateMachine = field(default_factory=StateMachine)
     problems: list[str] = field(default_factory=list)
-    #: The members, if the log or a snapshot has them; otherwise the settings do.
+    #: The members. If neither the log nor a snapshot has them, this is None, and the settings name them.
     configuration: Configuration | None = None
 
     @property
@@ -109,6 +109,8 @@ def _inspect_snapshots(report: DataReport, folder: Path, cluster_id: str) -> Non
 
 
 def _replay_log(report: DataReport) -> None:
+    """Apply the entries after the newest snapshot. Raises JournalError if a part of the log is missing."""
+    # These are the index and the term of the last entry that the snapshot covers.
     start, term = report.snapshots[-1] if report.snapshots else (0, 0)
     entries = report.journal.entries
     if any(entry.index == start and entry.term != term for entry in entries):

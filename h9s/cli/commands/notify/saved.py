@@ -1,4 +1,4 @@
-"""Saves, shows and removes the setting that the servers follow."""
+"""Saves, shows and removes the setting that tells the servers where to send notifications."""
 
 from __future__ import annotations
 

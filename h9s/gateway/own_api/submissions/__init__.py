@@ -73,7 +73,7 @@ async def serve(
             raise request.invalid(
                 "spec.original", "required: the one object as it was before the edit", FieldCode.REQUIRED
             )
-        _require_same_object(reading, original.manifests[0])
+        _reject_other_objects(reading, original.manifests[0])
         mode = partial(outcomes.edit, original=original.manifests[0], now=clock.wall(), force=spec.force)
     else:
         wanted_object = outcomes.create if spec.mode == "Create" else outcomes.apply
@@ -132,6 +132,7 @@ async def _read(budget: Budget, text: str, namespace: str, definitions: Definiti
     """Return the objects and the problems of a text. A short text without aliases is read at once, so that it
     need not wait for a process to start."""
     try:
+        # The first reading knows no custom kinds. If the text has some, it is read again with them.
         if len(text) > INLINE_BYTES or _may_expand(text):
             reading = await budget.run(read, text, namespace, ())
         else:
@@ -151,7 +152,7 @@ def _may_expand(text: str) -> bool:
     return "&" in text and "*" in text
 
 
-def _require_same_object(reading: Reading, original: Manifest) -> None:
+def _reject_other_objects(reading: Reading, original: Manifest) -> None:
     """Replace each manifest of `reading` that names another object than `original` by a problem."""
     for other in [each for each in reading.manifests if each.identity != original.identity]:
         reading.manifests.remove(other)

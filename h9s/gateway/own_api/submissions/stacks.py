@@ -70,8 +70,8 @@ async def deploy(
 
 
 def _read(text: str, namespace: str) -> tuple[Stack, Project]:
-    """Return the stack and the project of a Compose file. With the default namespace, the stack gets the
-    namespace of its name, as it does from the command."""
+    """Return the stack and the project of a Compose file. If `namespace` is "default", the stack goes into
+    a namespace that is named after it, as with `howbectl stack deploy`."""
     chosen = "" if namespace == "default" else namespace
     project = read_pasted(text, default_name=chosen)
     if not project.name:
