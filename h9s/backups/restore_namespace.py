@@ -1,15 +1,16 @@
 """Restores a namespace, or a part or a copy of one, as a whole.
 
-The invariant: no program meets the data of another version. So no claim gets another volume, and no object is
-replaced, before all data has arrived and the apiservers have agreed to all objects. The order follows from
-that:
+The invariant: the present program never runs on the restored data, nor the restored program on the present
+data. So no claim gets another volume, and no object is replaced, before all data has arrived and all objects
+have passed a dry run. The order follows from that:
 
 1. Download the data into new volumes, while the application still runs. This takes longest, and is the most
    likely step to fail. Then load the images and fill the empty folders, whose claims follow their files.
 2. Stop the pods of the claims that are replaced.
 3. Check again what may have changed during the download. A failure up to here has replaced nothing, but the
    images and the files of folders stay.
-4. Bind the claims that have no volume, or a StatefulSet would make itself an empty one.
+4. Bind the claims that have no volume yet (`create_only`). If a StatefulSet were written first, it would
+   create such a claim itself, with an empty volume.
 5. Write the objects.
 6. Bind the claims that are replaced. Only then can their pods start, and so they start with the restored
    spec.

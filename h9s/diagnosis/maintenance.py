@@ -52,9 +52,11 @@ def _rest_of(request: Maintenance) -> str:
     rebooted = {
         name for name, it in status.answers.items() if it.step == maintenance.REBOOTING and not it.refusal
     }
+    # If the status lists no skipped or remaining machines, those of the request are taken instead.
     rest = [
         name for name in [*sorted(status.skipped), *status.remaining] or spec.machines if name not in rebooted
     ]
+    # If nothing was rebooted and no machine is named, the command names none, and so reboots all.
     if rebooted and not rest:
         return ""
     options = {

@@ -208,7 +208,8 @@ class Howbelet:
         self._node.annotations = lambda: {replication.NODE_OFFER: host.offer.annotation()}
 
     def _build_pod_inputs(self, *, connects: bool) -> None:
-        """Build the parts that provide what pods get from outside their specs."""
+        """Build the parts that provide what pods get from outside their specs. `connects` says that the
+        howbelet connects the pods to the network, and not their runtime."""
         client, data_dir, on_change = self.context.client, self.context.data_dir, self._on_reference_change
         self._objects = ObjectWatches(client, node_name=self._settings.node_name, on_change=on_change)
         self._tokens = ServiceAccountTokens(client, on_change=on_change)
@@ -317,8 +318,11 @@ class Howbelet:
         return had_staging_copies or replication_gave_way
 
     async def image_id(self, uid: str, name: str) -> str:
-        """Return the id that the image name of a pod's container stands for now; see `IMAGE_ID_PATH`. Raises
-        H9sError."""
+        """Return the id that the image name of a pod's container stands for now.
+
+        `name` is the container's name. With `PULL_SUFFIX` at its end, the registry is asked, and the result
+        is `STILL_PULLING` if that takes too long. Raises H9sError.
+        """
         pull = name.endswith(PULL_SUFFIX)
         name = name.removesuffix(PULL_SUFFIX)
         pod = self.desired.get(uid)

@@ -32,6 +32,7 @@ async def proxy_findings(client: Client, layout: Layout) -> list[Verdict]:
     # This is imported here, so that a machine that never had the Ingress saves the memory.
     from h9s.ingress.haproxy import has_configuration
 
+    # An Ingress that has a configuration has served before, so it had the ports first.
     if has_configuration(layout.data(INGRESS)):
         return []
     network, _ = await client.look_up(ClusterNetwork, cluster_network.NAME)

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Set
 from h9s.diagnosis.verdict import Subject
 from h9s.notifier.alerts import Alert, Observation
 
-#: In bytes. The name of any object fits, together with a topic.
+#: In bytes. The name of any object fits, also as `NAME/TOPIC`, which names one of its several problems.
 _LONGEST_NAME = 300
 #: In bytes. A ConfigMap holds 1 MiB, and the rest is kept for the cluster's own subjects.
 _ROOM = 900 * 1024
@@ -49,7 +49,8 @@ def from_text(text: str) -> set[Subject]:
 def fitting(alerts: Iterable[Alert], firing: Set[Subject]) -> list[Alert]:
     """Return the alerts for which the list has room. One that cannot be recorded would be sent without end.
 
-    Only users and repositories can cause that many alerts, so those about nodes and the like always fit.
+    `firing` has the subjects that are in the list already. Only users and repositories can cause enough
+    alerts to fill it, so alerts about the cluster's own subjects, such as nodes, are never left out.
     """
     size = len(to_text(firing).encode())
     found = []

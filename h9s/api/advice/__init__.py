@@ -25,7 +25,7 @@ _MAX_LENGTH = 512
 
 
 def advice_for(new: ApiObject, old: ApiObject | None) -> list[str]:
-    """Return the first warnings that `new` deserves and `old` did not.
+    """Return the warnings about `new` that did not apply to `old`, at most `values.MAX_WARNINGS`.
 
     An object that a controller has made gets no warnings.
     """

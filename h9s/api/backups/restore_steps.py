@@ -7,7 +7,8 @@ A step *destroys* if it replaces the data of a claim or deletes an object. Three
 3. A restore is planned again when it is confirmed, and after a failover. It may then destroy only what its
    status has listed.
 
-Up to 0.4.0, a status had only sentences. `old_formats.py` reads them.
+A status has each step twice: typed in its field `plan`, and as a sentence in its field `steps`. Up to 0.4.0,
+it had only the sentences. `old_formats.py` reads them.
 """
 
 from __future__ import annotations
@@ -65,6 +66,7 @@ def listed(steps: Sequence[RestoreStep]) -> list[RestoreStep]:
     size = 0
     for index in by_importance:
         size += _size(steps[index])
+        # `MOST_STEPS` does not limit the steps that destroy, nor those of the types Reach and Warning.
         is_subject_to_count = _importance(steps[index]) > _PREFERRED.index(WARNING)
         if size > _MOST_BYTES or (len(chosen) >= MOST_STEPS and is_subject_to_count):
             break

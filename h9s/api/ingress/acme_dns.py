@@ -31,6 +31,7 @@ _ADDRESS = re.compile(r"(?:\[(.+)\]|([^:]+))(?::([0-9]{1,5}))?")
 #: The providers of Lexicon that are not offered. `auto` runs nslookup, `localzone` changes files on whichever
 #: machine orders the certificate, and h9s' own `rfc2136` takes the place of `ddns`.
 _EXCLUDED = ("auto", "ddns", "localzone")
+#: The entries that the provider rfc2136 requires, and its one optional entry.
 _REQUIRED, _ALGORITHM = ("server", "key_name", "key_secret"), "key_algorithm"
 _ALGORITHMS = tuple(f"hmac-{name}" for name in ("md5", "sha1", "sha224", "sha256", "sha384", "sha512"))
 #: All other entries of a provider count as credentials.
@@ -134,7 +135,8 @@ def options_of(provider: str, given: Iterable[str] = ()) -> dict[str, Any]:
     installed = {name: is_there for name, is_there in find_providers().items() if name not in _EXCLUDED}
     if provider not in installed:
         hint = suggestion(provider, ["rfc2136", *installed])
-        # Tenants read this, and what resembles no provider may be a credential in the wrong entry.
+        # Tenants read this message, and the value may be a credential in the wrong entry. So it is quoted
+        # only if it resembles the name of a provider.
         named = f"provider {provider!r}" if hint else "entry provider"
         raise DnsError(f"{SECRET}: its {named} is neither rfc2136 nor a provider of Lexicon{hint}")
     if not installed[provider]:
@@ -176,7 +178,7 @@ def tsig_access(options: Mapping[str, str]) -> tuple[Server, Key]:
 
 
 def server_at(text: str) -> Server:
-    """Parse the address of a name server. Raises ValueError, whose message continues the name of an entry."""
+    """Parse the address of a name server. Raises ValueError, whose message fits after "its entry NAME"."""
     if is_ip(text):
         return Server(text)
     if match := _ADDRESS.fullmatch(text):

@@ -198,6 +198,7 @@ def _match_errors(match: pb.MatchResources, path: str) -> FieldErrors:
         for index, rule in enumerate(resource_rules):
             place = f"{path}.{field}[{index}]"
             errors += rule_errors(rule, place)
+            # `recent` marks a rule that released versions lacked: stored objects may go on breaking it.
             errors += check.recent(check.unique(f"{place}.resourceNames", "", rule.resource_names))
             for number, name in enumerate(rule.resource_names):
                 errors += check.error(f"{place}.resourceNames[{number}]", names.path_segment_problem(name))

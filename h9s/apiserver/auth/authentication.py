@@ -53,6 +53,7 @@ _Context = grpc.aio.ServicerContext[Any, Any]
 
 _KEYS = (DELEGATION_KEY, USER_NAME_KEY, USER_ROLE_KEY)
 _MAX_CACHED = 4096
+#: How long this replica may take to catch up with the leader before it refuses an impersonation.
 _BARRIER_SECONDS = 5.0
 _SYSTEM_CLOCK = SystemClock()
 
@@ -127,8 +128,8 @@ class Authenticator:
         """
         caller = self.holders.identify(context)
         delegation = _delegation_of(context.invocation_metadata() or ())
-        # Only a gateway may name a user, and `_named_by` refuses all others. They may send a Delegation only
-        # to impersonate, which is handled last.
+        # Only a gateway may name a user, and `_named_by` refuses all other callers. Those may send a
+        # Delegation that only impersonates, which is handled last.
         if delegation is not None and (caller.role == ROLE_GATEWAY or not _only_impersonates(delegation)):
             caller = await self._named_by(caller, delegation)
         elif caller.name == BEARER_NAME and caller.role == ROLE_USER:

@@ -75,13 +75,15 @@ class Credentials:
         return self._sign(request.certificate_signing_request_pem, holder, seconds)
 
     def front_proxy_certificate(self, caller: Identity, csr: bytes) -> access_pb2.IssueCertificateResponse:
-        """Return a certificate for a gateway, with a name that no user and no node can have."""
+        """Return the certificate with which a gateway names users to the services of APIServices. No user and
+        no node can have its name."""
         if caller.role != ROLE_GATEWAY:
             raise forbidden(caller, "have the certificate of the front proxy")
         return self._sign(csr, Identity(name=FRONT_PROXY_NAME, role=ROLE_FRONT_PROXY), _FRONT_PROXY_SECONDS)
 
     def metrics_certificate(self, caller: Identity, csr: bytes) -> access_pb2.IssueCertificateResponse:
-        """Return a certificate for the address of a node. No client can use it."""
+        """Return a certificate with which a node serves metrics at its address. It is no client
+        certificate."""
         node_metrics.authorize_serving(caller)
         node_metrics.authorize_address(caller, self._store.status(), self._store.view())
         return self._sign(
@@ -89,7 +91,7 @@ class Credentials:
         )
 
     def bearer_certificate(self, csr: bytes) -> access_pb2.IssueCertificateResponse:
-        """Return a certificate without rights, for somebody who has signed in at the provider."""
+        """Return a certificate without rights, for somebody who has signed in with OpenID Connect."""
         return self._sign(csr, Identity(name=BEARER_NAME, role=ROLE_USER), _CERTIFICATE_SECONDS)
 
     def token(

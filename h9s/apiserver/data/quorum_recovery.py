@@ -95,7 +95,8 @@ def finish_interrupted(folder: Path, identity: DataIdentity, *, clock: Clock) ->
     encoded = files.configuration_of(files.content(latest), name=latest.name) if latest else b""
     member = Configuration.decode(encoded).get(identity.replica_id)
     if member is None or member.incarnation != identity.incarnation:
-        # Nothing was replaced yet: the identity is written first.
+        # `recover` writes the new identity before it moves any data. The stored identity does not match the
+        # prepared data, so it never got that far, and the old data is untouched.
         return False
     try:
         _replace_data(folder, clock)
@@ -106,7 +107,11 @@ def finish_interrupted(folder: Path, identity: DataIdentity, *, clock: Clock) ->
 
 def _replace_data(folder: Path, clock: Clock) -> Path:
     """Move the old data away and the new data to its place. The snapshots come last, since they have the
-    members."""
+    members.
+
+    Return where the old data is. If an interrupted call has already moved the old data and the new journal,
+    only the snapshots are moved, and the result is the folder that holds all data that was ever set aside.
+    """
     new = folder / _NEW
     aside = folder / data_dir.SET_ASIDE
     if (new / JOURNAL).is_dir():

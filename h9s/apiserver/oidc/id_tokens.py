@@ -1,4 +1,7 @@
-"""What an ID token says, and who that is in the cluster. Pure. No error has a part of a token."""
+"""What an ID token says, and who that is in the cluster. Pure. No error has a part of a token.
+
+The *setting* is the Secret that configures the cluster's OpenID Connect provider.
+"""
 
 from __future__ import annotations
 
@@ -116,7 +119,7 @@ def verified_claims(text: str, keys: Sequence[Key], setting: Oidc) -> dict[str, 
 
 
 def _checked(claims: dict[str, Any], setting: Oidc) -> dict[str, Any]:
-    # PyJWT 2.10.0 accepts a part of the issuer.
+    # The issuer is compared here, because PyJWT 2.10.0 would accept a substring of the right one.
     if claims.get("iss") != setting.issuer:
         raise UnauthenticatedError(f"the ID token is not from {setting.issuer}")
     times = (claims["exp"], claims["iat"], claims.get("nbf", 0))
@@ -132,14 +135,14 @@ def user_of(claims: Mapping[str, Any], setting: Oidc, *, uid: str) -> Identity:
     if not _is_name(name):
         raise UnauthenticatedError(
             f"the ID token has no name in the claim {setting.username_claim!r}: let the provider put it "
-            f"there, or into UserInfo for the web page and `howbectl login`. {_other_claim(claims)}"
+            f"there, or into UserInfo for the web page and `howbectl login`. {_claim_advice(claims)}"
         )
     # Some providers send the word as text.
     is_verified = claims.get(_VERIFIED) is True or claims.get(_VERIFIED) == "true"
     if setting.username_claim == "email" and not is_verified:
         raise UnauthenticatedError(
             f"the provider has not verified the email address (claim {_VERIFIED}): have it verified there. "
-            + _other_claim(claims)
+            + _claim_advice(claims)
         )
     listed = claims.get(setting.groups_claim) if setting.groups_claim else None
     if listed is None:
@@ -169,7 +172,7 @@ def identity(name: str, groups: Sequence[str], issuer: str, uid: str, expires_at
     )
 
 
-def _other_claim(claims: Mapping[str, Any]) -> str:
+def _claim_advice(claims: Mapping[str, Any]) -> str:
     # Entra ID shows its administrators `oid`, but never `sub`.
     claim = "oid" if {"oid", "tid"} <= claims.keys() else "sub"
     return (

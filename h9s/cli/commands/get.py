@@ -106,6 +106,7 @@ def get_command(
     howbectl get pods -o custom-columns=NAME:.metadata.name,NODE:.spec.nodeName
     """
     query = Query("" if all_namespaces else session.namespace, selector, field_selector)
+    # `places` pairs each argument with the query that says where to look for its objects.
     if filenames:
         if arguments or query.selects or all_namespaces:
             raise UsageError("-f cannot be used with kinds, names, selectors or -A")

@@ -89,6 +89,7 @@ def plan_command(
     try:
         application = read_application(session, filenames, **options)
     except ComposeFileError as error:
+        # These are Compose files. Given a `question`, the deploy only plans, and changes nothing.
         deploy_compose_files(error, filenames, is_plain=is_plain, question=question)
         return
     context.exit(

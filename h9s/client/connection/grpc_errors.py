@@ -71,6 +71,7 @@ def to_error(detail: api_pb2.ErrorDetail) -> H9sError:
     """Return the exception that a server has sent, with its class and fields. An unknown reason gives
     InternalError."""
     error = _error_of_reason(detail)
+    # Servers up to 0.4.0 send few details, so the missing ones are derived from the message.
     if not detail.details_are_complete:
         error.with_details(**previous_release.details_of(error))
     return error.with_details(**detail.details)
@@ -104,6 +105,8 @@ def error_of_call(error: grpc.aio.AioRpcError, server: str) -> H9sError:
     for key, value in error.trailing_metadata() or ():
         if key == TRAILER and isinstance(value, bytes):
             raised = to_error(api_pb2.ErrorDetail.FromString(value))
+            # After a restore has replaced the cluster, either the server or this client belongs to the old
+            # one. The server then counts as one of another cluster.
             if isinstance(raised, UnavailableError) and raised.fault in RESTORE_FAULTS:
                 untrusted = UntrustedServerError(f"{server}: {raised.message}")
                 return untrusted.with_details(fault=raised.fault, servers=server)

@@ -46,6 +46,7 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
         entry = keys.section(name)
         other = services.get(name)
         condition = entry.take("condition")
+        # `restart: false` needs no warning, whether it is written as a boolean or as text.
         entry.accept("restart", False, "false")
         if not entry.take("required"):
             entry.note("required", "it is part of the stack, so the service waits for it", about=name)
@@ -65,7 +66,7 @@ def add_dependencies(service: Service, services: Mapping[str, Service]) -> None:
 def is_task(service: Service, awaited: set[str]) -> bool:
     """Return whether the service becomes a Job.
 
-    `awaited` has the conditions for which other services wait on it.
+    `awaited` has the conditions that other services name for it in `depends_on`, such as `service_healthy`.
     """
     return _workload_mode(service, awaited) in _JOB_MODES
 

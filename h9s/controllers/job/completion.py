@@ -67,6 +67,7 @@ def _exceeds_backoff_limit(job_pods: JobPods) -> bool:
     if job.spec.template.spec.restart_policy != "OnFailure":
         return False
     restarted = restarts(job_pods.active)
+    # Unlike failed pods, restarts fail the Job as soon as they reach the limit, as in Kubernetes.
     return restarted > 0 if limit == 0 else restarted >= limit
 
 
@@ -78,14 +79,14 @@ def _index_failure(job_pods: JobPods) -> meta_pb2.Condition | None:
     if (
         failed
         and failed + job_pods.completed_indexes.count >= completions(job)
-        and not _meets_policy(job_pods)
+        and not _met_policy_message(job_pods)
     ):
         return _condition(FAILED, "FailedIndexes", "Job has failed indexes")
     return None
 
 
 def _success(job_pods: JobPods) -> meta_pb2.Condition | None:
-    met = _meets_policy(job_pods)
+    met = _met_policy_message(job_pods)
     if met:
         return _condition(COMPLETE, "SuccessPolicy", met)
     if is_work_queue(job_pods.job):
@@ -97,7 +98,7 @@ def _success(job_pods: JobPods) -> meta_pb2.Condition | None:
     return _condition(COMPLETE, "CompletionsReached", "Reached expected number of succeeded pods")
 
 
-def _meets_policy(job_pods: JobPods) -> str:
+def _met_policy_message(job_pods: JobPods) -> str:
     """Return a message with the first rule of the success policy that is met; "" if none is."""
     job = job_pods.job
     if not is_indexed(job):

@@ -43,8 +43,8 @@ class SerializedObject:
         # property, so a worker thread would block the event loop.
         self._item = self._metadata = self._brief = b""
         self._cells: RowCells | None = None
-        #: The message that is decoded below is kept for the first text, which saves decoding it again. It is
-        #: in a list because `pop` is atomic, so only one thread can take it.
+        #: The message that is decoded below is kept until the first JSON text is made, which saves decoding
+        #: it again. It is in a list because `pop` is atomic, so only one thread can take it.
         self._unused: list[ApiObject] = []
         message = self._stored()
         self._unused.append(message)
@@ -161,6 +161,7 @@ class SerializationCache:
         if known is None and not deleted:
             self._latest[identity] = entry
             return
+        # Versions can arrive in any order. The one with the higher revision is the latest.
         outdated = sorted(filter(None, (known, entry)), key=lambda each: each.revision)
         if not deleted:
             self._latest[identity] = outdated.pop()

@@ -51,6 +51,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     else:
         diagnosed = [] if request.namespace else await reader.unwell_servers()
         diagnosed += await reader.unwell(request.namespace)
+        # Warn of the resources that the user may not list, if there are any.
         request.warnings += filter(None, [reader.left_out(request.namespace)])
     documents = (
         diagnosis_document(subject, each if name else each.abridged()) for subject, each in diagnosed
@@ -67,6 +68,7 @@ async def _objects(request: ApiRequest, kind_name: str, name: str, revision: int
         raise bad_request(error.message) from error
     if request.name:
         return [await client.get(kind, name, request.namespace, revision=revision)]
+    # This is the selector `metadata.name=NAME`, with the name escaped, or "" without a name.
     named = name and str(FieldRequirement("metadata.name", True, name))
     return (await client.list(kind, request.namespace, field_selector=named, revision=revision)).items
 

@@ -42,6 +42,7 @@ async def serve(request: ApiRequest, *, definitions: Definitions) -> web.StreamR
 
 
 async def _read(request: ApiRequest) -> web.StreamResponse:
+    # The field selector `at` asks for a past time. `matches` checks the other selectors.
     client, matches = request.client, metadata_filter(request, ("at",))
     fields = selected_fields(request, ("at",))
     # Without `at`, revision and time are 0, which means now.

@@ -77,8 +77,10 @@ class InspectedContainer:
 
 
 class ContainerCache:
-    """The containers and sandboxes of one node. `remove` removes a container. It belongs to one event
-    loop."""
+    """The containers and sandboxes of one node. The cache belongs to one event loop.
+
+    `remove` is called with the id of a container that will never run its program, to remove it.
+    """
 
     def __init__(
         self,
@@ -153,8 +155,11 @@ class ContainerCache:
 
     def is_external_change(self, container_id: str, action: str) -> bool:
         """Return whether an event reports something that this howbelet has not done itself. If so, the cached
-        inspection is dropped. Only the first start of a container is expected; any other start follows an
-        end, which is an external change."""
+        inspection is dropped.
+
+        The howbelet's own event is the one "start" that follows a call of `start`. Any event uses up that
+        expectation, so call this only once for each event.
+        """
         if action == "start" and container_id in self._starts:
             self._starts.discard(container_id)
             return False

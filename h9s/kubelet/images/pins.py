@@ -2,9 +2,9 @@
 
 The first node that needs an image looks its tag up, and writes the result into the revision's ImagePin before
 it starts the container. If several nodes do so at once, one write succeeds, and the other nodes use that
-image. Pods that need not keep their version (see `image_pins.keeps_version`) start without waiting for a pin.
-Their pin is written afterwards, and only says what standby nodes should have, and what may run while the
-registry is down.
+image. This holds for pods that must *keep their version*: those that are in a stack or have a claim. Other
+pods start without waiting for a pin. Their pin is written afterwards, and only says what standby nodes should
+have, and what may run while the registry is down.
 
 A pin has one *entry* for each image name of the pod, with the image's ids by platform.
 """
@@ -181,6 +181,7 @@ class ImagePins:
             return await self._images.provide(entry, logins)
         looked_up_image: Image | None = None
 
+        # `read` is the result of `_stored_or_new`: the pod's pin, and that of the previous revision.
         async def settle(read: tuple[ImagePin, ImagePin | None]) -> PinnedImage:
             nonlocal looked_up_image
             pin = copy.deepcopy(read[0])
@@ -298,7 +299,7 @@ class ImagePins:
     # -- recording what runs
 
     def observe(self, observed: ObservedPod) -> None:
-        """Note the images that a pod runs, also if an earlier version has started it."""
+        """Note the images that a pod runs, also if an earlier version of h9s has started it."""
         pod = self._context.desired.get(observed.identity.uid)
         if pod is None or not observed.containers or not pods.is_active(pod):
             return

@@ -38,7 +38,7 @@ def kill_session(leader: int, *, is_meant: Callable[[int], bool]) -> bool:
         if not members:
             return True
         # A process with a session of its own may start a child before it is killed, and leave an orphan in
-        # that session. So the sessions of all killed processes are searched in later rounds too.
+        # that session. A session's id is its leader's pid, so later rounds search `killed` as sessions too.
         killed.update(members)
         # First kill the leader's descendants, so that it can still reap them: a container's main process
         # often does not.

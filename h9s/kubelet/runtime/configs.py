@@ -152,9 +152,9 @@ class ContainerConfig:
     #: Guaranteed, Burstable or BestEffort.
     qos_class: str = "BestEffort"
     security: Security = field(default_factory=Security)
-    #: The user that the image names; see `Image`.
+    #: The user that the image names, or "" for root.
     image_user: str = ""
-    #: Whether the image is run by its id; see `Image`.
+    #: Whether the image must be run by `image_id`, because its name may mean another image.
     by_id: bool = False
     host_pid: bool = False
     host_ipc: bool = False
@@ -166,12 +166,13 @@ class ContainerConfig:
     #: Whether standard input ends with the first client that writes to it.
     stdin_once: bool = False
     tty: bool = False
+    #: The hash of the container's spec in the pod, which identifies the spec that it is created from.
     spec_hash: str = ""
     grace_seconds: int = 30
     #: The stop signal, as signal(7) names it. If it is "", the image's own is used, or else SIGTERM.
     stop_signal: str = ""
     #: The settings for the image's health check, or None if the check is not to run; see
-    #: `stacks.HEALTH_CHECK`.
+    #: `stack_labels.HEALTH_CHECK`.
     health_check: Mapping[str, int] | None = None
     #: The pod's host name.
     hostname: str = ""

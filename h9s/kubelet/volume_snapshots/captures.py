@@ -41,7 +41,7 @@ logger = logging.getLogger(__name__)
 #: How long an unused staging copy is kept. That is long enough for weekly backups.
 _UNUSED_SECONDS = 8 * 24 * 3600
 _SWEEP_SECONDS = 10.0
-#: After a pass as short as this, another one would leave no less for the freeze.
+#: If the first pass was as short as this, a second one would not shorten the freeze, and is skipped.
 _SHORT_PASS_SECONDS = 1.0
 #: Staging copies leave this multiple of the eviction thresholds free.
 _HEADROOM = 1.25
@@ -89,7 +89,7 @@ class Copier:
         self._name, self._process, self._reserve = name, process, reserve
 
     def begin(self, command: str) -> None:
-        """Begin a pass."""
+        """Begin a pass. `command` is `staging.RUNNING` while the pods run, or `staging.FROZEN`."""
         assert self._process.stdin is not None
         # If the process is gone, `end` reports that.
         if not self._process.stdin.is_closing():
@@ -147,8 +147,10 @@ class Captures:
     ) -> AsyncIterator[Capture]:
         """Yield folders that have what these volumes of one namespace had at one instant.
 
-        With `keep`, the next capture has the same paths, where unchanged files are untouched. `hooks`
-        surrounds the freeze. With `for_archive`, the disk must have room for the content once more.
+        `freeze_seconds` limits how long the pods stay frozen. With `keep`, the staging copies stay after the
+        block, so the next capture has the same paths and leaves unchanged files untouched. The context
+        manager that `hooks` returns is entered before the freeze and left after it. With `for_archive`, the
+        disk must have room for the content twice: for the staging copy, and for an archive of it.
 
         Raises FreezeLimitError, DiskFullError (also in the middle of the block, if pods need the room), other
         H9sErrors, and OSError.

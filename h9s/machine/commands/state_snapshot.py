@@ -66,6 +66,7 @@ def command(file: Path | None, lists: bool) -> None:
 async def _save(path: Path, layout: Layout) -> StateSnapshotSummary:
     rng = system_random()
     config = ClientConfig.load(layout.admin_config)
+    # `with_generation` binds the client to the cluster's generation that its certificate names, if any.
     async with Client(with_generation(config), clock=SystemClock(), rng=rng, name="state-snapshot") as client:
         return await create_state_snapshot(client.backup(), path, layout=layout, rng=rng)
 

@@ -118,8 +118,8 @@ class ServerFiles:
         write_private(folder.apiserver_config, yaml.safe_dump(document, sort_keys=False).encode())
 
     def write_clients(self, *, keeps_node: bool = False) -> None:
-        """Write the client configurations. With `keeps_node`, the howbelet keeps the one that was taken
-        over."""
+        """Write the client configurations. With `keeps_node`, the howbelet's is not written: in a
+        takeover, it keeps the one that it has."""
         for file in inventory_of(self.machine).clients:
             if not (keeps_node and file.role == pki.ROLE_NODE):
                 write_client(file, self.machine, self.cluster.ca, clock=self.clock)

@@ -34,7 +34,7 @@ from h9s.machine.maintenance.results import (
 
 logger = logging.getLogger(__name__)
 
-#: A machine announces its cut this long before, so that the news reaches the observer.
+#: A machine announces its cut this long before, so that the news reaches the machine that measures.
 NOTICE_SECONDS = 3.0
 #: The shortest pause between two samples of an object.
 _SAMPLE_SECONDS = 0.5
@@ -43,6 +43,7 @@ _READ_SECONDS = 1.0
 #: Shorter than TCP's first retransmission, which would hide a second of each outage.
 _CONNECT_SECONDS = 0.9
 _REQUEST_SECONDS = 2.0
+#: The limit for all objects together. With many objects, the pause between samples grows to keep it.
 _SAMPLES_A_SECOND = 200
 #: A probe is used only if it succeeds in this many attempts, without a failure, before the cut.
 _TRIAL_PROBES = 4
@@ -52,7 +53,10 @@ _MOST_RESULTS = 2000
 
 class Measurement:
     """Probes Services and Ingresses, and follows the statuses of workloads and volumes. Statuses lag behind
-    the cut, so while it lasts, whatever runs on the cut machine counts as not serving."""
+    the cut, so while it lasts, whatever runs on the cut machine counts as not serving.
+
+    `send` sends one probe and returns whether it has succeeded, as `send_probe` does.
+    """
 
     def __init__(
         self, client: Client, request: Maintenance, *, send: Callable[[Probe], Awaitable[bool]]

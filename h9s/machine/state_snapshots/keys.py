@@ -3,13 +3,13 @@
 Whoever has that token can get the keys by joining as a server too, so there is no further secret to keep.
 Format 1 of EncryptedKeys:
 
-- scrypt with N = 32768, r = 8, p = 3 makes 40 bytes of token and salt: a key, and the token's fingerprint.
-  People may choose the token, so guessing it from a snapshot has to be expensive.
+- scrypt with N = 32768, r = 8, p = 3 derives 40 bytes from the token and a salt: a key of 32 bytes, and the
+  token's fingerprint. People may choose the token, so guessing it from a snapshot has to be expensive.
 - AES-256-GCM encrypts the serialized ClusterKeys with that key.
 
-The state that follows in the file is not encrypted again. Its Secrets are encrypted already, with a key that
-is among these keys; and without a token, `howbe-apiserver verify` and `restore` can read it. Its hash is
-encrypted with the keys, so nobody without the token can replace the state.
+The state that follows in the file is not encrypted again. Its Secrets are encrypted already, with one of the
+cluster's keys, and `howbe-apiserver verify` and `restore` can read it without a token. The state's hash is a
+field of the encrypted ClusterKeys, so nobody without the token can replace the state.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class KeyEncryption:
         self._key, self._fingerprint = _derive(token, self._salt)
 
     def encrypt(self, keys: backup_pb2.ClusterKeys) -> backup_pb2.EncryptedKeys:
-        """Return the encrypted keys. Equally long keys remain equally long."""
+        """Return the encrypted keys. Their length depends only on the length of the serialized `keys`."""
         nonce = self._rng.randbytes(_NONCE_BYTES)
         return backup_pb2.EncryptedKeys(
             format_version=KEYS_FORMAT_VERSION,

@@ -22,7 +22,8 @@ class DesiredTable:
         self.machine = Machine()
         self.rules: dict[ServiceKey, ServiceRules] = {}
         self._chains: dict[ServiceKey, ServiceChains] = {}
-        #: For each address of an endpoint on this machine: how many Services have it.
+        #: For each address of an endpoint on this machine: how many Services have it. These addresses are
+        #: in the set `hairpin`, which masquerades a connection that a Service sends back to the same pod.
         self._local_addresses: Counter[str] = Counter()
         #: Addresses that the last changes removed from there. A connection that was sent to one just before
         #: still needs the masquerading rule, so the set `hairpin` keeps these addresses until the next
@@ -54,6 +55,8 @@ class DesiredTable:
                 chains = chains_of(service, rules)
                 self.rules[service], self._chains[service] = rules, chains
             transaction.service(old_chains, chains)
+        # An address leaves `hairpin` one update late, and only if it has not come back. A new address is
+        # added unless it is still in the set.
         removed = self._removed_addresses - self._local_addresses.keys()
         added = new_addresses - old_addresses - self._removed_addresses
         transaction.members("hairpin", hairpin(removed), hairpin(added))

@@ -26,8 +26,9 @@ class _Expression(NamedTuple):
     text: str
     result: type | None
     variables: tuple[str, ...]
-    #: The fields of `variables`.
+    #: The names of the policy's own variables that it may use, as in `variables.NAME`.
     fields: tuple[str, ...] = ()
+    #: The types that it may construct, as in `Object{...}`.
     object_types: tuple[str, ...] = ()
 
 
@@ -52,7 +53,8 @@ def expression_errors(kind_name: str, serialized: bytes) -> list[FieldError]:
 
 def type_warnings(serialized: bytes, subjects: Sequence[Subject], params: Subject | None) -> list[FieldError]:
     """Return a warning for each expression of a valid ValidatingAdmissionPolicy that does not fit the fields
-    of one of these kinds, or of its parameters. This runs in a worker process."""
+    of one of the kinds `subjects`, or of `params`, the kind of its parameters. This runs in a worker
+    process."""
     shared = {} if params is None else {"params": schema_of(params)}
     scopes = {each: shared | dict.fromkeys(("object", "oldObject"), schema_of(each)) for each in subjects}
     warnings = []

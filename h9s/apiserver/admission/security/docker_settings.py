@@ -44,13 +44,15 @@ def _ulimits(value: str) -> str:
         if found is None or found[1] not in _ULIMITS:
             return f"must not include {entry[:_MAX_SHOWN]!r}"
         limit = _ULIMITS[found[1]]
-        # The soft and the hard limit are both checked. -1 means unlimited.
+        # An entry is `NAME=SOFT` or `NAME=SOFT:HARD`, and both limits are checked. A missing hard limit
+        # counts as "0" here, which always passes. -1 means unlimited.
         if any((math.inf if each == "-1" else int(each)) > limit for each in found.groups("0")[1:]):
             return f"must not raise {found[1]} above {limit}"
     return ""
 
 
 def _tmpfs(value: str) -> str:
+    # Each line is a path with its options, such as `/run:size=64m,noexec`.
     options = (each.strip() for line in value.splitlines() for each in line.partition(":")[2].split(","))
     wrong = next((each for each in options if not _TMPFS_OPTION.fullmatch(each)), "")
     return f"must not include the option {wrong[:_MAX_SHOWN]!r}" if wrong else ""
@@ -90,5 +92,7 @@ def violations(annotations: Mapping[str, str], level: int) -> Iterator[tuple[str
 
 
 def _general_form(key: str) -> str:
-    """Return the key of an annotation without the prefix that names a container."""
+    """Return the key of an annotation without the prefix that names a container: `h9s.io/user` for
+    `web.container.h9s.io/user`."""
+    # With two empty names, `for_container` returns just the separator ".container.".
     return key.rpartition(stack_labels.for_container("", ""))[2]

@@ -54,7 +54,7 @@ _NAMED_LIKE_KINDS = ("v1.ResourceClaim", "storage.k8s.io/v1.TokenRequest")
 _TYPE_META = (Field(0, "apiVersion", "", "string"), Field(0, "kind", "", "string"))
 #: The descriptions of the kinds of which h9s never has objects, by type.
 _ABSENT = {f"{each.group}/v1.{each.kind}": f"There are none: {each.reason}." for each in ABSENT_KINDS}
-#: Fields that are otherwise required.
+#: Fields that are optional in the versions v1beta1, although other versions require them.
 _OPTIONAL_IN_V1BETA1 = {"pathType", "selector"}
 #: The beginning of each remark on a field, and the table of the fields that get it, with the reasons.
 _REMARKS = (("No effect in h9s", IGNORED), ("Left out by h9s", DROPPED), ("Refused by h9s", REFUSED))
@@ -129,6 +129,7 @@ def _required(name: str) -> set[str]:
 
 
 def _own_field(field: FieldDescriptor, api_version: str) -> Field:
+    # For a map, `value` describes its values. For any other field, it is the field itself.
     value = map_value(field) or field
     if value is not field:
         shape = MAP
