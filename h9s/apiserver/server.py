@@ -114,8 +114,9 @@ logger = logging.getLogger(__name__)
 #: The largest message taken, in bytes: several of the largest commits, as a CommitStream sends them.
 _MAX_REQUEST_BYTES = 8 * 1024 * 1024
 #: A client that hangs, or whose machine is lost, is detected after 3 to 5 s: after 2.5 s without a message it
-#: gets a ping. Howbelets ping more often than that themselves, because answering takes half of the processor
-#: time of pinging. With a shorter timeout, a busy machine would lose thousands of connections at once.
+#: gets a ping. Howbelets send their own pings sooner than that, because answering a ping costs the apiserver
+#: half as much processor time as sending one. With a shorter timeout, a busy machine would lose thousands of
+#: connections at once.
 KEEPALIVE_OPTIONS = (
     ("grpc.keepalive_time_ms", 2500),
     ("grpc.keepalive_timeout_ms", 2800),
@@ -124,7 +125,7 @@ KEEPALIVE_OPTIONS = (
     ("grpc.http2.max_pings_without_data", 0),
     # Each daemon has connections to all replicas, and most of them carry no call that a ping could save.
     ("grpc.keepalive_permit_without_calls", 0),
-    # Clients close those after half an hour, so this ends only the connections of lost machines.
+    # Clients close idle connections after half an hour, so this ends only those of lost machines.
     ("grpc.max_connection_idle_ms", 3_600_000),
 )
 _OPTIONS = tuple(
@@ -134,7 +135,8 @@ _OPTIONS = tuple(
 )
 #: How long calls may continue when the server stops. Watches never end by themselves.
 _STOP_GRACE_SECONDS = 0.2
-#: Longer than the web page waits between two plans.
+#: How long an idle process that computes plans is kept. This is longer than the web page waits between two
+#: plans.
 _PLANNER_IDLE_SECONDS = 60.0
 _API = api_pb2.DESCRIPTOR.services_by_name
 _HISTORY = history_pb2.DESCRIPTOR.services_by_name
@@ -178,8 +180,11 @@ class ApiServer:
         prober: Prober | None = None,
         ask: AskForCertificate | None = None,
     ) -> None:
-        """Build the parts of the apiserver. `transport` reaches other replicas, `prober` silent nodes, and
-        `ask` machines whose name another one claims. By default, they use the real network."""
+        """Build the parts of the apiserver.
+
+        `transport` calls other replicas, and `prober` probes nodes that have gone silent. `ask` gets the
+        certificate of a machine whose name another one claims. By default, all three use the real network.
+        """
         timings = settings.timings
         self._store = store
         self._settings = settings

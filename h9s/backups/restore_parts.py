@@ -91,7 +91,7 @@ class PartWriter:
     def _on_news(self, part: BackupPart, news: BackupJobResponse) -> None:
         """Take note of a download's progress, or of the warning that its folder is not empty."""
         if news.warning and self._status.restore.spec.claim_name:
-            # This folder is all that the user has asked for.
+            # The user has asked to restore only this folder, so the restore fails instead of warning.
             place = part.source.host_path.path or part.name
             raise RefusedError(f"{place} has files, which a restore never replaces: empty it first")
         if news.warning:

@@ -5,7 +5,9 @@ data, that is complete, or that has passed its trial. Only days, weeks and month
 neither a long failure nor a wrong clock empties the target.
 
 In all functions, `own` has this cluster's backups on the target, the newest first. A time in the future comes
-from a clock that was wrong, and delays nothing.
+from a clock that was wrong, and delays nothing. A backup is *stored* if it has any data on the target: then
+`status.snapshot` names restic's snapshot of its objects. It is *proven* if it is complete and has passed its
+last trial restore.
 """
 
 from __future__ import annotations
@@ -56,7 +58,8 @@ def next_backup_time(target: BackupTarget) -> float:
 
 
 def backup_to_try(target: BackupTarget, own: Sequence[ClusterBackup], now: float) -> ClusterBackup | None:
-    """Return the newest backup if it needs a trial restore now, or None if one as good has passed lately."""
+    """Return the newest stored backup if it needs a trial restore now, or else None. It needs none if it, or
+    an older backup that is complete or has the same phase, has passed one within the last `trial_days`."""
     stored = [each for each in own if each.status.snapshot]
     if not (stored and target.spec.trial_days) or stored[0].status.phase == backups.DAMAGED:
         return None

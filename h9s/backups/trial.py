@@ -39,7 +39,8 @@ async def give_up_repository(target: Target, name: str) -> None:
     """Give up a damaged repository of parts, so that the next backup begins a new one."""
 
     def count(record: BackupTarget) -> None:
-        # The count gives the current repository its name. An earlier one has been given up already.
+        # The current repository is named after this count, so raising it begins a new one. If `name` is not
+        # the current repository, it has been given up already.
         if backups.volumes_repository(record) == name:
             record.status.damaged_repositories += 1
 
@@ -102,6 +103,7 @@ async def try_backup(target: Target, backup: ClusterBackup) -> None:
             # Secret with the backup's own keys.
             await asyncio.to_thread(deque, state.objects(), 0)
             for part in described.parts:
+                # A part without a restic snapshot never arrived on the target.
                 if part.snapshot:
                     await download_anywhere(target, backup, BackupJobRequest.Download(part=part, trial=True))
         # Go back to the backup's original phase, since one that was marked as damaged may have been repaired.

@@ -1,4 +1,8 @@
-"""Asks the cluster for the plan of a change, prints it, and checks later that it still holds."""
+"""Asks the cluster for the plan of a change, prints it, and checks later that it still holds.
+
+A change is a list of `Step`s from a dry run. Each has an action, the object to send (`message`), and the
+current object (`before`).
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,8 @@ _PROBLEMS = 3
 
 
 class Question(NamedTuple):
-    """A request for a plan: the machines that it is to lose, and the value of -o."""
+    """A request for a plan. The plan predicts the loss of the machines `without_nodes`, or with `any_node`
+    that of each single machine. `output` is the value of -o."""
 
     without_nodes: Sequence[str] = ()
     any_node: bool = False

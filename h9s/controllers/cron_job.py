@@ -65,23 +65,23 @@ def decide(observed: ObservedCronJob) -> Decision:
     if backups.GATE in cron_job.metadata.annotations:
         return wait_for_restore(cron_job)
     own = [job for job in observed.jobs if is_controlled_by(job, cron_job)]
-    run = _Run(cron_job, own)
+    builder = _CommitBuilder(cron_job, own)
     requeue_after: float | None = None
     if _last_handled_time(cron_job, observed.now) > observed.now + _CLOCK_SECONDS:
-        run.count_from(observed.now)
+        builder.count_from(observed.now)
     if not cron_job.spec.suspend:
         try:
             schedule = cron_schedules.parse(cron_job.spec.schedule, cron_job.spec.time_zone)
         except InvalidError as error:
-            run.note("Warning", "UnparseableSchedule", error.message)
+            builder.note("Warning", "UnparseableSchedule", error.message)
         else:
             if observed.may_start:
-                run.start_if_due(schedule, observed)
+                builder.start_if_due(schedule, observed)
             upcoming = schedule.next_after(observed.now, since=_last_handled_time(cron_job, observed.now))
             requeue_after = upcoming - observed.now if upcoming is not None else None
-    run.delete_old()
-    decision = run.decision(requeue_after)
-    return _with_fallback(decision, observed) if run.is_starting else decision
+    builder.delete_old()
+    decision = builder.decision(requeue_after)
+    return _with_fallback(decision, observed) if builder.is_starting else decision
 
 
 def _with_fallback(decision: Decision, observed: ObservedCronJob) -> Decision:
@@ -115,7 +115,7 @@ def new_job(cron_job: batch_pb2.CronJob, name: str) -> batch_pb2.Job:
     return batch_pb2.Job(metadata=metadata_for(cron_job, template.metadata, name=name), spec=template.spec)
 
 
-class _Run:
+class _CommitBuilder:
     """Collects the changes of one commit."""
 
     def __init__(self, cron_job: batch_pb2.CronJob, own: Sequence[batch_pb2.Job]) -> None:
@@ -247,7 +247,8 @@ def _age(job: batch_pb2.Job) -> tuple[int, str]:
 
 
 def names_due(cron_job: batch_pb2.CronJob, now: float) -> Iterable[str]:
-    """Return the name of the Job that is due, if any: the view must include any Job with this name."""
+    """Return the name of the Job that is due, if any. `ObservedCronJob.jobs` must include a Job that
+    already has this name, whoever owns it."""
     try:
         schedule = cron_schedules.parse(cron_job.spec.schedule, cron_job.spec.time_zone)
     except InvalidError:

@@ -33,8 +33,11 @@ START_CONTROLLER = "start one with the --ingress option of `h9s up`, `h9s server
 
 
 def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
-    """Return the verdict on an Ingress that nobody serves, or that is closed to all clients. Its status is
-    no proof, since the address stays there when the last controller has gone."""
+    """Return the verdict on an Ingress that nobody serves, or that is closed to all clients.
+
+    An address in its status does not prove that it is served, since the address stays there when the last
+    controller has gone.
+    """
     if snapshot.sees(Query(IngressClass), Query(Node)):
         classes = snapshot.find(IngressClass)
         nodes = snapshot.find(Node)
@@ -60,8 +63,9 @@ def ingress_problem(ingress: Ingress, snapshot: Snapshot) -> Verdict | None:
 
 
 def of_virtual_address(address: str, servers: Iterable[MachineReport]) -> Verdict | None:
-    """Return a warning if a server without the Ingress can hold this address of an Ingress. It depends only
-    on the servers' settings, so restarts and moves of the address do not change it."""
+    """Return a warning if this address of an Ingress is the virtual address of a server that runs no ingress
+    controller. The result depends only on the servers' settings, so restarts and moves of the address do not
+    change it."""
     without_ingress = [
         it for it in servers if it.shared.vip == address and not (it.worker and it.shared.ingress)
     ]
@@ -137,7 +141,7 @@ def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
         yield Verdict("error", "Closed", annotations.closed_because, annotations.way_out or step)
     if _denies_everybody(annotations.backend):
         why = ingress.metadata.annotations.get(CLOSED_BECAUSE) or "denylist-source-range covers all clients"
-        # People close a path such as /metrics on purpose.
+        # People close a path such as /metrics on purpose. A path of only "/" and "*" is the whole site.
         paths = [each.path for rule in ingress.spec.rules for each in rule.http.paths]
         is_meant = not is_router and paths and all(each.strip("/*") for each in paths)
         level: Level = "idle" if is_meant else "warning"
@@ -162,6 +166,7 @@ def _denies_everybody(options: BackendOptions) -> bool:
     denied = options.denied
     if not denied or ("::/0" not in denied and any(":" in each for each in allowed)):
         return False
+    # The allowed ranges are covered if they add nothing to the denied ones.
     return merged(denied) == merged((*allowed, *denied))
 
 

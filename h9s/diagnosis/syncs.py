@@ -87,7 +87,8 @@ def origin_of(obj: ApiObject) -> str:
 
 
 def with_origin(verdict: Verdict, obj: ApiObject) -> Verdict:
-    """Name the commit in the cause, which is all that lists show, or else as evidence."""
+    """Add the commit that the object was synced from to the verdict. It goes into the cause, because lists
+    show no evidence. A verdict without a cause gets it as evidence."""
     if not (origin := origin_of(obj)):
         return verdict
     if not verdict.cause:

@@ -104,6 +104,7 @@ def _as_written(state_dir: Path, before: Settings, index: int, existing: Mapping
     """Return the configuration of replica number `index` as the last start wrote it, before users' edits. The
     state directory may have been moved since. The paths in `existing` then still lead to its old place, and
     must not count as edits."""
+    # An apiserver's `dataDir` is two levels below the state directory in which the file was written.
     here, elsewhere = (
         _document(machines(Layout(folder, before.base_port), before)[index])
         for folder in (state_dir, Path(str(existing.get("dataDir"))).parent.parent)

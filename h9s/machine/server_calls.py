@@ -33,7 +33,7 @@ from h9s.machine_parts.layout import (
 )
 from h9s.machine_parts.probes import leader_of
 
-#: How long a server may take to answer a usual machine, in seconds.
+#: How long to wait for a server's answer, in seconds, if this machine runs at a usual speed.
 ANSWER_SECONDS = 1.5
 #: A server that accepts connections but does not answer in time is asked again, with this multiple of the
 #: timeout.
@@ -85,7 +85,7 @@ def load_client_config(paths: Iterable[Path]) -> ClientConfig | None:
             raise errors[0]
         return None
     servers = dict.fromkeys(one for config in configs for one in (*config.servers, *load_members(config)))
-    # Without a path, nothing is stored beside the file.
+    # The result has no path, so a client that uses it stores no addresses beside any of the files.
     return ClientConfig(tuple(servers), configs[0].ca, configs[0].certificate, configs[0].key)
 
 
@@ -146,7 +146,8 @@ async def _status(client: Client, server: str, timeout: float) -> cluster_pb2.Cl
 
 
 def replacement(answers: Collection[ServerAnswer]) -> str:
-    """Return why none of the servers serves this machine, if a restore is the reason; else ""."""
+    """Return the error that says that a restore has replaced the servers, or has outdated this machine.
+    Return "" if there is no such error, or if any server has answered."""
     if any(one.status for one in answers):
         return ""
     for fault in (Fault.SERVER_REPLACED, Fault.CALLER_OUTDATED):

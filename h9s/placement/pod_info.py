@@ -13,7 +13,8 @@ from h9s.syntax.caches import bounded_cache
 
 #: Labels of namespaces, by name.
 NamespaceLabels = Mapping[str, Mapping[str, str]]
-#: The weight with which pods that require affinity to a pod prefer to have it near: Kubernetes' default.
+#: If a placed pod requires affinity to pods like a new one, the new pod prefers to be near it with this
+#: weight. The value is Kubernetes' default.
 _REQUIRED_AFFINITY_WEIGHT = 1
 
 
@@ -78,7 +79,8 @@ class PodInfo(NamedTuple):
 
     @property
     def terms_for_others(self) -> Sequence[tuple[int | None, PodAffinityTerm]]:
-        """The terms that later pods heed, with weights; None for required anti-affinity."""
+        """This pod's terms as they affect the pods that are scheduled after it, each with its weight. The
+        weight None marks required anti-affinity, which is a rule and not a preference."""
         return [
             *((None, term) for term in self.anti_affinity),
             *((_REQUIRED_AFFINITY_WEIGHT, term) for term in self.affinity),
@@ -92,8 +94,8 @@ class PodInfo(NamedTuple):
 
 
 def read_pod_info(pod: core_pb2.Pod) -> PodInfo:
-    """Return the pod as plain values, which replicas share. Never fails: a selector that is not valid matches
-    nothing."""
+    """Return the pod as plain values. The result is cached, so that equal pods of a workload share one
+    object. This never fails: a selector that is not valid matches nothing."""
     # The arguments of `_read` are the key of its cache, so the terms are passed as bytes.
     metadata, spec, terms = pod.metadata, pod.spec, b""
     if spec.HasField("affinity") or spec.topology_spread_constraints:

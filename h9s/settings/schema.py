@@ -1,4 +1,7 @@
-"""The terms in which the table describes a setting: its type, its group, and the place where it is kept."""
+"""The terms in which `table.py` describes a setting: its type, its group, and the place where it is kept.
+
+A *document* is the form in which users see and edit the settings.
+"""
 
 from __future__ import annotations
 
@@ -85,7 +88,7 @@ def setting(type_: Type, default: Any, meaning: str, **options: Any) -> Any:
 
 
 class Place(NamedTuple):
-    """Where a group is kept: in one object, or without a name in all objects of a kind."""
+    """Where a group is kept: in the object `name`, or in all objects of `kind` if `name` is empty."""
 
     #: How the values lie in the objects; `places.py` reads and writes each layout.
     layout: Literal[
@@ -112,7 +115,7 @@ class Place(NamedTuple):
 
     @property
     def is_optional(self) -> bool:
-        """Whether the group is off without its object."""
+        """Whether the object may be missing, which turns off the feature that the group configures."""
         return self.layout in ("entries", "dns entries", "page")
 
     def __str__(self) -> str:

@@ -1,4 +1,7 @@
-"""The names and addresses that the apiservers, howbectl and the coordinator agree on for Syncs. Pure."""
+"""The names and addresses that the apiservers, howbectl and the coordinator agree on for Syncs. Pure.
+
+An *entry* is a SyncObject: an item of a Sync's status that names one object or one stack.
+"""
 
 from __future__ import annotations
 
@@ -124,6 +127,7 @@ def title(entry: SyncObject, *, with_namespace: bool = False) -> str:
 def newly_pruned(before: SyncStatus, after: SyncStatus) -> list[str]:
     """Return what was removed between two statuses.
 
-    If the commit has changed, that is everything in `after.pruned`. Otherwise it is only the new entries.
+    `pruned` starts anew with each commit. So if the commit has changed, that is everything in `after.pruned`.
+    Otherwise it is only the new entries.
     """
     return [each for each in after.pruned if before.commit != after.commit or each not in before.pruned]

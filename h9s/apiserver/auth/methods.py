@@ -24,7 +24,8 @@ def _own(verb: str, resource: str) -> Attributes:
     return Attributes(verb, OWN_GROUP, resource)
 
 
-#: Whoever sets the OpenID Connect provider can be anybody whom it may name.
+#: The permission to set the OpenID Connect provider. Whoever has it can choose a provider of their own, and
+#: so sign in as any user that a provider may name.
 SET_PROVIDER = _own("update", "identityproviders")
 #: The methods by name. Those of nodes and replicas (heartbeats, proxies) are left out.
 METHODS = {

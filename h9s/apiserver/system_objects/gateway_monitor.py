@@ -1,4 +1,5 @@
-"""Which gateways serve. They announce themselves to the leader, which writes only when that changes."""
+"""Tracks which gateways serve. They keep announcing themselves to the leader, which stores them as endpoints
+and writes only when those change."""
 
 from __future__ import annotations
 
@@ -51,6 +52,7 @@ class GatewayMonitor:
         )
 
     def _follow_term(self) -> None:
+        """If the Raft term has changed, replace the counts with what the stored endpoints say."""
         term = self._store.leadership().term
         if term != self._term:
             self._term = term

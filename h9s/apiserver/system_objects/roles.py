@@ -33,7 +33,7 @@ from h9s.store.protocol import Store, View
 logger = logging.getLogger(__name__)
 
 _LOOK_SECONDS = 0.5
-#: Roles between two pauses for the event loop.
+#: After this many roles, a loop lets other tasks run.
 _SLICE = 200
 
 
@@ -65,6 +65,7 @@ class SystemRoles:
         ):
             self._restored_term = leadership.term
         stored = self._store.view().group(f"{CLUSTER_ROLE.key_prefix}/")
+        # The store returns the same object for as long as no ClusterRole changes.
         if stored is not self._aggregated:
             # One commit for each, so that a role that grows too large holds up no other.
             done = [await self._commit([operations.update(role)]) async for role in _outdated(stored)]
@@ -113,8 +114,8 @@ def _completed(current: DefaultObject, wanted: DefaultObject) -> DefaultObject:
 
 
 async def _outdated(stored: Mapping[str, KeyValue]) -> AsyncIterator[ClusterRole]:
-    """Yield the aggregated roles whose rules are not those of the roles that they select, with the right
-    ones."""
+    """Yield a corrected copy of each aggregated role whose rules differ from those of the roles that it
+    selects."""
     roles: dict[str, ClusterRole] = {}
     for count, (_, found) in enumerate(sorted(stored.items()), 1):
         role = cast("ClusterRole", decode(CLUSTER_ROLE, found.value, found.mod_revision))

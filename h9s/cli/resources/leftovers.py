@@ -38,7 +38,8 @@ class Leftovers:
 
 
 class ClaimListing:
-    """Reads the names that a node sends before it unpacks, and compares them with the local `folder`."""
+    """Finds the leftovers in a claim to which a local `folder` is pushed. Before a node unpacks the pushed
+    files, it sends the names of the files that the claim already has."""
 
     def __init__(self, folder: Path | None) -> None:
         """Compare the claim with `folder`. Without a folder, all that the claim has counts as a leftover."""
@@ -46,7 +47,7 @@ class ClaimListing:
         # The beginning of a name that the next piece completes. Each name ends with a zero byte.
         self._rest = b""
         self.leftovers = Leftovers()
-        #: Whether the node has sent all names. One without root may not be able to read them all.
+        #: Whether the node has sent all names. A node that does not run as root may be unable to read some.
         self.is_complete = False
 
     async def take(self, piece: bytes) -> None:

@@ -64,7 +64,8 @@ def check_query(arguments: Sequence[ObjectArgument], query: Query) -> None:
 
 def split_fields(kind: Kind, field_selector: str) -> tuple[str, FieldSelector]:
     """Split a field selector into the part that the apiservers apply, and the part that howbectl applies
-    after converting custom objects to the requested version."""
+    after converting custom objects to the requested version. Callers name the parts `stored` and `served`,
+    after the version of the object that each applies to."""
     if not field_selector or not kind.is_custom:
         return field_selector, FieldSelector()
     from h9s.api.custom_resources.field_selection import split_selector
@@ -133,7 +134,7 @@ async def watch_query(
     client: Client, initial: ReadResult, query: Query, changed: Callable[[ApiObject, str], None]
 ) -> None:
     """Call `changed` with every change after `initial` was read, without end: with the object, and ADDED,
-    MODIFIED or DELETED. For a deleted object, pass its last state.
+    MODIFIED or DELETED. A deleted object comes in its last state.
 
     If the history of the cluster no longer has the last revision, list the objects again and go on.
     """

@@ -1,4 +1,8 @@
-"""What the parts of a conversion share: names, labels, and the objects so far."""
+"""What the parts of a conversion share: names, labels, and the objects so far.
+
+A `Keys` is one mapping of the Compose project. Its `take` reads a key and marks it as converted, `note` warns
+about a key, and `lose` warns of a lost function.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ def metadata_of(keys: Keys, key: str = "labels", *, is_described: bool = False) 
     """Return Docker's labels as labels and, where a label cannot hold the value, as annotations.
 
     A name that suits neither is left out, with a warning. There is no warning if `is_described`: programs
-    then find all of the service's labels in the cluster's view of Docker.
+    then find all of the service's labels in the Docker view.
     """
     metadata: Model = {"labels": {}, "annotations": {}}
     given = keys.take(key, {})

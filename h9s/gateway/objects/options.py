@@ -36,7 +36,8 @@ def parse_version(text: str) -> int:
 
 
 def requested_version(request: ApiRequest) -> int:
-    """Return the parameter `resourceVersion`; 0 if any will do."""
+    """Return the parameter `resourceVersion`; 0 if any will do. A plain revision, as howbectl prints it, is
+    converted to a resourceVersion of the REST API."""
     version = parse_version(request.query.get("resourceVersion", ""))
     return version and resource_versions.normalized(version)
 
@@ -57,7 +58,8 @@ class ListOptions:
 
     label_selector: str
     field_selector: str
-    #: The part of the field selector that the gateway applies itself.
+    #: The part of the field selector that the gateway applies itself, after it has converted custom objects
+    #: to the requested version.
     after_conversion: ServedSelector | None
     limit: int
     continue_token: str

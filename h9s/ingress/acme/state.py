@@ -47,8 +47,8 @@ def count_failure(
 ) -> None:
     """Count one more failure in `failure`. `version` identifies the configuration that has failed.
 
-    The message is replaced only if `kind` differs, or after an hour, when its event has expired. A new
-    message leads to a new event.
+    Each new message is reported as an event. So the message is replaced only if the `kind` of failure
+    differs, or after an hour, when the last event has expired.
     """
     failure.count += 1
     failure.time, failure.version = now, version
@@ -61,12 +61,15 @@ def count_failure(
 
 def forget_old(state: AcmeState, now: float) -> None:
     """Remove what no decision needs any more."""
+    # The orders that were placed and the certificates that were issued count against the authority's limits
+    # for a time. The oldest come first.
     for uses, window in ((state.placed, ORDER_WINDOW), (state.issued, WEEK)):
         while uses and uses[0].time + window <= now:
             del uses[0]
     for name, order in list(state.orders.items()):
         if order.started + (WEEK if order.finalized else DAY) <= now:
             del state.orders[name]
+    # These are TXT records at the DNS provider. Give up on one whose removal still fails after a week.
     for key, record in list(state.records.items()):
         if record.failure.count and record.added + WEEK <= record.failure.time:
             del state.records[key]
@@ -100,7 +103,7 @@ def shrink(state: AcmeState) -> None:
 
 
 class StateStore:
-    """The state, as the holder of the Lease reads and writes it.
+    """Reads and writes the state. Only the howbe-ingress that holds the Lease for ACME uses it.
 
     Each write fails if another process has written since. So a process that has lost the Lease without
     knowing it cannot begin anything.

@@ -29,8 +29,8 @@ fe00::0\tip6-mcastprefix
 fe00::1\tip6-allnodes
 fe00::2\tip6-allrouters
 """
-#: Names with fewer dots are looked up in the search domains first: `db.shop.svc` has two, names of ports have
-#: up to five.
+#: Names with fewer dots are looked up in the search domains first: `db.shop.svc` has two, and the name of a
+#: port, such as `_http._tcp.db.shop.svc`, has four.
 _NDOTS = "5"
 #: The usual resolvers ignore further servers.
 _MOST_SERVERS = 3
@@ -57,6 +57,7 @@ def files(
     for each pod that has its own network. Raises OSError, InvalidError."""
     contents = {}
     connected = connected and not pod.spec.host_network
+    # These names come from an annotation, and stand for the pod's machine, like Docker's `host-gateway`.
     gateway_names = annotated.gateway_names(pod)
     if connected or pod.spec.host_aliases or pod.spec.subdomain or gateway_names:
         machine = _read(HOSTS) if pod.spec.host_network else ""

@@ -46,7 +46,11 @@ _MINIMUM_MEMORY_BYTES = 6 << 20
 def sandbox_body(
     config: SandboxConfig, *, owner: labels.Owner, image: str, address: IPv4Interface | None = None
 ) -> dict[str, Any]:
-    """Return the body that creates a sandbox. With `address`, the howbelet connects the sandbox itself."""
+    """Return the body that creates a sandbox.
+
+    `address` is the pod's address if the howbelet, and not the engine, connects the sandbox to the network.
+    The engine then publishes no ports, and the address and the ports are only recorded in labels.
+    """
     if address is not None:
         return _with_address(
             sandbox_body(replace(config, ports=()), owner=owner, image=image), config, address
@@ -96,7 +100,11 @@ def _with_address(body: dict[str, Any], config: SandboxConfig, address: IPv4Inte
 def container_body(
     config: ContainerConfig, *, owner: labels.Owner, node_memory_bytes: int = 0, may_protect: bool = False
 ) -> dict[str, Any]:
-    """Return the body that creates a container. `may_protect` is passed to `container_score`."""
+    """Return the body that creates a container.
+
+    `node_memory_bytes` (0 if unknown) and `may_protect` only affect its OOM score. `may_protect` says that a
+    Guaranteed container may get a score below 0, which takes a privilege.
+    """
     sandbox = f"container:{config.sandbox_id}"
     host_config: dict[str, Any] = {
         "NetworkMode": sandbox,

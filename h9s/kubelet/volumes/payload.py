@@ -100,8 +100,8 @@ def payload(
     *,
     may_chown: bool = True,
 ) -> Payload:
-    """Return all files of the volume, except tokens that `referenced` lacks. `may_chown` says whether tokens
-    can be given to the pod's user or group.
+    """Return all files of the volume, except tokens that `referenced` lacks. `referenced` has the pod's
+    ConfigMaps, Secrets and tokens. `may_chown` says whether tokens can be given to the pod's user or group.
 
     Raises VolumeError if something else is missing that is not optional.
     """
@@ -231,7 +231,8 @@ def _shown(item: volumes_pb2.DownwardAPIVolumeFile, pod: core_pb2.Pod, allocatab
 
 
 def _checked(path: str) -> str:
-    """Return the path, if it stays in its volume and does not conflict with the volume's internal entries."""
+    """Return the path, if it stays in its volume and does not begin with "..". That prefix is kept for the
+    volume's internal entries, such as the link `..data`."""
     parts = path.split("/")
     if path.startswith("/") or ".." in parts or parts[0].startswith("..") or not all(parts):
         raise VolumeError(f"path {path!r} points outside the volume")

@@ -54,7 +54,7 @@ class TokenReader(Protocol):
 @dataclass
 class _Token:
     """One token of a pod. `value` is empty if there is none yet, and then `error` says why. The next request
-    is due `wait_seconds` after `asked_at`, or when the cluster's authorities are no longer `ca`."""
+    is due `wait_seconds` after `asked_at`, or when the cluster's CA certificates differ from `ca`."""
 
     pod: core_pb2.Pod
     spec: TokenSpec
@@ -70,7 +70,7 @@ class ServiceAccountTokens:
 
     def __init__(self, client: Client, *, on_change: Callable[[str], None]) -> None:
         """Create the object. `on_change` is called with the uid of a pod that has a new token, or gets other
-        authorities."""
+        CA certificates."""
         self._client = client
         self._on_change = on_change
         self._tokens: dict[str, dict[TokenSpec, _Token]] = {}
@@ -83,7 +83,7 @@ class ServiceAccountTokens:
         of_pod = self._tokens.setdefault(pod.metadata.uid, {})
         token = of_pod.get(spec)
         if token is None:
-            # A stored token is due at once: the authority may have changed meanwhile.
+            # A stored token is due at once: the cluster's CA may have changed meanwhile.
             token = _Token(pod, spec, stored())
             if not token.value or _has_expired(token.value, self._client.clock.wall()):
                 await self._request(token)

@@ -29,6 +29,7 @@ _SYSTEM_SERVICES = (("default", "kubernetes"), ("kube-system", "kube-dns"))
 
 def has_local_services(state: StateSnapshot) -> bool:
     """Return whether Services have loopback addresses, which containers cannot reach."""
+    # The state groups its keys by their beginning, up to and including the last "/".
     group = state.groups.get(cluster_network.KEY.rpartition("/")[0] + "/")
     stored = None if group is None else group.get(cluster_network.KEY)
     if stored is None:

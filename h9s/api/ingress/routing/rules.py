@@ -46,9 +46,10 @@ Key: TypeAlias = tuple[str, str]
 class ServiceBackend(NamedTuple):
     """A port of a Service.
 
-    `ingress` names an Ingress whose annotations need a backend of its own. A sign-in service has a `protocol`
-    if its protocol differs from the Service's. A sign-in service outside the cluster has no namespace, and
-    `service` is its host.
+    `ingress` is set if the annotations of that Ingress need an HAProxy backend that no other Ingress shares.
+
+    A sign-in service is what an `auth-url` points to. It has a `protocol` if its protocol differs from the
+    Service's. If it is outside the cluster, it has no namespace, and `service` is its host.
     """
 
     namespace: str
@@ -123,7 +124,8 @@ def served_ingresses(
     classes: Iterable[networking_pb2.IngressClass],
     names: Collection[str],
 ) -> list[networking_pb2.Ingress]:
-    """Return the Ingresses of this controller's classes, the oldest first. `our_classes` explains `names`."""
+    """Return the Ingresses of this controller's classes, the oldest first. `names` are the classes that it
+    serves even without an IngressClass object."""
     ours = our_classes(classes, names)
     living = (one for one in ingresses if not one.metadata.HasField("deletion_timestamp"))
     return sorted((one for one in living if class_of(one) in ours), key=_age)
@@ -140,8 +142,9 @@ def rules_of(
 ) -> Rules:
     """Return the rules of all Ingresses that this controller serves.
 
-    `our_classes` explains `names`. A namespace that is not among `namespaces` counts as confined; with None,
-    none does. `domain` is the cluster's domain.
+    `names` are the classes that it serves even without an IngressClass object. `namespaces` tells which
+    namespaces are confined, which limits their `auth-url`s. A namespace that is missing from it counts as
+    confined. If it is None, no namespace is confined. `domain` is the cluster's domain.
     """
     ours = served_ingresses(ingresses, classes, names)
     chosen = [one for one in ours if not canary_annotation(one)]
@@ -257,8 +260,8 @@ class _RuleCollector:
                     host = match.host if url.host == REQUEST_HOST else url.host
                     asks = _routed_service(url, origin.ingress[0], by_host[host])
                 else:
-                    # The request does not follow the rules for that host, because whoever may make an
-                    # Ingress could claim the host.
+                    # The URL has another host. It is asked directly and not through this cluster's routes for
+                    # it, because whoever may make an Ingress could claim that host.
                     asks = ServiceBackend("", url.host, url.port, protocol=VERIFIED if url.is_https else "")
             except _NoServiceError as error:
                 self._close(match, "BadAuthURL", f"{error}; requests for {match.host or '*'} get 503")
@@ -315,7 +318,8 @@ class _RuleCollector:
             self._claim(match, Origin(ingress, annotations), destination)
             return
         if annotations.backend.protects:
-            # Its requests must not go to a shorter path, which may be open.
+            # Without a route, requests for this protected path would go to a shorter path, which may be open.
+            # So close all paths that start with its literal beginning.
             start = literal_of(path.path)[:200]
             message += f"; requests for {start or '/'}... get 503"
             closed = Match(host, start.replace(".", r"\.") + ".*", exact=False, regex=True)
@@ -387,8 +391,8 @@ def _routed_service(
 ) -> ServiceBackend:
     """Return the backend that the routes of a host have for the path of a URL.
 
-    Any other backend may answer with 200, so any doubt raises _NoServiceError. `namespace` is that of the
-    Ingress which asks.
+    The URL is an `auth-url`, and the answer 200 lets a visitor in. A wrong backend may answer with 200 too,
+    so any doubt raises _NoServiceError. `namespace` is that of the Ingress with the `auth-url`.
     """
     path = url.path_and_query.partition("?")[0]
 

@@ -1,7 +1,8 @@
 """Reads the objects that manifests name, and writes their new states in one transaction.
 
-Each manifest becomes a *step*, with the current and the wanted object. If the apiserver refuses a step, that
-step gets a problem, and the others are tried again as a dry run to find their problems too.
+A Submission is a text with manifests that a user has sent. Each manifest becomes a *step*, with the current
+and the wanted object. If the apiserver refuses a step, that step gets a problem, and the others are tried
+again as a dry run to find their problems too.
 """
 
 from __future__ import annotations
@@ -87,7 +88,8 @@ class _Step:
 class Transaction:
     """The transaction of one Submission.
 
-    After `run`, `results` has the objects that were not refused, in the order of the text.
+    `planner` computes the object to store from a manifest and the current object. After `run`, `results` has
+    the objects that were not refused, in the order of the text.
     """
 
     def __init__(self, request: ApiRequest, planner: SubmissionMode) -> None:
@@ -129,7 +131,8 @@ class Transaction:
         warning, the commit is a dry run.
 
         Return True once the remaining steps are accepted. Return False if the commit is refused as a whole,
-        or `_MAX_REFUSALS` times. The request's time limit ends the attempts after races.
+        or `_MAX_REFUSALS` times. A commit that fails because another client has changed an object is
+        repeated until the request's time limit.
         """
         #: The step that the last commit failed at.
         failed: _Step | None = None
