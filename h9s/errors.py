@@ -163,7 +163,7 @@ class AdmissionError(H9sError):
     """A webhook or an admission policy denied the request, or a webhook that it needs has failed. Nothing
     was changed.
 
-    `code` and `status_reason`: of the Status with which Kubernetes would answer.
+    `code` and `status_reason` are the HTTP status and the reason with which Kubernetes would answer.
     """
 
     reason = "Admission"
@@ -305,13 +305,13 @@ class UnsupportedError(H9sError):
     grpc_code = "UNIMPLEMENTED"
 
 
-#: Reason on the wire -> class.
+#: The class of an error that another process has sent, by its `reason`.
 BY_REASON: dict[str, type[H9sError]] = {cls.reason: cls for cls in H9sError.__subclasses__()}
 
 
 @contextmanager
 def usage_error_from_os(what: str) -> Iterator[None]:
-    """An OSError in the block becomes a UsageError: `what` ("cannot read FILE"), and the system's reason."""
+    """Turn an OSError in the block into a UsageError. `what` begins its message, as in "cannot read FILE"."""
     try:
         yield
     except OSError as error:

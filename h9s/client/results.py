@@ -74,7 +74,8 @@ def decode_mixed_batch(
 
     def is_wanted(value: any_pb2.Any) -> bool:
         if value.type_url.endswith(_CUSTOM_OBJECT) and (custom_objects or not takes_custom):
-            # All custom objects are wanted, or none. That saves decoding this one to find its kind.
+            # Either all custom kinds are wanted (`custom_objects`), or none is. In both cases, this object
+            # need not be decoded to find its kind.
             return custom_objects
         return kind_of_any(value) in kinds
 

@@ -76,6 +76,7 @@ def _schedulable(requirements: PodRequirements, node: ObservedNode) -> list[Reas
 def _ready(requirements: PodRequirements, node: ObservedNode) -> list[Reason]:
     if not node.not_ready:
         return []
+    # A pod gets onto a node that is not ready only by tolerating these taints. If there are none, no pod can.
     if node.not_ready_taints and untolerated(requirements.tolerations, node.not_ready_taints) is None:
         return []
     detail = f"not ready: {node.not_ready}"
@@ -184,8 +185,8 @@ def _cores(millis: int) -> str:
 
 
 def _memory(count: int) -> str:
-    """Format bytes in the largest binary unit that leaves at least two digits, so that people can compare
-    amounts."""
+    """Format bytes in the largest binary unit that divides them evenly or leaves at least two digits before
+    the point, so that people can compare amounts: `2Gi`, `1536Mi`, `10.5Gi`."""
     for power, suffix in ((3, "Gi"), (2, "Mi"), (1, "Ki")):
         if count >= 10 * 1024**power or (count and count % 1024**power == 0):
             return f"{count / 1024**power:.4g}{suffix}"
@@ -249,6 +250,7 @@ def has_capacity(requirements: PodRequirements, node: ObservedNode) -> bool:
 
 
 def _similar_resource(name: str, offered: Iterable[str]) -> str:
-    """Return the offered resource whose name is about the same, whatever the domain; "" if there is none."""
+    """Return the offered resource whose name is about the same, or "" if there is none. Only the part after
+    the slash is compared, such as `gpu` in `nvidia.com/gpu`."""
     by_word = {each.rpartition("/")[2]: each for each in offered}
     return by_word.get(nearest(name.rpartition("/")[2], by_word), "")

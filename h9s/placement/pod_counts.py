@@ -1,8 +1,10 @@
 """Counts pods by topology domain, for the plugins that look at other pods.
 
 A *domain* is the set of nodes that have the same value of a label, such as one zone. A count is made when it
-is first asked for, and then follows each pod that comes or goes. Replicas are matched once for all, and only
-against selectors that name one of their labels.
+is first asked for, and then follows each pod that comes or goes.
+
+Two things keep the matching cheap. Pods that share one PodInfo, here called *replicas*, are matched together.
+And each selector is indexed by one label that it requires, so that pods without that label are not tried.
 """
 
 from __future__ import annotations
@@ -112,7 +114,8 @@ class PodCounts:
         #: By the identity of their PodInfo.
         self._replicas: dict[int, _Replicas] = {}
         self._replicas_by_label = _LabelIndex[_Replicas]()
-        #: The `terms_for_others` of all pods, by a label that their selector requires.
+        #: The affinity terms of these pods that affect where later pods go, by a label that their selector
+        #: requires. Each comes with its weight, which is None for required anti-affinity.
         self._terms = _LabelIndex[tuple[int | None, PodAffinityTerm]]()
         self._topologies: dict[Hashable, Topology] = {}
         self._counts: dict[Hashable, DomainCounts] = {}

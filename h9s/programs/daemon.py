@@ -53,7 +53,7 @@ _LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 _EXIT_INTERRUPTED = 130
 
 
-#: The daemon that the running task belongs to, where several share a process.
+#: The daemon that the running task belongs to, where several share a process. Its name goes into log lines.
 _writer = ContextVar("writer", default="")
 
 
@@ -144,7 +144,8 @@ def run_daemon(main: Callable[[], Coroutine[Any, Any, None]], *, name: str, leve
     """Run `main()` until it ends or a signal comes, then leave the process.
 
     Exit codes: 0 after SIGTERM, SIGINT or a normal return; an `H9sError`'s own code (its message is
-    logged, without a traceback); 1 for anything else, an error of ours that nothing awaited included.
+    logged, without a traceback); 1 for anything else. An error in h9s's code that nothing has awaited also
+    ends the process.
     """
     try:
         configure_logging(name, level=level)
@@ -265,14 +266,14 @@ def _report(error: BaseException) -> int:
 
 
 def _innermost(error: BaseException) -> BaseException:
-    """Return the one error in a group of groups of one; else the error itself."""
+    """Unwrap exception groups for as long as they contain only one error."""
     while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
         error = error.exceptions[0]
     return error
 
 
-#: The niceness of scheduler and controller manager. Whatever they want written, the apiservers have to do: on
-#: a machine that they share with them, a control loop that gets ahead only makes everybody wait.
+#: The nice value of the scheduler and the controller manager. Each of their writes is work for the
+#: apiservers. If they take CPU time from an apiserver on the same machine, all its clients wait longer.
 CONTROL_LOOP_NICE = 5
 NICE_HELP = (
     "The nice value of the process. With a higher value, it gets less CPU time when the machine is busy."
@@ -287,8 +288,9 @@ _AUTOGROUP_ATTEMPT_SECONDS = 0.1
 def _switch_seconds() -> float:
     """Return the interval at which threads take turns in the interpreter.
 
-    It is `_SWITCH_SECONDS`, or more on a machine so slow that threads would spend their time waking up: each
-    one that waits for the interpreter wakes at this interval.
+    Each thread that waits for the interpreter wakes up at this interval. It is `_SWITCH_SECONDS`, unless one
+    wake-up costs more CPU time than that. Then it is five times that cost, so that a waiting thread spends
+    only a fifth of its time waking up.
     """
     # Measure the CPU time that one wake-up costs, by waiting for a lock that is held already.
     costs = []

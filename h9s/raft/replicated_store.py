@@ -1,4 +1,11 @@
-"""The replicated store: the state machine on top of Raft. Implements `h9s.store.protocol.Store`."""
+"""The replicated store: the state machine on top of Raft. Implements `h9s.store.protocol.Store`.
+
+A replica accepts writes only while `role.ready` is true: it leads, and has applied an entry of its own term.
+
+When it stops accepting them, the writers that wait get one of two errors. A *pending* write is not in the log
+yet, so it is rejected with NotLeaderError. A write *in flight* is in the log, and another leader may still
+commit it. It is abandoned with UnavailableError, which means that its outcome is *open*.
+"""
 
 from __future__ import annotations
 
@@ -127,7 +134,8 @@ class ReplicatedStore:
 
     async def _transfer_leadership(self, successor: str, *, until_known: bool = True) -> bool:
         """Transfer the leadership to `successor`, or to any voter if that is "", after the entries in flight
-        are committed. Return whether that succeeded. See `LeadershipTransfer.run` for `until_known`."""
+        are committed. Return whether that succeeded. With `until_known`, also wait until the new leader has
+        been heard from."""
         self._is_transferring = True
         self._reject_pending()
         try:

@@ -1,11 +1,17 @@
 """When a CronJob is due: five cron fields, a macro such as @daily or an interval, in a time zone.
 
-Schedules have Kubernetes' syntax and are computed by cronsim, which follows Debian's cron. Three rules
-differ: `*/2` in a day field restricts the days like any list, so that with both day fields given either one
-is enough; `1/2` among the weekdays ends on Saturday; and `5-5/2` is one value. The fields are rewritten so
-that cronsim applies Kubernetes' rules. A leading star stays in the minutes and hours, because cronsim uses
-it to tell jobs at intervals from jobs at a fixed hour: when clocks change, a job at a fixed hour runs once
-that day, and a job at intervals follows the time that really passes.
+Schedules have Kubernetes' syntax and are computed by cronsim, which follows Debian's cron. Kubernetes
+differs from cronsim in three rules:
+
+- If both the day of the month and the weekday are restricted, a day has to match only one of them. In
+  Kubernetes, `*/2` counts as a restriction too.
+- `1/2` among the weekdays ends on Saturday, so it does not include 7 (Sunday).
+- `5-5/2` is the one value 5.
+
+So the fields are rewritten as lists of values, to which cronsim gives Kubernetes' meaning. A leading star
+stays in the minutes and hours, because cronsim uses it to tell jobs at intervals from jobs at a fixed hour.
+When clocks change, a job at a fixed hour runs once that day, and a job at intervals follows the time that
+really passes.
 """
 
 from __future__ import annotations

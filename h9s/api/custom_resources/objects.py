@@ -74,7 +74,7 @@ def _cheap_size(schema: Schema) -> int:
                 repeated.update(part.nodes())
     # `work` estimates the extra steps for each item. It starts with the defaults that an item can get.
     work = sum(1 + len(node.default) // 8 for node in repeated if node.default)
-    # Each alternative walks all that is below its place again.
+    # `junctors` are the alternatives in allOf, anyOf, oneOf and not. Each checks the same value again.
     work += sum(len(node.junctors) for node in nodes)
     # Required fields count only in alternatives. Elsewhere a missing field is an error, and validation stops
     # after a limited number of errors.

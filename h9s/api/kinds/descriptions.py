@@ -41,7 +41,7 @@ from h9s._pb import (
 )
 from h9s.syntax.caches import cached_property
 
-#: Every message that can be stored. Further kinds, once registered, look the same: they have `metadata`.
+#: Every message that can be stored. Each has `metadata`, as do the kinds that `register` adds.
 ApiObject: TypeAlias = (
     core_pb2.Namespace
     | core_pb2.Pod
@@ -111,7 +111,7 @@ RBAC_GROUP = "rbac.authorization.k8s.io"
 ADMISSION_GROUP = "admissionregistration.k8s.io"
 #: The feature level that brought roles, pod templates and the classes of pods.
 _ROLES_LEVEL = 4
-#: The feature level that brought users, roles that act, dynamic admission and custom kinds.
+#: The feature level that brought users, admission webhooks and policies, APIServices and custom kinds.
 EXTENSIONS_LEVEL = 5
 #: The feature level that brought loaded images, volume snapshots and NFS volumes.
 APPLICATIONS_LEVEL = 7
@@ -155,7 +155,8 @@ class Kind:
     description: str = ""
     #: The module in `h9s.api.rules` that has its defaults and its validation, if it needs any.
     rules: str = ""
-    #: What its objects' names must be. An Event is named after its object, so it needs the format of roles.
+    #: The format of its objects' names. Events have "path segment", because an Event is named after its
+    #: object, which may be a role with a name such as `system:discovery`.
     name_format: Literal["subdomain", "label", "path segment", "user"] = "subdomain"
     #: The columns of `get` between the name and the age: the title, and the path of a field as in the .proto
     #: file. A kind whose cells must be computed has its columns in `h9s.presentation.columns` instead.

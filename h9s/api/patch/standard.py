@@ -78,7 +78,7 @@ def json_patch(document: dict[str, Any], operations: Any) -> dict[str, Any]:
             raise InvalidError(
                 f"operation {number} of the patch, {_describe(operation)}: {reason}"
             ) from error
-    # `move` can nest a document more deeply than the patch itself is.
+    # The copy checks the depth again, because `move` can nest a document more deeply than its inputs were.
     return dict(copy_json(patched))
 
 

@@ -171,6 +171,7 @@ def _container_errors(spec: core_pb2.PodSpec, path: str, volumes: Collection[str
                 )
             seen_names.add(container.name)
             # Init containers terminate before the others start, so their host ports are free again.
+            # Sidecars (init containers with the restartPolicy Always) keep running.
             if field == "containers" or container.restart_policy == "Always":
                 errors += host_port_errors(container, place, seen_host_ports, host_network=spec.host_network)
     return errors
@@ -265,6 +266,7 @@ def pod_spec_update_errors(new: core_pb2.PodSpec, old: core_pb2.PodSpec) -> Fiel
             message = f"cannot be changed: the pod is bound to {old.node_name!r}"
             errors += check.error("spec.nodeName", message, FieldCode.IMMUTABLE)
         expected.node_name = new.node_name
+    # A change of resources is not allowed here. It is noted only to add a hint to the error.
     resized = set()
     for name in ("containers", "init_containers"):
         for container, changed in zip(getattr(expected, name), getattr(new, name), strict=False):

@@ -51,10 +51,12 @@ def sleep_errors(container: core_pb2.Container, path: str, grace_seconds: int) -
         if hook.sleep.seconds > max(grace_seconds, 0):
             message = f"must not be longer than terminationGracePeriodSeconds, {grace_seconds}"
             errors += check.error(f"{path}.lifecycle.{name}.sleep", message)
+    # Earlier releases lacked this rule, so an object that was stored with the error can still be updated.
     return check.recent(errors)
 
 
 def _probe_errors(probe: probes_pb2.Probe, path: str, *, succeeds_once: bool) -> FieldErrors:
+    """Return the errors in a probe. With `succeeds_once`, its `successThreshold` may not be above 1."""
     errors = check.exactly_one(probe, path, "exec", "http_get", "tcp_socket", "grpc")
     errors += _action_errors(probe, path)
     if probe.HasField("grpc"):

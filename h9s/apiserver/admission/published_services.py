@@ -1,7 +1,10 @@
 """Checks changes that would move a Service's external address, or have no effect on it. Pure.
 
 A pool is a range of the ClusterNetwork's `loadBalancerAddresses`. Without an address from a pool, a load
-balancer answers at the nodes' addresses. The reads of this module are not guarded.
+balancer answers at the nodes' addresses.
+
+Services are read through `keys` without guards, so a commit is not checked again if a Service changes
+meanwhile.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ def require_possible(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) 
 def warnings(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> Iterator[str]:
     """Yield warnings about what happens to the existing load balancers when the cluster gets its first pool,
     and about a Service on which the annotation `CLIENT_ADDRESS` has no effect."""
-    if isinstance(new, Service) and keeps_client_address(new) and not _keeps_addresses(new):
+    if isinstance(new, Service) and keeps_client_address(new) and not _annotation_has_effect(new):
         yield f"{CLIENT_ADDRESS} applies only to node ports, load balancers and externalIPs"
     if not isinstance(new, ClusterNetwork) or not isinstance(old, ClusterNetwork):
         return
@@ -61,7 +64,7 @@ def warnings(new: ApiObject, old: ApiObject | None, keys: ReadWriteSet) -> Itera
         )
 
 
-def _keeps_addresses(obj: ApiObject | None) -> bool:
+def _annotation_has_effect(obj: ApiObject | None) -> bool:
     return isinstance(obj, Service) and keeps_client_address(obj) and accepts_external_traffic(obj.spec)
 
 

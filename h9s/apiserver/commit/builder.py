@@ -1,10 +1,15 @@
 """Builds the transactions of commits from the state that this replica has applied.
 
-It gives the pure module `transactions` the store, the clock, randomness and the keys, and lets the event loop
-run between the steps of a large commit. An operation on a very large object is called heavy (see `weights`).
-It cannot be divided into steps, so its commit is built in a thread, which takes turns with the loop for the
-interpreter's lock. The thread gets a snapshot and returns a result. It never asks the loop for anything, so
-the two cannot wait for each other.
+It gives the pure module `transactions` the store, the clock, randomness and the encryption of Secrets, and
+lets the event loop run between the steps of a large commit.
+
+The *weight* of an operation estimates how long it takes to build. An operation on a very large object is
+*heavy*. It cannot be divided into steps, so its commit is built in a thread, which takes turns with the loop
+for the interpreter's lock. The thread gets a snapshot and returns a result. It never asks the loop for
+anything, so the two cannot wait for each other.
+
+A build cannot wait for a webhook or a worker process. It notes such a *deferred call* and raises
+AnswerPendingError. The committer then makes the calls, and builds the commit again.
 """
 
 from __future__ import annotations
@@ -66,7 +71,7 @@ class TransactionBuilder:
         self._tokens = tokens
         self._large_commits = asyncio.Lock()
         self._heavy_commits = asyncio.Lock()
-        #: The time of the last build, in whole seconds. Builds within one second share the message.
+        #: The time of the last build, in whole seconds. Builds within one second share this Timestamp.
         self._now = Timestamp()
 
     def weights(self, commit: PendingCommit) -> list[int]:
@@ -84,8 +89,8 @@ class TransactionBuilder:
         return run_steps(self._steps(commit.request.operations, view, self._context(commit, view)))
 
     async def build_with_pauses(self, commit: PendingCommit, weights: Sequence[int]) -> Prepared | None:
-        """Build the transaction with pauses for the rest of the event loop. Return None if calls have to be
-        made first."""
+        """Build the transaction with pauses for the rest of the event loop. Return None if deferred calls
+        have to be made first."""
         is_heavy = max(weights, default=0) > HEAVY
         # Build one commit at a time, because the steps of several would add up to one long pause. Heavy
         # commits have a lock of their own: one may take seconds, and the controllers' batches must not wait

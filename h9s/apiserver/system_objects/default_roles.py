@@ -36,7 +36,11 @@ _PUBLIC_PATHS = "/healthz /livez /readyz /version /version/"
 
 
 def default_objects() -> list[DefaultObject]:
-    """Return new messages of all default roles and bindings. The aggregated roles have no rules yet."""
+    """Return new messages of all default roles and bindings.
+
+    `admin`, `edit` and `view` have no rules yet. They are aggregated: each gets the rules of the roles that
+    are labelled as part of it.
+    """
     reader = Role(rules=[_rule(_READ, "", "configmaps", names=["extension-apiserver-authentication"])])
     reader.metadata.namespace, reader.metadata.name = (
         "kube-system",
@@ -176,6 +180,7 @@ def _label(role: str) -> str:
 
 
 def _rule(verbs: str, group: str, resources: str, *, names: Sequence[str] = ()) -> PolicyRule:
+    """Return a rule. `verbs` and `resources` are words separated by spaces. The group "" is the core one."""
     return PolicyRule(
         verbs=verbs.split(), api_groups=[group], resources=resources.split(), resource_names=names
     )

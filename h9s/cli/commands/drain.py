@@ -160,11 +160,11 @@ async def _warn_of_problems(
             node = await get_object(client, core_pb2.Node, name, "")
             cordon(node)
             members = [pod for pod in await pods_on(client, name) if wanted.matches(pod.metadata.labels)]
-            verdict = select_pods(members, draining)
-            if verdict.errors:
+            selection = select_pods(members, draining)
+            if selection.errors:
                 # The drain will fail at this node, so later nodes need no plan.
                 break
-            changes += [write_operation(node, patch=True), *map(draining.removal, verdict.pods_to_evict)]
+            changes += [write_operation(node, patch=True), *map(draining.removal, selection.pods_to_evict)]
         if not changes:
             return False
         plan = await client.plan(changes, without_nodes=names)
@@ -196,9 +196,9 @@ async def _drain(
     )
     click.echo(f"node/{name} {done}{remark}")
     members = [pod for pod in await pods_on(client, name) if wanted.matches(pod.metadata.labels)]
-    verdict = choose_pods(name, members, draining)
+    selection = choose_pods(name, members, draining)
     copies = await check_copies(client, name, draining)
-    for warning in filter(None, (copies.warning, *verdict.warnings)):
+    for warning in filter(None, (copies.warning, *selection.warnings)):
         print_warning(warning)
 
     def evicted(pod: core_pb2.Pod) -> None:
@@ -209,7 +209,7 @@ async def _drain(
         again = f"trying again in {draining.retry_seconds:.0f}s"
         click.echo(f"pod/{pod.metadata.name} stays for now: {message}; {again}", err=True)
 
-    await evict_pods(client, verdict.pods_to_evict, draining, on_evicted=evicted, on_delayed=refused)
+    await evict_pods(client, selection.pods_to_evict, draining, on_evicted=evicted, on_delayed=refused)
     # The node has copies of replicated volumes: `spared` ones can do without it, and `last` ones cannot.
     if copies.spared or copies.last:
         await _switch_over(client, name, draining)
@@ -254,6 +254,7 @@ async def evict_pods(
             return
         on_evicted(pod)
         if not draining.dry_run:
+            # 0 means no limit. `waiting_for` below limits the time for all pods together.
             await wait_until_deleted(client, [pod], timeout=0)
             remaining.remove(pod.metadata.name)
 

@@ -95,7 +95,7 @@ def missing_pods(
     endpoint_slices: Iterable[services_pb2.EndpointSlice], selected: Iterable[core_pb2.Pod], events: Events
 ) -> list[MissingPod]:
     """Return the selected pods that are in no EndpointSlice. Pods that have ended are included only if
-    there are no others."""
+    no other pod is missing and the slices have no endpoints."""
     named = {
         endpoint.target_ref.uid for endpoint_slice in endpoint_slices for endpoint in endpoint_slice.endpoints
     }

@@ -14,7 +14,7 @@ _ATTEMPT_BYTES = 16
 
 
 class Sessions:
-    """The calls about sessions, which the leader answers."""
+    """The calls about sessions. The leader answers them, except for most calls to the provider."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -33,6 +33,7 @@ class Sessions:
         attempt = self._calls.rng.randbytes(_ATTEMPT_BYTES)
         message = access_pb2.SignInRequest(code=code, attempt=attempt, request=request)
         answer = await self._call(methods.SIGN_IN, message)
+        # The previous release sends no `fault`, so it is derived from the error's text.
         answer.fault = answer.fault or previous_release.fault_of_sign_in(answer.error)
         return answer
 
@@ -63,7 +64,7 @@ class Sessions:
         self, method: methods.Method[methods.Q, methods.R], request: methods.Q, *, at_leader: bool = False
     ) -> methods.R:
         call = self._calls.call_leader if at_leader else self._calls.call_any
-        # An authorization code works only once, so a slow answer must not cause a retry.
+        # An authorization code works only once, so a slow answer must not cause a retry (`patient`).
         return await call(method, request, patient=True)
 
     async def _call(

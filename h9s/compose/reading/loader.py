@@ -122,8 +122,9 @@ def _project(
         model = loader.project(files, directory, variables, ())
         loader.read_files_of(model["services"])
     except InvalidError as error:
-        if loader.strays:
-            refuse([loader.strays[0], error.message])
+        # `refuse` raises an InvalidError with all the given messages.
+        if loader.stray_characters:
+            refuse([loader.stray_characters[0], error.message])
         # A variable that is not set is the likely cause of the error, so it is named first.
         refuse([*loader.unset_variables({}), error.message])
         raise
@@ -135,7 +136,7 @@ def _project(
         for profile in sorted(active - known - {"", "*"})
     )
     inactive = {key: services.pop(key) for key in list(services) if not loader.is_active(services[key])}
-    warnings[:0] = [*loader.strays, *loader.unset_variables(inactive)]
+    warnings[:0] = [*loader.stray_characters, *loader.unset_variables(inactive)]
     if not services:
         hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
         raise loader.places.error((), f"there is no service{hint}")
@@ -143,8 +144,9 @@ def _project(
     written = model.pop("name", "") or default
     compose_name = re.sub(r"[^a-z0-9_-]", "", written.lower()).lstrip("_-")
     if loader.uses_name and not name and variables.get(_NAME, compose_name) != compose_name:
-        # Volumes and folders of deployed stacks may be named after the variable, so h9s keeps its value
-        # and only warns.
+        # A file uses COMPOSE_PROJECT_NAME, which h9s has set to the folder's name. Compose would set it to
+        # `compose_name`. Volumes and folders of deployed stacks may be named after the variable, so h9s
+        # keeps its value and only warns.
         warnings.append(
             f"{_NAME} is {default!r} here, and {compose_name!r} under Compose: "
             f"to get that, name the stack, as in `howbectl stack deploy {compose_name}`"
@@ -207,7 +209,7 @@ class _Loader:
         self.included: set[str] = set()
         self.extended: set[str] = set()
         #: Messages about invisible characters, which are the likely cause of any error.
-        self.strays: list[str] = []
+        self.stray_characters: list[str] = []
         #: Whether any file mentions COMPOSE_PROJECT_NAME.
         self.uses_name = False
         #: By service and path, the variables that an `env_file` sees: those of the project that names it.
@@ -292,7 +294,7 @@ class _Loader:
             text = text_encoding.decode(within_limit(self._stdin, source), source)
         else:
             text = read_text(file)
-        self.strays += filter(None, [yaml_text.stray_problem(text, source)])
+        self.stray_characters += filter(None, [yaml_text.stray_problem(text, source)])
         self.uses_name |= _NAME in text
         documents = read_documents(text, source, variables, self.warnings.append)
         self._count_files(len(documents) or 1)
@@ -342,7 +344,7 @@ class _Loader:
     ) -> Model:
         """Return the service on top of the one that it extends.
 
-        `chain` has the file and name of each service that extends it.
+        `chain` has the file and name of each service that extends this one, directly or through others.
         """
         service: Model = dict(document.model["services"][name])
         if (extends := service.pop("extends", None)) is None:
@@ -431,6 +433,7 @@ class _Loader:
 
     def _complete(self, name: str, service: Model) -> None:
         """Replace a service's `env_file` and `label_file` with the variables and labels in those files."""
+        # `key` is the key whose files are being read. An error is reported at that key.
         key = "env_file"
         try:
             found: dict[str, str] = {}

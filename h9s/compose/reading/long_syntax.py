@@ -72,6 +72,7 @@ class LongSyntax:
         for name, service in model.get("services", {}).items():
             for key, value in service.items():
                 service[key] = self._value(("services", name, key), value)
+        # The sections after `services` are `networks`, `volumes`, `configs` and `secrets`.
         for section in SECTIONS[1:]:
             entries = model.get(section, {})
             for name, entry in entries.items():
@@ -87,6 +88,7 @@ class LongSyntax:
         return os.path.normpath(self._directory / os.path.expanduser(text))
 
     def _device(self, text: str) -> str:
+        """Return the absolute path of the folder that a volume binds with `driver_opts.device`."""
         if text.startswith("/"):
             return text
         self._warn(
@@ -167,10 +169,12 @@ class LongSyntax:
             if not (written := long.get("source")):
                 raise ValueError("a bind needs a source")
             long["source"] = self.path(written)
-            # An absolute path is one of a node. Any other is `local`: it means the user's own files.
+            # An absolute path means a file of a node. Any other path means the user's own files, and is
+            # marked as `local`. So is one that was written with `${PWD}`, although it is absolute by now.
             began_with_pwd = any(isinstance(text, InWorkingDirectory) for text in (entry, written))
             if written[0] != "/" or began_with_pwd:
                 long["local"] = "home" if written[0] == "~" else True
+                # This raises InvalidError if the project may not use the path.
                 admitted(long["source"])
         return [long]
 

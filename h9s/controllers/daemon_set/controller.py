@@ -1,4 +1,4 @@
-"""The watches and views of the DaemonSet controller."""
+"""What the DaemonSet controller watches, and the observed state that it hands to `decide`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class DaemonSetController(WorkloadController):
         daemon_set = cluster.daemon_sets.get(*key)
         if daemon_set is None:
             return NOTHING_TO_DO
-        # Only the name is needed, which does not depend on the revision's number.
+        # Only the name is needed. It does not depend on the revision's number, so 0 will do.
         next_name = new_revision(daemon_set, 0).metadata.name
         return decide(
             ObservedDaemonSet(

@@ -54,7 +54,7 @@ class EndpointValue(NamedTuple):
 
 
 EndpointId: TypeAlias = tuple[tuple[str, ...], str]
-#: All endpoints of an owner of slices.
+#: All endpoints of one Service or Endpoints object, by their group and then by their id.
 Groups: TypeAlias = Mapping[Group, Mapping[EndpointId, EndpointValue]]
 
 

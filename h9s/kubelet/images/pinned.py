@@ -1,4 +1,8 @@
-"""Finds the image that an entry of an ImagePin stands for in the engine, or gets it."""
+"""Finds the image that an entry of an ImagePin stands for in the engine, or gets it.
+
+An *entry* (a PinnedImage) records which image a name such as `postgres:16` stands for in one revision of a
+workload. The name may mean another image by now, so images are returned with `by_id`, to be run by their id.
+"""
 
 from __future__ import annotations
 
@@ -96,6 +100,7 @@ class PinnedImages:
         found = await self.find(entry) or self._if_same(await self.loaded(entry.image), entry)
         if found is not None:
             return replace(await self.puller.ensure(found.id, NEVER), by_id=True)
+        # Messages show `sha256:` and the first 12 digits.
         version = (entry.digest or entry.platforms[0].id)[:19]
         missing_version = (
             f"this revision runs {entry.image} as it was ({version}), and this node does not have that "
@@ -129,8 +134,8 @@ class PinnedImages:
         raise problem
 
     def _if_same(self, image: Image | None, entry: PinnedImage) -> Image | None:
-        """Return the image if it is the entry's, or else None. Contents are compared too, because engines
-        with containerd's image store have other ids for the same images."""
+        """Return the image if it is the entry's, or else None. The checksums in `content` are compared too,
+        because engines with containerd's image store have other ids for the same images."""
         if image is None:
             return None
         identifiers = {

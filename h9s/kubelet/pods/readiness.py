@@ -18,6 +18,7 @@ def health_of(run: ObservedContainer, sync_state: PodSyncState) -> ContainerHeal
 
 def is_past_post_start(run: ObservedContainer, sync_state: PodSyncState) -> bool:
     """Return whether the run's postStart hook, if it has one, has succeeded."""
+    # Only hooks that this howbelet has started have a state. Any other run has no hook, or has had it before.
     return sync_state.hooks.get((run.id, HookKind.POST_START), HookState.DONE) is HookState.DONE
 
 
@@ -52,6 +53,7 @@ def failed_check(
         return Check.STARTUP
     if container.HasField("liveness_probe") and health.liveness is ProbeResult.FAILURE:
         return Check.LIVENESS
+    # The image's health check stops a container only if the pod's annotation has the setting `restart`.
     if run.health == UNHEALTHY and (stack_labels.health_check(pod, container.name) or {}).get("restart"):
         return Check.HEALTH
     return None

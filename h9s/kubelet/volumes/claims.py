@@ -42,7 +42,7 @@ class ClaimedPath:
 
 class ReplicatedVolumes(Protocol):
     """The replicated volumes of this node. `h9s.kubelet.replication.manager.ReplicationManager` implements
-    it."""
+    it. A `user` is who holds a volume from `acquire` until `release`. For a pod, it is the pod's uid."""
 
     async def acquire(self, volume: str, user: str) -> Path: ...
 
@@ -106,7 +106,7 @@ async def claimed_path(
 async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None:
     """Raise VolumeError if a host folder of the pod is being moved into a volume, or has been. What the pod
     wrote there would be lost."""
-    for claim, volume in await _ties(objects, pod):
+    for claim, volume in await _folder_claims(objects, pod):
         if (
             host_folders.is_adopted(claim)
             or volume is None
@@ -116,12 +116,14 @@ async def require_open_folders(objects: ObjectReader, pod: core_pb2.Pod) -> None
 
 
 async def lost_folders(objects: ObjectReader, pod: core_pb2.Pod) -> list[str]:
-    """Return the pod's host folders that do not exist, although their stack has had them before this
-    start."""
+    """Return the pod's host folders that do not exist, although they are not new.
+
+    A folder is not new if the pod has run before, or if the folder's PersistentVolume is older than the pod.
+    """
     has_run = any(each.container_id for each in pod.status.container_statuses)
     created = pod.metadata.creation_timestamp.ToSeconds()
     paths = []
-    for claim, volume in await _ties(objects, pod):
+    for claim, volume in await _folder_claims(objects, pod):
         if volume is None or not host_folders.is_folder(volume):
             continue
         if has_run or volume.metadata.creation_timestamp.ToSeconds() < created:
@@ -129,10 +131,10 @@ async def lost_folders(objects: ObjectReader, pod: core_pb2.Pod) -> list[str]:
     return [path for path in paths if not await asyncio.to_thread(os.path.exists, path)]
 
 
-async def _ties(
+async def _folder_claims(
     objects: ObjectReader, pod: core_pb2.Pod
 ) -> list[tuple[volumes_pb2.PersistentVolumeClaim, volumes_pb2.PersistentVolume | None]]:
-    """Return the bound claims of the pod's host folders, and their volumes."""
+    """Return the bound claims of the pod's host folders, each with its volume, or None if that is gone."""
     ties = []
     for name in sorted(host_folders.possible_claims(pod).intersection(storage.claim_names(pod))):
         claim = await _find(objects, volumes_pb2.PersistentVolumeClaim, pod.metadata.namespace, name, pod)

@@ -52,7 +52,8 @@ class Request(NamedTuple):
 
 
 def request_for(source: str, options: Iterable[str]) -> Request:
-    """Sort out the options of a share. Of two that contradict each other, the later counts."""
+    """Return the request for a share such as `//server/share`. Of two options that contradict each other,
+    the later counts."""
     server = source.split("/")[2].strip("[]")
     flags = 0
     rest = []
@@ -73,7 +74,7 @@ def mount(source: str, target: str, *options: str, login: str) -> None:
     """Mount a share. `login` has the options with the user and the password. Raises H9sError."""
     server, flags, rest = request_for(source, options)
     try:
-        # The kernel resolves no names. IPv4 comes first in this order.
+        # The kernel resolves no names. `min` prefers IPv4, whose address family has the lower number.
         address = min(socket.getaddrinfo(server, None), key=lambda found: found[0])[4][0]
     except (OSError, UnicodeError) as error:
         raise H9sError(f"this node cannot resolve the name {server}") from error

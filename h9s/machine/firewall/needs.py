@@ -139,7 +139,7 @@ def needs_of(machine: Machine, facts: ClusterFacts) -> Needs:
     nodes = _sorted(_addresses(facts.nodes) - own)
     servers = _sorted(set(facts.servers) - own)
     pods = tuple(filter(None, (network.pod_cidr if network is not None else "", machine.engine_range)))
-    # What a pod sends to another machine's address has the address of its own machine.
+    # What a pod sends to another machine's address arrives with the address of the pod's machine as sender.
     senders = _Senders(nodes, servers, pods, members=(*_sorted({*nodes, *servers}), *pods))
     # Drop the openings without ports or without senders. Sources of None mean anyone, so those stay.
     openings = tuple(each for each in _openings(machine, facts, senders) if each.ports and each.sources != ())
@@ -181,7 +181,8 @@ def _openings(machine: Machine, facts: ClusterFacts, senders: _Senders) -> Itera
         if network is not None and network.dns_address:
             yield Opening("DNS", protocol, (_DNS_PORT,), pods, network.dns_address)
     if machine.connects_pods:
-        # The tunnel that keeps clients' addresses runs between the gateways of the pod ranges.
+        # The pod ranges are senders too. The tunnel for Services that keep their clients' addresses runs
+        # between the gateway addresses of the nodes' pod ranges.
         yield Opening("VXLAN", "udp", (VXLAN_PORT,), (*nodes, *pods) if nodes else ())
         if network is not None and network.transport == cluster_network.WIREGUARD:
             # Nobody knows the address of a node behind NAT, and WireGuard answers no stranger.
@@ -203,12 +204,13 @@ def _volume_peers(machine: Machine, facts: ClusterFacts, addresses: tuple[str, .
     """Return the addresses from which other copies of volumes connect: the nodes' `addresses`, and through
     WireGuard their pods' gateways. There are none if this machine keeps no copies."""
     others = {node.metadata.name: node for node in facts.nodes}
-    # `pop` also takes this machine's own node out of `others`.
+    # A node whose offer to keep copies has a `problem` keeps none. `pop` also takes it out of `others`.
     if replication.offer_of(others.pop(machine.node_name, core_pb2.Node())).problem:
         return ()
     if facts.network is None or facts.network.transport != cluster_network.WIREGUARD:
         return addresses
     ranges = (ip_network(node.spec.pod_cidr, strict=False) for node in others.values() if node.spec.pod_cidr)
+    # The gateway of a node's pods has the address after the network address of their range.
     return (*addresses, *_sorted(str(each.network_address + 1) for each in ranges))
 
 

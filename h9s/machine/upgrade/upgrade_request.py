@@ -27,7 +27,7 @@ _BEGUN, _DONE, _FAILED = "Upgrading", "Upgraded", "UpgradeFailed"
 @dataclass(frozen=True)
 class UpgradeRequest:
     """A request that `machine` install the wheel `file`, which is stored in so many `parts`, and restart with
-    it. Each request has its own `id`."""
+    it. Each request has its own `id`. `parts` is a number as text, because a ConfigMap holds only text."""
 
     id: str
     machine: str
@@ -58,7 +58,9 @@ async def store_wheel(client: Client, file: str, content: bytes) -> UpgradeReque
     """Store a wheel in the cluster, and return a request for it that has no id and names no machine yet."""
     parts = [content[start : start + _PART_BYTES] for start in range(0, len(content), _PART_BYTES)]
     for number, part in enumerate(parts):
-        await _put(client, config_pb2.ConfigMap(metadata=_part(number), binary_data={_CONTENT: part}))
+        await _put(
+            client, config_pb2.ConfigMap(metadata=_part_metadata(number), binary_data={_CONTENT: part})
+        )
     digest = hashlib.sha256(content).hexdigest()
     return UpgradeRequest(id="", machine="", file=file, sha256=digest, parts=str(len(parts)))
 
@@ -68,7 +70,7 @@ async def fetch_wheel(client: Client, request: UpgradeRequest) -> bytes:
     was requested."""
     content = bytearray()
     for number in range(int(request.parts)):
-        stored = await client.get(config_pb2.ConfigMap, _part(number).name, NAMESPACE)
+        stored = await client.get(config_pb2.ConfigMap, _part_metadata(number).name, NAMESPACE)
         content += stored.binary_data[_CONTENT]
     if hashlib.sha256(content).hexdigest() != request.sha256:
         raise InvalidError(f"the stored wheel {request.file} is damaged, or another one has replaced it")
@@ -89,7 +91,7 @@ async def read_request(client: Client) -> UpgradeRequest | None:
 
 async def remove_request(client: Client, request: UpgradeRequest) -> None:
     """Remove a request and its wheel."""
-    for name in (UPGRADE, *(_part(number).name for number in range(int(request.parts)))):
+    for name in (UPGRADE, *(_part_metadata(number).name for number in range(int(request.parts)))):
         try:
             await client.delete(config_pb2.ConfigMap, name, NAMESPACE)
         except NotFoundError:
@@ -107,7 +109,7 @@ async def send_answer(client: Client, request: UpgradeRequest, answer: Answer) -
         reason = _BEGUN
     now = now_timestamp(client.clock)
     event = core_pb2.Event(
-        metadata=meta_pb2.ObjectMeta(name=_event(request), namespace=NAMESPACE),
+        metadata=meta_pb2.ObjectMeta(name=_event_name(request), namespace=NAMESPACE),
         involved_object=meta_pb2.ObjectReference(
             api_version="v1", kind="ConfigMap", namespace=NAMESPACE, name=UPGRADE
         ),
@@ -124,7 +126,7 @@ async def send_answer(client: Client, request: UpgradeRequest, answer: Answer) -
 
 async def read_answer(client: Client, request: UpgradeRequest) -> Answer | None:
     """Return what the machine has answered, or None if it has not answered yet."""
-    event, _ = await client.look_up(core_pb2.Event, _event(request), NAMESPACE)
+    event, _ = await client.look_up(core_pb2.Event, _event_name(request), NAMESPACE)
     if event is None:
         return None
     error = event.message if event.reason == _FAILED else ""
@@ -139,9 +141,9 @@ async def _put(client: Client, obj: M) -> None:
         await client.update(obj)
 
 
-def _part(number: int) -> meta_pb2.ObjectMeta:
+def _part_metadata(number: int) -> meta_pb2.ObjectMeta:
     return meta_pb2.ObjectMeta(name=f"{UPGRADE}-wheel-{number}", namespace=NAMESPACE)
 
 
-def _event(request: UpgradeRequest) -> str:
+def _event_name(request: UpgradeRequest) -> str:
     return f"{UPGRADE}.{request.id}"

@@ -3,6 +3,8 @@
 The names of services on the networks of stacks (see `stack_networks`) are a third source. Those without a
 dot are answered at once. Those with a dot are tried last, after the pod has tried its search domains and
 the upstream servers have been asked. So no stack can take over a name of the cluster or of the internet.
+
+`client` is always the address from which the query came. The answer for a stack's service depends on it.
 """
 
 from __future__ import annotations
@@ -99,6 +101,7 @@ class Resolver:
         says.
         """
         question = query.question[0]
+        # For `db.shop.svc.DOMAIN`, these are `db` and `shop`. For a name of another form, both are "".
         bare, namespace = self.zone.searched(question.name)
         # A name without a dot has two labels, because the root counts as one.
         if len(question.name) == 2 and question.rdtype in (A, AAAA):
@@ -132,7 +135,8 @@ class Resolver:
         return LookupResult(Outcome.FOUND, records) if records else found[0]
 
     def _for_one_client(self, query: Message, found: LookupResult) -> Message:
-        """Return a response that is not authoritative, which keeps it out of the packet cache."""
+        """Return a response that is not authoritative. `packet_cache` keeps only authoritative ones, so no
+        other client gets it."""
         reply, _ = self._answer_from_zone(query, query.question[0].name, query.question[0].rdtype, found)
         reply.flags &= ~dns.flags.AA
         return reply

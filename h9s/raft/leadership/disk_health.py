@@ -13,7 +13,7 @@ from h9s.raft.core import RaftCore
 
 log = logging.getLogger(__name__)
 
-#: Seconds between two attempts.
+#: Seconds between two attempts to transfer the leadership because of a full disk.
 _PAUSE = 10.0
 #: A replica that lacks at most this many entries gets them in a moment.
 _MAX_LAG = 1000
@@ -96,16 +96,16 @@ class SlowDiskLeadershipTransfer:
         self._timeout = core.settings.disk_timeout
         self._transfer_leadership = transfer_leadership
         #: The journal's write that was running at the last tick, and when it was first seen.
-        self._batch: object = None
+        self._write: object = None
         self._since = 0.0
 
     def advance(self) -> None:
         """Check how long the current write has taken, and begin a transfer if the disk hangs. Call this at
         every tick."""
-        batch, now = self._core.journal.current_write, self._core.monotonic()
-        if batch is not self._batch or not self._core.is_leader:
-            self._batch, self._since = batch, now
-        elif batch is not None and now - self._since >= self._timeout and self._core.others:
+        write, now = self._core.journal.current_write, self._core.monotonic()
+        if write is not self._write or not self._core.is_leader:
+            self._write, self._since = write, now
+        elif write is not None and now - self._since >= self._timeout and self._core.others:
             log.warning(
                 "the disk has not answered for %.1f s: another replica should lead", now - self._since
             )

@@ -38,6 +38,7 @@ async def describe(client: Client, sync: Sync) -> dict[str, Any]:
     entries = [(folder.path, each) for folder in sync.status.folders for each in folder.objects]
     # By folder: the objects that somebody has changed, each with whether it was deleted.
     changed: dict[str, list[tuple[SyncObject, bool]]] = {}
+    # `unseen` has the kinds of the objects that could not be read.
     workloads, unseen = [], set()
     for (path, entry), obj in zip(
         entries, await read_entries(client, [it for _, it in entries]), strict=True
@@ -88,8 +89,10 @@ async def describe(client: Client, sync: Sync) -> dict[str, Any]:
 
 
 async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
-    """Return whether all these orphans have been deleted. The sync's status learns that only at a later
-    run."""
+    """Return whether all these orphans have been deleted. The sync's status learns that only at a later run.
+
+    Orphans are the stacks and objects that a folder no longer has, and that the sync has not removed.
+    """
     try:
         for each in filter(syncs.is_stack, orphans):
             if await read_members(client, Stack(each.name, each.namespace)):
@@ -150,7 +153,8 @@ async def _edit(client: Client, entry: SyncObject, is_deleted: bool, *, with_aut
         for change in (await client.history.revisions(key, limit=100)).changes:
             if not change.author:
                 continue
-            # The author made the newest change that deleted the object, or that left its deployed state.
+            # Changes come newest first. For a deleted object, look for the deletion. Otherwise, look for a
+            # change before which the object was still as the sync had deployed it.
             is_cause = change.after is None if is_deleted else not has_changed(entry, change.before)
             if is_cause:
                 return f"{text} by {change.author}"

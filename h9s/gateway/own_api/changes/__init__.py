@@ -8,6 +8,8 @@ Two parameters each leave out one half of the stream:
 
 - With `after`, a client resumes. It has the objects already, and gets only the changes after that revision.
 - With `at`, a client looks at the past. It gets the objects as they were at that revision, and no changes.
+
+With the parameter `diagnoses`, the stream also has diagnoses of the objects. `Verdicts` makes and sends them.
 """
 
 from __future__ import annotations
@@ -138,7 +140,7 @@ class _Stream:
         options = self._options
         first, *others = options.resources.values()
         # `pages` has one task for each resource, which reads its next page. The first page of the first
-        # resource fixes the revision, and the others are then read at once.
+        # resource fixes the revision, and the others are then read concurrently.
         pages = [asyncio.create_task(self._page(first, options.at))]
         try:
             revision = options.at or (await pages[0]).revision
@@ -195,7 +197,8 @@ class _Stream:
         except InvalidError as error:
             if not (revision and is_unknown_kind(error)):
                 raise
-            # While a replica is too old for a kind, it has no objects. The watch goes to a newer replica.
+            # This replica is too old to know the kind, so the kind has no objects yet. The watch for later
+            # changes goes to a newer replica.
             return api_pb2.ListResponse(revision=revision)
 
     async def _follow(self) -> NoReturn:

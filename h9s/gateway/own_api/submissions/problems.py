@@ -10,7 +10,7 @@ from h9s.api.manifests.source_positions import MarkedDict, location
 from h9s.errors import FieldError, InvalidError
 
 ERROR = "Error"
-#: Somebody else has written the field. `force` overrules that.
+#: Somebody else has written the field. A submission with `force` writes it anyway.
 CONFLICT = "Conflict"
 WARNING = "Warning"
 
@@ -41,7 +41,7 @@ class Problem(NamedTuple):
         return {name: value for name, value in fields.items() if value}
 
     def field_error(self) -> FieldError:
-        """Return the problem as an error of the Submission."""
+        """Return the problem as an error in `spec.text`, the field of a Submission that has the text."""
         text = location("", self.line) + str(FieldError(self.path, self.message))
         return FieldError("spec.text", _sendable(text))
 
@@ -91,7 +91,11 @@ def _key_at(mapping: dict[str, Any], path: str) -> tuple[str, str] | None:
 
 
 def _item(items: list[Any], selector: str) -> Any:
-    """Return the item that the text between a path's brackets names, or None."""
+    """Return the item that the text between a path's brackets names, or None.
+
+    The text is an index (`0`), a name (`web`), or keys with JSON values (`port=80,protocol="TCP"`). Of
+    several keys, only the first is compared.
+    """
     if re.fullmatch(r"[0-9]{1,9}", selector):
         return items[int(selector)] if int(selector) < len(items) else None
     name, is_keyed, wanted = selector.partition(",")[0].partition("=")

@@ -32,7 +32,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     prefix = f"/api/v1/namespaces/{request.namespace}/{request.resource.plural}/{request.name}/proxy"
     _, mark, query = http.raw_path.partition("?")
     if not request.rest and http.method in ("GET", "HEAD") and not wanted_upgrade(http):
-        # Relative links in the page need the slash.
+        # The path ends with `/proxy`. Redirect to `/proxy/`, because relative links need the slash.
         return web.Response(status=301, headers={"Location": f"{prefix}/{mark}{query}"})
     address = format_address(destination.ip, destination.port)
     head = _request_head(http, prefix, f"{request.rest or '/'}{mark}{query}", address)
