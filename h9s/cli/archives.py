@@ -41,7 +41,7 @@ _CHUNKS_AHEAD = 16
 _READ_BYTES = 64 * 1024
 _WRITE_BYTES = 256 * 1024
 #: The permission bits that a copied file may keep. Only its owner may write it, and it has no special bits.
-_DEFAULT_MODE = 0o755
+_ALLOWED_MODE = 0o755
 #: The user who copies a file can always read and replace it.
 _OWNER_MODE = 0o600
 #: The exit codes for a program that does not exist.
@@ -92,7 +92,8 @@ class RemoteContainer:
             await call.write(api_pb2.ExecRequest(stdin_eof=True))
 
         async def end() -> tuple[int, str]:
-            # A command that has failed reads no more, so the writing must not be waited for.
+            # A command that has failed reads no more, so `write` might never end. Raising here keeps
+            # `_wait_for_both` from waiting for it. Only a success is returned, as the exit code 0.
             _raise_on_failure(*await _wait_for_exit(call, take or _discard))
             return 0, ""
 
@@ -245,7 +246,7 @@ class _CallWriter(io.RawIOBase):
 
     def write(self, data: Any) -> int:
         """Write, blocking the thread. Raises H9sError."""
-        _wait_for(self._call.write(api_pb2.ExecRequest(stdin=bytes(data))), self._loop)
+        _run_in_loop(self._call.write(api_pb2.ExecRequest(stdin=bytes(data))), self._loop)
         self._count(len(data))
         return len(data)
 
@@ -265,7 +266,7 @@ class _CallReader(io.RawIOBase):
     def read(self, size: int = _READ_BYTES) -> bytes:
         """Read, blocking the thread."""
         while len(self._rest) < size and not self._has_ended:
-            chunk = _wait_for(self._chunks.get(), self._loop)
+            chunk = _run_in_loop(self._chunks.get(), self._loop)
             self._count(len(chunk))
             self._rest += chunk
             self._has_ended = not chunk
@@ -279,7 +280,7 @@ class _CallReader(io.RawIOBase):
             pass
 
 
-def _wait_for(work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
+def _run_in_loop(work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> T:
     """Run `work` in the event loop from another thread, and block that thread until it returns."""
     return asyncio.run_coroutine_threadsafe(work, loop).result()
 
@@ -327,7 +328,7 @@ def extract_member(
             raise CommandError(f"{name} is neither a file nor a directory")
         with destination.open("wb") as file:
             shutil.copyfileobj(content, file)
-        destination.chmod(member.mode & _DEFAULT_MODE)
+        destination.chmod(member.mode & _ALLOWED_MODE)
         return destination
     destination.mkdir(parents=True, exist_ok=True)
     if relative == ".":
@@ -375,7 +376,7 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, name
         path.unlink(missing_ok=True)
         with path.open("wb") as file:
             shutil.copyfileobj(content, file)
-        path.chmod(member.mode & _DEFAULT_MODE | _OWNER_MODE)
+        path.chmod(member.mode & _ALLOWED_MODE | _OWNER_MODE)
         os.utime(path, (member.mtime, member.mtime))
 
 

@@ -295,6 +295,7 @@ class Client:
         """Return custom objects of one kind in another of its versions. Reads return them as they are
         stored."""
         request = extensions_pb2.ConvertRequest(objects=objects, api_version=api_version)
+        # With `patient`, a slow answer causes no retry: only a broken connection or a hanging server does.
         return (
             await self._calls.call_any(methods.CONVERT, request, timeout=_CONVERT_SECONDS, patient=True)
         ).objects
@@ -522,7 +523,7 @@ class Client:
         )
 
     async def find_proxies(self, namespace: str, stack: str) -> docker_view_pb2.FindProxiesResponse:
-        """Return a stack's remembered options, and the reverse proxies of other stacks."""
+        """Return the options that a stack's last deploy stored, and the reverse proxies of other stacks."""
         request = docker_view_pb2.FindProxiesRequest(namespace=namespace, stack=stack)
         return await self._calls.call_any(methods.FIND_PROXIES, request)
 

@@ -73,5 +73,6 @@ class DefinitionController(Controller[str]):
         return found if CLEANUP_FINALIZER in found.metadata.finalizers else None
 
     def _keys_of_object(self, old: CustomObject | None, _new: CustomObject | None) -> Iterable[str]:
+        # A definition has the name of its resource, such as `widgets.example.com`.
         name = "" if old is None else kind_of(old).resource
         return () if self._being_deleted(name) is None else (name,)

@@ -26,7 +26,8 @@ _PROXY_HEADERS = ("X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X
 
 
 def require_same_origin(http: web.BaseRequest, *, has_certificate: bool) -> None:
-    """Raise StatusError if a page from another origin has made the request."""
+    """Raise StatusError if a page from another origin has made the request. `has_certificate` says that the
+    request came with a client certificate."""
     if "Sec-Fetch-Site" not in http.headers and "Origin" not in http.headers:
         return
     if not has_certificate and _brings_its_own_token(http):
@@ -84,6 +85,7 @@ def _plain_host(host: str) -> str:
 
 
 def _is_library(http: web.BaseRequest, origin: str) -> bool:
+    """Return whether the origin is only the placeholder that a Go program gives its WebSocket library."""
     is_browser = http.headers.get("User-Agent", "").startswith("Mozilla/")
     return origin == _PLACEHOLDER_ORIGIN and not is_browser
 

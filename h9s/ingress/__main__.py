@@ -204,7 +204,8 @@ async def _serve(arguments: Arguments, config: ClientConfig, program: str, conne
                 PORTS_ANNOTATION: [NO_PORTS] if haproxy.why_not_listen() else list(map(str, ports)),
             },
         )
-        # The outer group ends last: HAProxy needs its tasks while it finishes its requests.
+        # The outer group ends last, because HAProxy needs the password server and the access log while it
+        # finishes its requests.
         async with asyncio.TaskGroup() as outer, asyncio.TaskGroup() as group:
             renewal = CertificateRenewal(arguments.client_config, client)
             group.create_task(renewal.run(), name="certificate")

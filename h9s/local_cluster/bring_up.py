@@ -94,6 +94,8 @@ async def bring_up(
 ) -> Running:
     """Start the processes that do not run, and wait until everything answers.
 
+    With `example`, also create the objects of `EXAMPLE_FILE`, unless an earlier start has done so.
+
     Raises UsageError for settings that are not possible, ProcessError with the end of its log if a process
     dies, TimeoutExpiredError with what is still missing.
     """
@@ -252,7 +254,8 @@ async def await_gateways(
 async def _await_example(
     cluster: LocalCluster, client: Client, progress: Progress, *, first: bool
 ) -> tuple[PodAnswer, ...]:
-    """Apply the example the first time, and wait for it if it exists."""
+    """Create the example if `first` is set. If the example exists, wait for it and return its pods'
+    answers."""
     if first:
         try:
             await client.commit([operations.create(one) for one in _example_objects()])

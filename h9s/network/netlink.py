@@ -17,6 +17,7 @@ NETLINK_NETFILTER = 12
 REQUEST = 0x1
 ACK = 0x4
 DUMP = 0x300
+#: The flag in the number of an attribute that contains other attributes.
 NESTED = 0x8000
 
 # The types of messages that end an answer.
@@ -31,7 +32,8 @@ _RECEIVE_BYTES = 1 << 18
 
 
 class Message(NamedTuple):
-    """A netlink message. `payload` follows netfilter's own header, which contains `family`."""
+    """A netlink message. `payload` is its body without the first four bytes. In netfilter's messages, those
+    are netfilter's own header, which begins with `family`."""
 
     type: int
     sequence: int
@@ -123,7 +125,7 @@ NEW_NEIGHBOUR = 28
 CREATE = 0x600
 #: The flags of a request that replaces an existing object.
 CREATE_OR_REPLACE = 0x500
-#: ifinfomsg: family, type, index, flags, and which of them are meant.
+#: ifinfomsg: family, type, index, flags, and a mask of the flags to change.
 LINK = struct.Struct("=BxHiII")
 #: ndmsg: family, index, state, flags, type.
 NEIGHBOUR = struct.Struct("=BxxxiHBB")

@@ -74,7 +74,8 @@ class PodRequirements:
 
     @cached_property
     def static_part(self) -> PodRequirements:
-        """The requirements without what the pod takes of a node. That is all that the static filters read."""
+        """The requirements without the resources and ports that the pod takes of a node. The filters in
+        `filters.STATIC_FILTERS` read only this part."""
         return replace(self, requests=NO_RESOURCES, host_ports=(), extended=())
 
     @cached_property
@@ -157,7 +158,11 @@ def _host_ports(spec: core_pb2.PodSpec) -> tuple[HostPort, ...]:
 
 
 def _extended_resources(spec: core_pb2.PodSpec) -> tuple[tuple[str, int], ...]:
-    """Return the pod's extended resources, added up as `pods.cpu_and_memory_requests` does."""
+    """Return the pod's extended resources, added up as `pods.cpu_and_memory_requests` does.
+
+    The pod needs the most that is in use at one time. Each init container runs beside the sidecars that have
+    started before it, and the main containers run beside all sidecars.
+    """
     sidecars = Counter[str]()
     init_peak = Counter[str]()
     for container in spec.init_containers:

@@ -27,6 +27,7 @@ _ITEM_OVERHEAD = 64
 class StateSnapshot(NamedTuple):
     """An immutable copy of the whole replicated state at one moment."""
 
+    #: All keys with their values, grouped by the part of the key up to its last slash.
     groups: Groups
     #: The number of keys.
     objects: int
@@ -46,8 +47,9 @@ class StateSnapshot(NamedTuple):
 
 def encode(snapshot: StateSnapshot) -> Iterator[bytes]:
     """Yield the parts of the serialized snapshot. Each is made without a noticeable pause."""
-    # The header's `compact_revision` is older than archives. It says where the history in this snapshot
-    # begins, and `history_floor` says up to where the cluster has compacted.
+    # The header's `compact_revision` was named before h9s had archives, and differs from that of
+    # `StateSnapshot`: it says where the history in this snapshot begins. The header's `history_floor` says up
+    # to where the cluster has compacted.
     header = log_pb2.SnapshotHeader(
         format_version=FORMAT_VERSION,
         revision=snapshot.revision,
@@ -151,6 +153,7 @@ def _item(source: log_pb2.SnapshotItem) -> KeyValue:
 
 
 def _fill_revision(encoded: log_pb2.SnapshotRevision, record: RevisionRecord) -> int:
+    """Copy the record into `encoded`, and return about how many bytes it takes."""
     encoded.revision = record.revision
     encoded.time_ms = record.time_ms
     encoded.author = record.author

@@ -1,4 +1,7 @@
-"""The part of an object or a configuration that field managers can own."""
+"""The part of an object or a configuration that field managers can own.
+
+A *configuration* is the manifest that an applier sends: it has only the fields that the applier wants to own.
+"""
 
 from __future__ import annotations
 

@@ -36,7 +36,8 @@ def set_resource_defaults(pod: core_pb2.Pod, ranges: LimitRanges) -> bool:
 
 
 def fill(pod: core_pb2.Pod, ranges: LimitRanges) -> None:
-    """Set only the requests and limits that the containers leave open, in place."""
+    """Set the requests and limits that the containers leave open, in place. Unlike `set_resource_defaults`,
+    change nothing else."""
     for item in _items(ranges, CONTAINER):
         for container in (*pod.spec.containers, *pod.spec.init_containers):
             resources = container.resources

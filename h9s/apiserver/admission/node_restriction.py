@@ -1,6 +1,7 @@
 """Kubernetes' NodeRestriction: what a node may not change in its own Node, and in what nodes share.
 
-Labels, taints and owners decide which pods a node gets.
+Labels, taints and owners decide which pods a node gets. The authorizer calls these functions only for the
+writes of nodes, so `caller.name` is the name of a node.
 """
 
 from __future__ import annotations
@@ -96,6 +97,7 @@ def _with_part_of(
     # A node may remove its own retired copies from the record, or mark them as failed.
     failures = {each.id: each.failure for each in new.retired}
     for each in list(status.retired):
+        # A copy is not in `new.retired` if the node has removed it, and also if it has changed it.
         if each.node_name == node and each not in new.retired:
             each.failure = each.failure or failures.get(each.id, "")
             if each.id not in failures:

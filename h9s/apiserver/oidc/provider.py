@@ -1,4 +1,4 @@
-"""One provider: its endpoints, its keys, and the tokens that they have signed.
+"""One OpenID Connect provider: its endpoints, its keys, and the tokens that these keys have signed.
 
 Anybody can send tokens with unknown keys. So a replica has at most one request for keys under way, and pauses
 between two of them. While the provider is down, the last keys stay in use.
@@ -26,10 +26,12 @@ from h9s.settings.table import Oidc
 
 logger = logging.getLogger(__name__)
 
-#: After this time, a key that the provider has withdrawn no longer counts.
+#: Keys of this age are fetched again, so that one that the provider has withdrawn no longer counts.
 MAX_AGE_SECONDS = 600.0
+#: The shortest pause between two fetches of the keys, except for a token that the provider has just sent.
 PAUSE_SECONDS = 5.0
-#: Anybody can begin to sign in, and each step holds a connection.
+#: How many requests of sign-ins may wait for the provider at once. There is a limit because anybody can begin
+#: to sign in, and each request holds a connection.
 MAX_REQUESTS = 32
 _MAX_CACHED = 4096
 DEVICE_ENDPOINT = "device_authorization_endpoint"
@@ -125,7 +127,8 @@ class Provider:
             first = await self._http.request(url, form, authorization=basic)
             if not (first.refuses_client and "client_secret_post" in methods):
                 return first
-            # Discovery does not tell the method of one client, and Pocket ID ignores Basic beside client_id.
+            # Try again with the secret in the form. The discovery document does not say which method this
+            # client must use, and the provider Pocket ID ignores the Basic header if the form has client_id.
             second = await self._http.request(url, with_secret)
         # If sending the secret in the form does not work either, the first answer says best what is wrong.
         return first if second.refuses_client or second.document.get("error") == "invalid_request" else second
@@ -173,7 +176,7 @@ class Provider:
         if not self._problem and self._age() >= MAX_AGE_SECONDS:
             await asyncio.shield(self._fetching())
         elif self._problem and self._age() >= PAUSE_SECONDS:
-            # Nobody whose key is known waits for a provider that was down.
+            # The provider was down, so fetch in the background: tokens with known keys need not wait for it.
             self._fetching()
 
     def _fetching(self) -> asyncio.Task[None]:

@@ -64,7 +64,7 @@ class CommitStreamSession:
         #: Commits that were read and whose answers are not written yet.
         self._unanswered = 0
         self._responses: deque[api_pb2.CommitStreamResponse] = deque()
-        #: The size of the last response.
+        #: The bytes of the objects in the last of `_responses`, to which new answers are added.
         self._size = 0
         self._keepalive: asyncio.TimerHandle | None = None
         #: Set when there is a response to write, or when reading has ended.
@@ -99,6 +99,7 @@ class CommitStreamSession:
                     await asyncio.sleep(0)
                 for item in request.items[start : start + _SLICE]:
                     await self._submit(item)
+                # Propose the Commits of this slice to Raft now, not at the end of the event loop's turn.
                 self._committer.store.flush()
                 while self._unanswered > MAX_UNANSWERED or len(self._responses) > _MAX_MESSAGES:
                     self._can_read.clear()

@@ -48,8 +48,9 @@ def web_command(session: Session, local: bool, address: str | None, set_name: st
         )
     given = None if address is None else parse_address(address)
     if session.config.login:
-        # Sign-in links are only for users with a certificate. Others get the plain address, where the page
-        # sends them to the OpenID Connect provider.
+        # This user has signed in with `howbectl login`, and `login` has the addresses of gateways. Sign-in
+        # links are only for users with a certificate. Others get the plain address, where the page sends them
+        # to the OpenID Connect provider.
         click.echo(page_url(given or session.config.login[0]))
         return
 

@@ -34,8 +34,9 @@ class Change(NamedTuple):
 
 @dataclass(frozen=True)
 class History:
-    """An autoscaler's recommendations and changes, oldest first. They are kept in memory only. A new leader
-    starts with the current number of replicas, and so removes none for a whole stabilization window."""
+    """An autoscaler's recommendations and changes, oldest first. They are kept in memory only. A controller
+    manager that takes over starts with the current number of replicas as its only recommendation, and so
+    removes none for a whole stabilization window."""
 
     recommendations: tuple[Recommendation, ...] = ()
     changes: tuple[Change, ...] = ()

@@ -18,8 +18,11 @@ from h9s.controllers.workloads import WorkloadController
 
 
 class JobController(WorkloadController):
-    """Runs the pods of Jobs, and counts them. Its keys are those of Jobs, existing or deleted. An empty name
-    stands for tracked pods without a Job."""
+    """Runs the pods of Jobs, and counts them. Its keys are those of Jobs, existing or deleted.
+
+    A pod is *tracked* while it has the finalizer that keeps it until it is counted. A key with an empty name
+    stands for the tracked pods of a namespace that have no Job.
+    """
 
     name: ClassVar[str] = "job"
     events_on = batch_pb2.Job
@@ -32,6 +35,7 @@ class JobController(WorkloadController):
         return (
             watch_own(self._cluster.jobs),
             Watch(self._cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
+            # Try again to create refused pods when a quota may admit more, or a service account is new.
             *self._watch_obstacles(_is_short),
         )
 
@@ -61,6 +65,7 @@ class JobController(WorkloadController):
         if key is not None:
             yield key
         if controller_of(pod) is None:
+            # These are the Jobs that may adopt the pod.
             yield from self._keys_of_part(pod)
 
 

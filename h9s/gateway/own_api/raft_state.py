@@ -1,4 +1,4 @@
-"""Makes Replicas and Failovers of what the replicas have answered. Pure."""
+"""Turns the replicas' status responses into the API's documents of the kinds Replica and Failover. Pure."""
 
 from __future__ import annotations
 
@@ -111,8 +111,8 @@ class RaftState:
 
 
 def _lag(member: Replica, leader: ClusterStatusResponse) -> int | None:
-    """Return how many entries the member lacks, or None if that is not known. A new leader takes the log of a
-    replica for empty until it hears from it."""
+    """Return how many entries the member lacks, or None if that is not known. Until a new leader hears from
+    a replica, it assumes that the replica's log is empty. So a lag of the whole log counts as unknown."""
     is_known = member.HasField("lag_entries") and member.lag_entries < leader.last_log_index
     return member.lag_entries if is_known else None
 

@@ -131,7 +131,7 @@ async def _next_before(
 
 
 #: How often to check whether a command has started, or its container has ended.
-_START_LOOK_SECONDS = 0.1
+_QUICK_POLL_SECONDS = 0.1
 #: How long `kill` waits for a command to start.
 _LONGEST_START_SECONDS = 5.0
 #: The exit codes of a process that was killed, or could not start, because its container ended.
@@ -191,7 +191,7 @@ class DockerExec(HijackedSession):
     async def started(self) -> None:
         """Wait until the process runs: the engine answers before it starts it."""
         while True:
-            await asyncio.sleep(_START_LOOK_SECONDS)
+            await asyncio.sleep(_QUICK_POLL_SECONDS)
             inspected = await self._inspect()
             if inspected is None or inspected["Pid"] or inspected["ExitCode"] is not None:
                 return
@@ -272,14 +272,14 @@ class DockerExec(HijackedSession):
         return code
 
     async def _is_ending(self) -> bool:
-        """Return whether its container has ended, or ends within a second."""
+        """Return whether the command's container has ended, or ends within a second."""
         try:
             async with time_limit(_ENDING_SECONDS):
                 while True:
                     state = await _state_of(self._engine, self._container_id)
                     if state is None or not state["Running"]:
                         return True
-                    await asyncio.sleep(_START_LOOK_SECONDS)
+                    await asyncio.sleep(_QUICK_POLL_SECONDS)
         except TimeoutError:
             return False
 

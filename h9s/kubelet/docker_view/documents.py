@@ -18,7 +18,8 @@ _SWARM_ID_LENGTH = 25
 
 @dataclass(frozen=True)
 class Entry:
-    """One item of a list. `terms` has the values that select it, by the name of the filter."""
+    """One item of a list in the API, such as a container. `terms` says which values of each filter select
+    it: with `{"role": ["worker"]}`, the filter `role=worker` does."""
 
     document: Document
     labels: Mapping[str, str]
@@ -37,7 +38,8 @@ def no_entries() -> Entries:
 
 
 def entries_of(part: DockerViewPart) -> Entries:
-    """Return what a part adds to each list."""
+    """Return what a part of the view adds to each list. A part has the nodes, or the services of one
+    namespace."""
     found = no_entries()
     listed = [("nodes", _node(each)) for each in part.nodes]
     listed += (pair for each in part.services for pair in _Service(each).entries())
@@ -115,8 +117,8 @@ def _network(name: str) -> Entry:
 
 
 class _Service:
-    """One service of a stack, shown both as Compose and as Swarm would show it: a file does not say which of
-    them it is for."""
+    """One service of a stack, shown both as Compose and as Swarm would show it: a Compose file does not say
+    which of them it is for."""
 
     def __init__(self, service: DockerService) -> None:
         self._service = service
@@ -277,7 +279,8 @@ class _Service:
         return Entry(document, self._labels, terms, inspection)
 
     def _ports(self, container: DockerContainer) -> tuple[Document, list[Document]]:
-        """Return the ports of the file and the image, as an inspection and as a list has them."""
+        """Return the ports of the Compose file and the image in two forms: for an inspection, and for a
+        list."""
         bindings: Document = dict.fromkeys(container.exposed_ports)
         listed: list[Document] = []
         for port in self._described.ports:

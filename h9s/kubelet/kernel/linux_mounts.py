@@ -65,6 +65,7 @@ def share(folder: Path) -> None:
         (options[str(each)] for each in (resolved, *resolved.parents) if str(each) in options), ""
     )
     if " shared:" not in options_of_enclosing_mount:
+        # Only a mount can be marked as shared, so first make the folder a mount of its own.
         bind(str(folder), folder)
         _mount("", str(folder), "", _MS_SHARED, "")
 
@@ -113,6 +114,7 @@ def unmount_nfs(data_dir: Path) -> None:
 
 
 def _unescaped(text: str) -> str:
+    """Undo the octal escapes with which mountinfo writes a space and some other characters of a path."""
     return re.sub(r"\\([0-7]{3})", lambda match: chr(int(match[1], 8)), text)
 
 

@@ -64,8 +64,11 @@ def _bind(one: socket.socket, port: HostPort) -> None:
 
 
 def forget_stale(changed: Iterable[HostPort], ports: Collection[HostPort], *, local: Collection[str]) -> None:
-    """Delete the UDP flows to these host ports that do not go where `ports` says. `local` has the host's
-    addresses. The call works in this thread's network namespace, and blocks. Raises OSError."""
+    """Delete the UDP flows to the `changed` host ports that go to the wrong place.
+
+    `ports` has all host ports as they are now, and `local` the host's addresses. The call works in this
+    thread's network namespace, and blocks. Raises OSError.
+    """
     numbers = {port.host_port for port in changed if port.protocol == "udp"}
     if not numbers:
         return
@@ -89,4 +92,5 @@ def is_stale(flow: Flow, ports: Iterable[HostPort], *, local: Collection[str]) -
         if port.protocol == "udp" and port.host_port == flow.destination_port
     }
     endpoint = targets.get(flow.destination) or targets.get(str(EVERY_ADDRESS))
+    # `flow.endpoint` is where the packets go after NAT. If no pod has the port, they must not be redirected.
     return (flow.endpoint, flow.endpoint_port) != (endpoint or (flow.destination, flow.destination_port))

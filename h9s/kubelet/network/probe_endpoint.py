@@ -1,5 +1,8 @@
 """The probe's end of the pod network: a network namespace like a pod's, and the packets that it exchanges.
 
+Each node has a *probe* that tests the pod network (see `path_probe`). It sends packets, the *questions*, and
+answers those of the other nodes' probes.
+
 A thread of the howbelet holds the namespace, so it needs no process and ends with the howbelet. Each question
 has a socket of its own, and so a new flow, because a firewall lets a flow that it knows pass whatever its
 rules say.
@@ -42,7 +45,7 @@ _ERROR = struct.Struct("=5xBB9x4x4s")
 _UNREACHABLE = 3
 #: Its code for a missing host.
 _NO_HOST = 1
-#: Its codes that firewalls send.
+#: Its codes that firewalls send: port unreachable, and three forms of "administratively prohibited".
 _REJECTIONS = (3, 9, 10, 13)
 #: An ICMP echo request without data, with its checksum.
 _PING = bytes.fromhex("0800f7ff00000000")

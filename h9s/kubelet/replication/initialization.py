@@ -2,7 +2,8 @@
 
 The first write to a preallocated block also changes the records of the file system that holds the copy, and
 a copy that writes through waits for that each time. Writing all blocks when a copy is made would flood the
-disk. So only copies that are really written to get it, one at a time, for a tenth of the time.
+disk. So only busy copies are initialized. They take *turns*: in a turn, some blocks of one copy are written.
+The pauses between turns leave the disk alone for at least nine tenths of the time.
 
 This module supplies no data of its own, so it cannot overwrite a pod's data. During a copy's turn, its loop
 device is switched from direct I/O to the page cache, which then has the only valid content of each block. The
@@ -52,15 +53,17 @@ _BLOCK = Path("/sys/block")
 
 
 def enroll(entry: Path | None, loop: str) -> None:
-    """Switch a new loop device to direct I/O, and with `entry` list it for an `Initializer`. Its file must
-    not have been opened for direct I/O: before Linux 6.15, it would then never use the cache. The call
-    blocks."""
+    """Switch a new loop device to direct I/O, and list it for an `Initializer` in the file `entry`, if given.
+
+    The device's backing file must not have been opened for direct I/O: before Linux 6.15, the device could
+    then never use the page cache. The call blocks.
+    """
     with open(loop, "rb", buffering=0) as device:
         _set_direct(device.fileno(), is_direct=True)
     if entry is not None:
         name = Path(loop).name
         entry.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        entry.write_text(f"{name} {_sequence(name)} {_writes(name)}")
+        entry.write_text(f"{name} {_sequence(name)} {_write_count(name)}")
 
 
 def withdraw(entry: Path) -> None:
@@ -100,7 +103,7 @@ class Initializer:
                 text = entry.read_text()
                 name, _, writes = text.split()
                 offset = offsets[text] = self._offsets.get(text, 0)
-                is_busy = offset is not None and _writes(name) - int(writes) >= BUSY_WRITES
+                is_busy = offset is not None and _write_count(name) - int(writes) >= BUSY_WRITES
                 if is_busy and (offset or 0) < _size(name):
                     found.append(entry)
         self._offsets = offsets
@@ -201,6 +204,6 @@ def _size(name: str) -> int:
     return int((_BLOCK / name / "size").read_bytes()) * 512
 
 
-def _writes(name: str) -> int:
+def _write_count(name: str) -> int:
     """Return how many writes the block device has completed."""
     return int((_BLOCK / name / "stat").read_bytes().split()[4])

@@ -32,8 +32,8 @@ _PACE_SECONDS = 2.0
 
 
 class VolumeWorker:
-    """The state of one volume on this node. One action runs at a time, and beside it one step that may
-    hang."""
+    """The state of one volume on this node. One action runs at a time. The steps in `MAY_HANG` hang while
+    the device is frozen, so one of them may run beside that action."""
 
     def __init__(self, copy: LocalCopy, *, node: str, clock: Clock) -> None:
         self.copy = copy
@@ -103,7 +103,8 @@ class VolumeWorker:
         return copy.is_mounted and record.status.primary == self._node and not is_ending
 
     def keep_waiting(self) -> None:
-        """Restart the wait, because the volume's handler is alive, and so DRBD need not call another."""
+        """Count `Observed.waited` from now. This is called while a fence handler of the volume waits: it is
+        alive, so DRBD need not call another."""
         self._waiting_since = self._clock.monotonic()
 
     def observe(
@@ -116,7 +117,8 @@ class VolumeWorker:
         must_wait: bool,
         slowdown: int,
     ) -> None:
-        """Renew `seen`."""
+        """Renew `seen`. `devices` has the node's DRBD devices by port. `Observed` explains the other
+        arguments."""
         copy, before, now = self.copy, self.seen.device, self._clock.monotonic()
         attachment = copy.attachment
         device = Device() if attachment is None else devices.get(attachment.port, Device())
@@ -153,7 +155,8 @@ class VolumeWorker:
         )
 
     def next_action(self, group: list[Observed]) -> decide.Action:
-        """Return what to begin now: what is decided or, if that has to wait, a report."""
+        """Return what to begin now: the action that `decide` chooses, or a report if there is none or it has
+        to wait. `group` has the node's other volumes with the same `spec.group`."""
         if self.running is not None:
             return None
         now = self._clock.monotonic()

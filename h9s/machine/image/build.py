@@ -1,4 +1,4 @@
-"""Builds the image in a Docker Engine: on Python's own image, or with this machine's Python."""
+"""Builds the image of h9s in a Docker Engine: on Python's own image, or with this machine's Python."""
 
 from __future__ import annotations
 
@@ -87,6 +87,7 @@ def build(names: Sequence[str], *, base: str) -> int:
             raise
         image = client.images.get(image_id)
         for name in names:
+            # The arguments are the repository, which includes any registry, and the tag.
             image.tag(*parse_reference(name)[1:])
         return int(image.attrs["Size"])
 

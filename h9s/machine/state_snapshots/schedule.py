@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 #: Machines that start together begin their first snapshots at random times within so many seconds, and keep
 #: that distance.
 _SPREAD_SECONDS = 600.0
-#: How often the newest file is looked at, and how long a failed snapshot waits, in seconds.
+#: How often the newest file is looked at, and how soon a failed snapshot is tried again, in seconds.
 _INTERVAL_SECONDS = 600.0
 
 _LAST_SUCCESS = Gauge(
@@ -89,7 +89,8 @@ class ScheduledStateSnapshots:
     def _due_in(self) -> float:
         """Return the seconds until the next snapshot is due. With 0 or less, it is due now."""
         now = self._clock.wall()
-        # A later name comes from a clock that was wrong, and must not delay the next snapshot.
+        # A file's name says when it was made. A time in the future comes from a clock that was wrong, and
+        # must not delay the next snapshot.
         newest = max(
             (made_at for made_at, _ in list_state_snapshots(self._directory) if made_at <= now), default=0.0
         )

@@ -112,7 +112,8 @@ def howbelet_config(data: Path) -> Path:
 
 
 def _options_of(process: ProgramProcess, folder: Path) -> dict[str, Any]:
-    """Return the options of a client's process, which runs in `folder`, with absolute paths."""
+    """Return the options of a process other than an apiserver. The paths of its configuration and its data
+    directory are made absolute with `folder`, its working directory."""
     options = parse_options(process.program, process.arguments)
     for name in ("client_config", "data_dir"):
         if options.get(name) is not None:

@@ -51,6 +51,7 @@ def job_duration(job: batch_pb2.Job) -> Cell:
     if status.HasField("completion_time"):
         return until(status.completion_time.seconds)
     failed = conditions.get(status.conditions, "Failed")
+    # While the Job runs, the cell is the function itself, which is later called with the current time.
     return until if failed is None else until(failed.last_transition_time.seconds)
 
 

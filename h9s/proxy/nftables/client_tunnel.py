@@ -1,5 +1,8 @@
 """Makes the device, routes and routing rules of the client tunnel (see `client_chains`). All calls block.
 
+The client tunnel is a VXLAN that carries a connection from the machine that its client has reached to a pod
+on another machine, and the answers back. A machine's *end* of it is the gateway address of its pod range.
+
 There is a routing table for each end of the tunnel, whose number is the address of that end. The table of
 this machine's end leads to the pods of the other machines. The table of another machine's end leads
 answers back to that machine.
@@ -26,7 +29,7 @@ _ANYWHERE = IPv4Network("0.0.0.0/0")
 def reconcile(table: str, machine: Machine) -> set[int]:
     """Create, correct or remove the tunnel of the cluster with this nftables table.
 
-    Returns the index of its device, if there is one. Raises LinkError, OSError.
+    Returns a set with the index of its device, or an empty set without a tunnel. Raises LinkError, OSError.
     """
     paths = machine.client_paths
     with Links() as kernel:
@@ -42,6 +45,7 @@ def reconcile(table: str, machine: Machine) -> set[int]:
             machines={(hardware_address(end), end) for end in ends},
             gateways={(end, hardware_address(end)) for end in ends},
         )
+        # The arguments are the destination, the gateway, the device, `on_link` and the routing table.
         routes = {KernelRoute(pods, end, index, True, int(own)) for pods, end in paths.peers}
         routes |= {KernelRoute(_ANYWHERE, end, index, True, int(end)) for end in ends}
         present = kernel.routes_through(index)

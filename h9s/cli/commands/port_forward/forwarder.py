@@ -131,17 +131,17 @@ class PortForwarder:
         """Accept connections while the block runs; then close them and the sockets."""
         connections: set[asyncio.Task[None]] = set()
 
-        def taker(pair: ForwardedPort) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], None]:
-            def take(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        def acceptor_for(pair: ForwardedPort) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], None]:
+            def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
                 task = asyncio.create_task(self._forward(pair, reader, writer))
                 connections.add(task)
                 task.add_done_callback(connections.discard)
 
-            return take
+            return accept
 
         async with contextlib.AsyncExitStack() as stack:
             for listener, pair in listeners:
-                server = await asyncio.start_server(taker(pair), sock=listener, limit=_CHUNK_BYTES)
+                server = await asyncio.start_server(acceptor_for(pair), sock=listener, limit=_CHUNK_BYTES)
                 stack.callback(server.close)
             try:
                 yield

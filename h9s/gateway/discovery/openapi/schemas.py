@@ -1,4 +1,4 @@
-"""Writes the catalog's types as schemas of OpenAPI."""
+"""Writes the types of the API, which `catalog` describes, as schemas of OpenAPI v2 or v3."""
 
 from __future__ import annotations
 
@@ -59,6 +59,7 @@ class Schemas:
         self.definitions[name] = custom_schemas.published_schema(resource, head, v3=self.v3) | {
             _KIND: [group_version_kind(resource.api_version, resource.kind)]
         }
+        # The metadata of a list is a ListMeta. `_property` reads only the field's shape and type.
         metadata = head["metadata"] | self._property(Field(1, "metadata", "", "meta.ListMeta"))
         self.definitions[list_name] = {
             "description": f"A list of {resource.kind} objects.",
