@@ -37,9 +37,9 @@ def validate_create(message: ApiObject) -> list[FieldError]:
 def validate_update(new: ApiObject, old: ApiObject) -> list[FieldError]:
     """Return all errors of an update from `old` to `new`, including changes of immutable fields.
 
-    Parts that have not changed are not validated again. An error by a rule that released versions lacked is
-    dropped if `old` has the same error. So an object that earlier, less strict rules accepted can still be
-    updated.
+    Parts that have not changed are not validated again. A `RecentError` comes from a rule that released
+    versions lacked, and is dropped if `old` has the same error. So an object that earlier, less strict rules
+    accepted can still be updated.
     """
     kind = kind_of(new)
     rules = rules_of(type(new))
@@ -63,7 +63,7 @@ def _without_indexes(error: FieldError) -> str:
 
 
 def validate_status(message: ApiObject) -> list[FieldError]:
-    """Return all errors of the object's status, if nothing else has changed."""
+    """Return all errors of the object's status. Its other parts are not checked."""
     if status_rule := rules_of(type(message)).status:
         return status_rule(message)
     conditions = getattr(getattr(message, "status", None), "conditions", None)

@@ -52,7 +52,7 @@ class Group:
 
 
 def node_problem(node: Node | None, name: str) -> str:
-    """Return why the node cannot run a job; "" if it can."""
+    """Return why the node cannot run a job, which is an upload or download of data; "" if it can."""
     if node is None:
         return f"there is no node {name!r}"
     if not conditions.is_true(node.status.conditions, "Ready"):
@@ -87,14 +87,16 @@ def uses(pod: Pod, part: BackupPart) -> bool:
         return False
     if not is_of_pod:
         # A pod that started before its host folder got a claim mounts the folder without naming that claim.
-        is_near = part.source.HasField("host_path") and pod.spec.node_name == part.node_name
+        can_reach_folder = part.source.HasField("host_path") and pod.spec.node_name == part.node_name
         return part.name in storage.claim_names(pod) or (
-            is_near and part.name in host_folders.possible_claims(pod)
+            can_reach_folder and part.name in host_folders.possible_claims(pod)
         )
     # The part is named after one pod, but others use it too if they mount the same export, or the same path
     # on the same node.
-    is_near = part.source.HasField("nfs") or pod.spec.node_name == part.node_name
-    is_shared = bool(part.source.ByteSize()) and is_near and part.source in map(_source_of, pod.spec.volumes)
+    can_reach_folder = part.source.HasField("nfs") or pod.spec.node_name == part.node_name
+    is_shared = (
+        bool(part.source.ByteSize()) and can_reach_folder and part.source in map(_source_of, pod.spec.volumes)
+    )
     return is_shared or pod.metadata.name == owner
 
 
@@ -133,7 +135,7 @@ class Inventory:
         self._state = state
         self._nodes = {node.metadata.name: node for node in state.of(Node)}
         #: The names of the nodes that can run a job.
-        self._able = [name for name, node in self._nodes.items() if not node_problem(node, name)]
+        self._usable_nodes = [name for name, node in self._nodes.items() if not node_problem(node, name)]
         #: The parts to take. Those that cannot be taken have their problem already.
         self.parts: list[BackupPart] = []
         self.warnings: list[str] = []
@@ -215,7 +217,7 @@ class Inventory:
         elif wish or any(name in _listed(pod, *backups.INCLUDED_VOLUMES) for pod, name in mounts):
             self._take_as_folder(part, volume, mounts, wish)
         else:
-            return f"{_place(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
+            return f"{_location(volume.spec)}; the claim's annotation {backups.INCLUDE}=true includes it"
         self.parts.append(part)
         return ""
 
@@ -260,14 +262,14 @@ class Inventory:
         # Any node can read an NFS export, and one that can run a job is preferred. Other volumes have
         # different files on each node, so there must be only one candidate.
         if nodes and (volume.spec.HasField("nfs") or len(nodes) == 1):
-            return max(nodes, key=lambda name: name in self._able), ""
+            return max(nodes, key=lambda name: name in self._usable_nodes), ""
         return "", "it is not clear which node has its files: give its volume a nodeAffinity"
 
     def _pod_volumes(self, active: Sequence[Pod]) -> Iterator[str]:
         """Add the folders that pods mount without a claim and ask for, and yield the others."""
         for pod in active:
             wanted = _listed(pod, *backups.INCLUDED_VOLUMES) - _listed(pod, backups.EXCLUDED_VOLUMES)
-            self.warnings += _doubts(pod)
+            self.warnings += _annotation_warnings(pod)
             for volume in pod.spec.volumes:
                 title = f"volume {volume.name} of {_title(pod)}"
                 if share := smb.share_of(volume).source:
@@ -279,7 +281,7 @@ class Inventory:
                 elif _may_have_data(volume) and not self._claim_of_folder(pod, volume):
                     annotation = f"{backups.INCLUDED_VOLUMES[0]}={_word(pod, volume)}"
                     cure = f"the pod's annotation {annotation} includes it"
-                    yield f"{title}: {_place(_source_of(volume))}; {cure}"
+                    yield f"{title}: {_location(_source_of(volume))}; {cure}"
 
     def _add_folder(self, pod: Pod, volume: Volume) -> None:
         """Add a part for a volume that its pod asks for, unless it is no folder, or another part has it."""
@@ -337,12 +339,12 @@ class Inventory:
                 if self._claim_of(owner.metadata.namespace, owner.metadata.labels, each.host_path.path):
                     continue
                 if each.HasField("nfs") or may_hold_data(each.host_path.path):
-                    yield f"volume {each.name} of {title}, while it has no pod: {_place(_source_of(each))}"
+                    yield f"volume {each.name} of {title}, while it has no pod: {_location(_source_of(each))}"
 
     def _images(self) -> None:
         """Add one part for each archive of loaded images. Several images may share an archive."""
         for image in {each.spec.archive: each for each in self._state.of(LoadedImage)}.values():
-            holder = min(set(loaded_images.holders(image)).intersection(self._able), default="")
+            holder = min(set(loaded_images.holders(image)).intersection(self._usable_nodes), default="")
             problem = "" if holder else f"no ready node of this version has {image.spec.image}"
             self.parts.append(
                 BackupPart(type=backups.IMAGE, name=image.spec.archive, node_name=holder, problem=problem)
@@ -400,7 +402,7 @@ def _word(pod: Pod, volume: Volume) -> str:
     return next(each for each in _spellings(pod, volume) if "," not in each and each == each.strip())
 
 
-def _doubts(pod: Pod) -> Iterator[str]:
+def _annotation_warnings(pod: Pod) -> Iterator[str]:
     """Yield warnings about the pod's annotations that may not mean what their writer did."""
     words = _words(pod, *backups.INCLUDED_VOLUMES)
     for word in sorted(words.difference(*(_spellings(pod, each) for each in pod.spec.volumes))):
@@ -426,7 +428,7 @@ def _source_of(volume: Volume) -> PersistentVolumeSpec:
     return source
 
 
-def _place(source: PersistentVolumeSpec) -> str:
+def _location(source: PersistentVolumeSpec) -> str:
     if source.HasField("nfs"):
         return f"NFS {storage.nfs_export(source.nfs)}"
     path = source.host_path.path or source.local.path

@@ -11,7 +11,8 @@ from h9s.cel.values import NONE, Optional, check_comparable, no_overload, type_n
 #: The state of one evaluation: its Budget at position 0, and then a slot for each variable.
 Frame = list[Any]
 Code = Callable[[Frame], Any]
-#: Sets the variables for one turn after the other, and yields the first variable.
+#: The loop of a macro. A turn is one iteration of it, which sets the macro's variables in the frame and
+#: yields the value of the first one.
 _Turns = Callable[[Frame], Iterator[Any]]
 
 
@@ -22,7 +23,8 @@ def as_bool(value: Any) -> bool:
 
 
 def expand(name: str, operand: Code, slots: list[int], bodies: list[Code], cost: int) -> Code:
-    """Return the code of `operand.name(variables..., bodies...)`. `cost` is charged for each turn."""
+    """Return the code of `operand.name(variables..., bodies...)`. `slots` are the positions of the variables
+    in the frame, and `cost` is charged for each turn."""
     body = bodies[-1]
     if name in ("optMap", "optFlatMap"):
         return _optional_map(name, operand, slots[0], body)
@@ -80,7 +82,8 @@ def _filtered(turns: _Turns, condition: Code) -> _Turns:
 
 
 def _quantifier(turns: _Turns, body: Code, *, decisive: bool) -> Code:
-    """Return the code of `all` or `exists`.
+    """Return the code of `all` or `exists`. `decisive` is the value that ends the loop: False for `all`, and
+    True for `exists`.
 
     As in a chain of `&&` or `||`, an element that decides the result hides the errors of the others.
     """

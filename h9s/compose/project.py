@@ -48,9 +48,13 @@ def refuse(problems: Sequence[str]) -> None:
 class Project:
     """The content of a project's Compose files, after variables, merging and profiles.
 
-    `model` has the specification's long syntax, absolute paths, and all of `SECTIONS`. Beyond that, a service
-    has `file_variables` in place of `env_file`, a bind of the user's own files has `local` ("home" after
-    `~`), and a config or secret has the `environment_value` of its variable.
+    `model` has the specification's long syntax, absolute paths, and all of `SECTIONS`. It also has three keys
+    that the specification lacks:
+
+    - `file_variables` of a service replaces `env_file`, and holds the variables from those files.
+    - `local` marks a bind mount of the user's own files, rather than a node's. It is "home" if the path began
+      with `~`, and otherwise True.
+    - `environment_value` of a config or secret is the value of the variable that its `environment` names.
     """
 
     name: str
@@ -63,7 +67,7 @@ class Project:
     inactive: list[str]
     places: Places = field(default_factory=Places)
     warnings: list[str] = field(default_factory=list)
-    #: The real paths of the files that it includes, and of other files whose services it extends.
+    #: The real paths of the files that the project includes, and of other files whose services it extends.
     included: frozenset[str] = frozenset()
     extended: frozenset[str] = frozenset()
     #: The variables that it uses, and that have no value.

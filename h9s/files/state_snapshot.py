@@ -49,8 +49,8 @@ class StateSnapshotSummary(NamedTuple):
 class StateSnapshotCheck:
     """A check that follows a snapshot record by record.
 
-    Every method raises DamagedError where the snapshot is not whole, and UnsupportedError for a format of the
-    future. These errors call the snapshot `name`.
+    Every method raises DamagedError where the snapshot is not whole, and UnsupportedError for a format that
+    this version does not know. These errors call the snapshot `name`.
     """
 
     def __init__(self, name: str) -> None:
@@ -122,7 +122,7 @@ def encode_keys(keys: backup_pb2.EncryptedKeys) -> bytes:
 
 
 def read_keys(file: IO[bytes], *, name: str) -> backup_pb2.EncryptedKeys | None:
-    """Read from the beginning of a snapshot up to its first record. Returns the keys, None if it has none.
+    """Read what comes before a snapshot's header record. Return its keys, or None if it has none.
 
     Raises DamagedError, UnsupportedError, OSError.
     """

@@ -54,8 +54,8 @@ def delegation_of(http: web.BaseRequest, holder: Identity | None) -> Delegation:
     """Return the request's user, with its RequestInfo. `holder` is the owner of the client's certificate,
     which has priority over a token, as in Kubernetes. Raises StatusError.
 
-    For `OWN_RESOURCES`, the result has no RequestInfo, so the apiservers check each call as they check
-    howbectl's.
+    `OWN_RESOURCES` are those that the gateway's `own_api` serves, such as diagnoses. For these, the result
+    has no RequestInfo, so the apiservers check each call as they check howbectl's.
     """
     if holder is None:
         delegation = Delegation(token=bearer_token(http))

@@ -171,7 +171,8 @@ class Server:
         except (asyncio.CancelledError, ConnectionError):
             code = _CANCELLED
             if self._is_stopping and verb == _WATCH and http.writer.output_size:
-                # After a regular end, clients watch again. Some take a broken connection for an error.
+                # End the watch's response properly, so that the client simply watches again. Some clients
+                # would report a broken connection as an error.
                 await http.writer.write_eof()
             raise
         finally:

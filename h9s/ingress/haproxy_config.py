@@ -43,7 +43,8 @@ _UNAVAILABLE = "unavailable"
 _SECURE_HOSTS, _SCRIPTS, _SCRIPT_DATA = "secure.list", "scripts.lua", "data.lua"
 _SCRIPTS_TEXT = files(__package__).joinpath(_SCRIPTS).read_bytes()
 _SERVER_OPTIONS = {"h2": " proto h2", "https": " ssl verify none", "h2-tls": " ssl verify none alpn h2"}
-#: For HTTPS to a host outside the cluster.
+#: The file of trusted CAs and the server options for HTTPS to a host outside the cluster. In the options,
+#: `str.format` fills in the host's name.
 _AUTHORITIES = "authorities.pem"
 _VERIFIED = f" ssl verify required ca-file {_AUTHORITIES} alpn http/1.1 sni str({{0}}) verifyhost {{0}}"
 #: The part of a buffer that stays free for what rules add: headers, and a rewritten path with its groups.
@@ -102,7 +103,8 @@ def backend_name(service_backend: ServiceBackend) -> str:
 
 
 def render(contents: Contents, slots: Mapping[str, ServerSlots], listen: ListenOptions) -> dict[str, bytes]:
-    """Return all files of a configuration, by name. HAProxy reads them from its working directory."""
+    """Return all files of a configuration, by name. HAProxy reads them from its working directory. `slots`
+    has the addresses of each backend's endpoints, by the backend's name."""
     rules = contents.rules
     names = certificate_names(rules, contents.bundles)
     secure = secure_names(names, contents.bundles) if listen.https_port else set()
@@ -274,7 +276,8 @@ def _https_redirect(listen: ListenOptions) -> list[str]:
         "acl is_https ssl_fc",
         "acl is_https req.hdr(X-Forwarded-Proto,1) -m str -i https wss",
         "acl is_https req.hdr(Forwarded,1) -m sub -i proto=https proto=\\x22https",
-        # Routes without annotations or a certificate need none of this.
+        # A route that ends in `|never|` has no redirect and no annotated path. It gets no txn.scheme, so none
+        # of the following applies to it.
         "http-request set-var(txn.scheme) str(http) unless { var(txn.route) -m end |never| }",
         "http-request set-var(txn.scheme) str(https) if { var(txn.scheme) -m found } is_https",
         "acl is_http var(txn.scheme) -m str http",
@@ -358,8 +361,8 @@ def _servers(
         else ["    balance roundrobin"]
     )
     if service_backend.protocol or not service_backend.namespace:
-        # A sign-in service gets few retries, because each further attempt at its only address takes a
-        # second.
+        # Only a sign-in service has a protocol of its own, or no namespace. It gets few retries, because each
+        # further attempt at its only address takes a second.
         lines.append("    retries 2")
     for number, address in enumerate(slots.addresses):
         # A free slot needs some address. It is never used, because the server is disabled.

@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import H9sError
 
-#: A process in an uninterruptible wait does not end even when it is killed.
+#: How long to wait for a killed process. One in an uninterruptible wait does not end even then.
 _KILL_SECONDS = 1.0
 _REASON_CHARACTERS = 4000
 
@@ -62,7 +62,8 @@ async def run_program(
     A program that hangs in the kernel holds up neither shared threads nor the end of this process.
     """
     with _failing_as(error, command, seconds):
-        # Not through uvloop: it forks, after which each page that this process writes costs a fault.
+        # asyncio's subprocesses are avoided because uvloop starts them with a fork. After a fork, each memory
+        # page that this process writes to costs a page fault.
         process = subprocess.Popen(  # noqa: ASYNC220
             command,
             stdin=PIPE if data else DEVNULL,

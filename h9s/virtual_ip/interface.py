@@ -33,6 +33,7 @@ _SOCKET_ADDRESS = struct.Struct("16s4x4s8x")
 _GET_FLAGS = 0x8913
 _GET_ADDRESS = 0x8915
 _GET_MASK = 0x891B
+#: The flag IFF_RUNNING of an interface.
 _RUNNING = 0x40
 
 
@@ -108,6 +109,7 @@ class KernelInterface:
         return await asyncio.to_thread(arp.find_users, self._name, addresses, clock=self._clock)
 
     def _ask(self, request: int) -> bytes:
+        """Make an ioctl request about this interface, and return the ifreq that the kernel has filled in."""
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
             try:
                 return fcntl.ioctl(any_socket, request, _FLAGS.pack(self._name.encode(), 0))

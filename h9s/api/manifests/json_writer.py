@@ -1,6 +1,6 @@
 """Writes messages as plain JSON values.
 
-A list may hold thousands of objects, so all that follows from a message's type is decided once per type.
+A list may hold thousands of objects, so a function that converts messages is built once for each type.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ from h9s._pb import certificates_pb2, extensions_pb2, meta_pb2
 from h9s.api.facts.table import manifest_fields
 
 Convert = Callable[[Any], Any]
-#: JSON names of fields that are written even if they are unset, and what makes their values then.
+#: The fields that are written even if they are unset. Each JSON name maps to a function that returns the
+#: empty value: for example, `int` returns 0.
 EmptyValues = dict[str, Callable[[], Any]]
 
 _INT64_LIMIT = 2**63

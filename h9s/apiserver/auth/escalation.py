@@ -42,7 +42,8 @@ def refuse_escalation(
     own permissions in the object's namespace."""
     if old is not None and has_same_effect(new, old):
         return
-    # This names the object that is being written, for refusals. Its verb matters only for roles.
+    # Refusals use `target` to name the object that is being written. For a role, it is also the permission
+    # `escalate` that is checked next.
     target = Attributes.of_kind("escalate", kind_of(new), new.metadata.namespace, new.metadata.name)
     if isinstance(new, _ROLES):
         # The permission `escalate` on a role lets a user put any rule into it.

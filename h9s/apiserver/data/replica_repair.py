@@ -33,10 +33,11 @@ log = logging.getLogger(__name__)
 def discard_data(
     folder: Path, *, clock: Clock, rng: random.Random, wipe: bool = False, suffix: str = ""
 ) -> tuple[int, Path | None]:
-    """Give the data folder a new incarnation and move its data away. Return the incarnation and the new
-    place.
+    """Give the data folder a new incarnation and move its data away. Return the incarnation and the folder
+    that now has the old data.
 
-    With `wipe` the old data is deleted. `suffix` ends the name of its place. Raises UsageError.
+    That folder's name ends with `suffix`. With `wipe`, it is deleted, and None is returned for it. Raises
+    UsageError.
     """
     identity = data_dir.read(folder)
     incarnation = data_dir.new_incarnation(rng)
@@ -65,8 +66,8 @@ def open_journal(
         return _open(settings), incarnation
     except JournalTailDamagedError as error:
         with explain_damage(settings):
-            refuses = is_needed(settings, incarnation=incarnation)
-        if refuses:
+            others_lack_majority = is_needed(settings, incarnation=incarnation)
+        if others_lack_majority:
             raise DamagedError(
                 f"the data in {settings.data_dir} is damaged: {error.message}. It was not moved aside, "
                 "because the other replicas are not a majority without this one and could not restore it. "
@@ -85,7 +86,8 @@ def open_journal(
 
 
 def is_needed(settings: Settings, *, incarnation: int) -> bool:
-    """Return whether the other replicas are no majority without this one, as far as its data can be read.
+    """Return whether the cluster needs this replica's vote for a quorum. The members are taken from the part
+    of its data that can still be read.
 
     Raises JournalCorruptError, SnapshotCorruptError where the newest snapshot is damaged.
     """

@@ -22,8 +22,9 @@ from h9s.errors import (
     UnavailableError,
 )
 
-#: The limits for an error in a call's trailing headers, in bytes. They leave room for the encoding: the
-#: detail grows by a third, and the status' own message to three times its length where it is not ASCII.
+#: An error travels in a call's trailing headers, of which clients accept 8 KiB. These limits leave room for
+#: the encoding: base64 makes the detail a third longer (4800 bytes), and percent-encoding makes the status'
+#: own message up to three times as long (2400 bytes).
 _MAX_DETAIL_BYTES = 3600
 _MAX_MESSAGE_LENGTH = 2000
 _MAX_PROBLEM_LENGTH = 200
@@ -69,7 +70,7 @@ def within_headers(detail: api_pb2.ErrorDetail) -> api_pb2.ErrorDetail:
             message = message.replace(problem.message, shortened)
         problems.append(api_pb2.FieldError(path=problem.path, message=shortened, code=problem.code))
         remaining -= problems[-1].ByteSize()
-        # Thousands of problems are not looked at for the few that fit: the leader has other things to do.
+        # There may be thousands of problems. Stop when no more fit, so that the leader wastes no time.
         if remaining < 0:
             break
     short = api_pb2.ErrorDetail()

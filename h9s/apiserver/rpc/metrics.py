@@ -54,6 +54,7 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
             )
         )
         response = api_pb2.UsageResponse()
+        # For a node that has not answered, `ask` returns the reason as a string.
         for node, answer in zip(nodes, answers, strict=True):
             if isinstance(answer, str):
                 response.missing[node.metadata.name] = answer
@@ -77,6 +78,7 @@ class MetricsService(Service, api_pb2_grpc.MetricsServicer):
         )
         sees_pods, sees_nodes = (self.authorizer.allows_call(caller, each) for each in (pods, nodes))
         if not sees_pods and not sees_nodes:
+            # This always raises the ForbiddenError.
             self.authorizer.authorize(caller, nodes if request.node_name else pods)
         return sees_pods, sees_nodes
 

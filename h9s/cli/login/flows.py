@@ -34,7 +34,7 @@ def with_browser(gateways: Gateways, ports: Sequence[int], *, opens: bool, **fie
     """Sign in with a browser, which the provider sends back to the first free one of `ports`. Return the
     gateway's answer.
 
-    With `opens`, a browser is started. `fields` are sent with the last step.
+    With `opens`, a browser is started. `fields` are added to the request that redeems the code for tokens.
     """
     with _listen(ports) as listener:
         redirect = f"http://localhost:{listener.getsockname()[1]}"
@@ -52,7 +52,7 @@ def with_browser(gateways: Gateways, ports: Sequence[int], *, opens: bool, **fie
 
 def with_device_code(gateways: Gateways, *, clock: Clock, **fields: str) -> dict[str, Any]:
     """Sign in with a code that the person enters on any machine, and return the gateway's answer. `fields`
-    are sent with the last step."""
+    are added to each request that polls for the tokens."""
     begun = gateways.ask("begin-device")
     click.echo(
         f"Open this on any machine. The code is {printable(begun['userCode'])}\n\n  {begun['url']}\n",

@@ -57,7 +57,7 @@ class TablePrinter:
     def _show_kind(self, kind: Kind, objects: Sequence[ApiObject], event: str) -> None:
         first = kind not in self._widths
         widths = self._widths.setdefault(kind, ColumnWidths())
-        # As wide as the longest type, so that later rows do not shift.
+        # The event is padded to the longest type of event, so that the columns of later rows do not shift.
         before = [event.ljust(len("MODIFIED"))] if event else []
         rows = [before + self._row(kind, message) for message in objects]
         if first and self._style.headers:

@@ -36,7 +36,8 @@ class Servers:
         self._rng = rng
         #: Servers that answered the last call, even with an error.
         self._responsive: set[str] = set()
-        #: Called at every answer; the argument tells whether a server has failed since the last one.
+        #: Called by `record_leader` and `record_answer`. The argument tells whether any server has failed
+        #: since the previous call.
         self.on_answer: Callable[[bool], None] = lambda _: None
         #: The members as other clients with the same configuration know them. Asked if no member answers.
         self.stored_members: Callable[[], Sequence[str]] = tuple

@@ -63,7 +63,7 @@ class Conversion:
     losses: list[str]
     #: What later deploys of this stack and of others get to know.
     record: StackRecord
-    #: The claims that give way to SMB shares of their names.
+    #: The claims that an earlier version of h9s created in place of SMB shares, which now replace them.
     replaced_claims: set[str]
 
     @property
@@ -90,11 +90,13 @@ def convert(
     top = Keys(project.model, (), project.places)
     context = Stack(stack, namespace, project.directory, top, routing, frozenset(deployed.externals))
     for section in SECTIONS:
-        # An entry that no service uses has no effect in Docker either, so it needs no warning.
+        # `take` marks a key as converted, so that it causes no warning. An entry that no service uses needs
+        # none, because it has no effect in Docker either.
         entries = context.top.section(section)
         for name in entries:
             entries.take(name)
     folders = Folders(project, deployed)
+    # With `by_proxy`, a running Traefik reads the labels. Otherwise their routers become Ingresses.
     routers = [] if routing.by_proxy else read_routers(project, context)
     services = _convert_services(project, context, images or {}, folders, deployed)
     add_ingresses(routers, services)
@@ -109,6 +111,7 @@ def convert(
         workloads.add_dependencies(service, services)
     tasks = {name for name, each in services.items() if workloads.is_task(each, awaited.get(name, set()))}
     sizes = stated_sizes(services.values())
+    # If a program of any stack reads the Docker view, the services must be described for it.
     if routing.is_viewed:
         for name, service in services.items():
             add_description(service, host_of(service, services))
@@ -142,7 +145,8 @@ def convert(
 def _convert_services(
     project: Project, stack: Stack, images: Mapping[str, str], folders: Folders, deployed: Deployed
 ) -> dict[str, Service]:
-    """Convert each service on its own. Providers, and a Traefik that Ingresses replace, are left out."""
+    """Convert each service on its own. Services with the key `provider` are left out, and so is a Traefik
+    that Ingresses replace."""
     routing = stack.routing
     replaced = [] if routing.by_proxy else routing.own.names
     borrowed = BorrowedVolumes(stack)

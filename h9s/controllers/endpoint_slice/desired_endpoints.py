@@ -50,7 +50,8 @@ def endpoints_of_pods(
 
 
 def is_mirrored(service: services_pb2.Service | None, endpoints: services_pb2.Endpoints | None) -> bool:
-    """Return whether users write these Endpoints, and want them mirrored: the Service has no selector."""
+    """Return whether these Endpoints are copied to EndpointSlices. That is done only for a Service without a
+    selector, whose Endpoints a user writes."""
     return (
         endpoints is not None
         and not endpoints.metadata.HasField("deletion_timestamp")

@@ -36,7 +36,7 @@ _POLL_SECONDS = 1.0
 
 @dataclass(frozen=True)
 class ObservedMove:
-    """A pod, its controller if that keeps replicas, and the pods that are to replace it."""
+    """A pod, its ReplicaSet or ReplicationController if it has one, and the pods that are to replace it."""
 
     pod: core_pb2.Pod
     workload: apps_pb2.ReplicaSet | apps_pb2.ReplicationController | None

@@ -50,7 +50,7 @@ def new_volume(
 
 
 def place(volume: volumes_pb2.PersistentVolume, primary: str, nodes: Iterable[str]) -> None:
-    """Tell the scheduler where pods may use the volume, and where they need no switchover."""
+    """Tell the scheduler that pods may use the volume on `nodes`, and need no switchover on `primary`."""
     volume.metadata.labels[storage.HOSTNAME_LABEL] = primary
     terms = volume.spec.node_affinity.required.node_selector_terms
     del terms[:]

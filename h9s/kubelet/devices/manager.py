@@ -138,6 +138,8 @@ class DeviceManager:
             after: Devices = {}
             of_container: Devices = {}
             for resource in resources:
+                # The pod holds one list of `count` devices for this resource. Each container uses a range of
+                # positions in that list, and `needed` is the range of this container.
                 positions = assignment.positions(pod, resource)
                 needed = positions.get(container, range(0))
                 count = max(r.stop for r in positions.values())
@@ -171,7 +173,8 @@ class DeviceManager:
         return identities
 
     def _shortage(self, resource: str, count: int, held: Sequence[Device], busy: set[str]) -> str:
-        """Return the message that says why a pod cannot get `count` devices of this resource."""
+        """Return the message that says why a pod cannot get `count` devices of this resource. `held` are
+        those that the container had so far, and `busy` the identities of those that other pods hold."""
         if resource not in self._offered:
             return f"this node does not offer {resource}"
         if resource not in self._present:

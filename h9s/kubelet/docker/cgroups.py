@@ -66,6 +66,8 @@ class CgroupReader:
                 found[controller] = path
         return found
 
+    # In both versions, a sample has the CPU time in nanoseconds, and the memory in use without the inactive
+    # file cache, which the kernel can reclaim.
     def _version_1(self, folders: Mapping[str, Path]) -> ContainerSample:
         cpu = folders["cpuacct"] / "cpuacct.usage"
         memory = folders["memory"]

@@ -33,12 +33,12 @@ async def read_log(
     if not files:
         logs = _from_engine(engine, container_id, options, tty=bool(inspected["Config"].get("Tty")))
     else:
-        program = Path(f"/proc/{inspected['State']['Pid']}")
+        process_folder = Path(f"/proc/{inspected['State']['Pid']}")
 
         async def has_ended() -> bool:
             known = cache.get(container_id)
             # While its process exists, the container has not ended, and the engine need not be asked.
-            if (known is None or known.is_running) and await asyncio.to_thread(program.exists):
+            if (known is None or known.is_running) and await asyncio.to_thread(process_folder.exists):
                 return False
             # The engine reports a container as ended only when its whole output is in the log.
             try:

@@ -68,7 +68,7 @@ def look_at(path: str, types: Mapping[str, str]) -> HostFolder:
     """Return the state of a path. `types` has the types of the file systems, by their mount points. Empty
     folders in a folder do not count as content."""
     try:
-        # The first test touches no file, so a server that is away does not hold it up.
+        # The path is first tested as written, because `realpath` would hang if a file server is down.
         if _is_on_network(path, types) or _is_on_network(os.path.realpath(path), types):
             return HostFolder(state=host_folders.ON_NETWORK)
         status = os.stat(path)

@@ -50,7 +50,8 @@ class ScrapeServer:
         """Create the server. `gzipped` returns the body for one of `PATHS`."""
         self._client = client
         self._gzipped = gzipped
-        #: The context, the node's own certificate when it was made, and the time until which it is used.
+        #: The TLS context, the certificate that the node had when that context was made, and the time at
+        #: which the context must be renewed.
         self._tls: tuple[ssl.SSLContext, bytes, float] | None = None
 
     async def run(self, listening: socket.socket) -> NoReturn:

@@ -1,4 +1,8 @@
-"""Finds what a change of addresses has left for the user to do."""
+"""Finds what the user must still do after the IP address of a machine has changed.
+
+Throughout, `own` is the address with which h9s was last started on this machine (`own.ip`). If that has ever
+changed, `own.former` is the one before it.
+"""
 
 from __future__ import annotations
 

@@ -14,8 +14,9 @@ from h9s.machine.server_calls import ServerAnswer
 
 
 def connection_finding(error: str, *, port: str, tls: str) -> Verdict:
-    """Return why a call to a server has failed. `port` is the outcome of a TCP connection, and `tls` says why
-    the server's certificate is not accepted."""
+    """Return why a call to a server has failed. `error` is the call's own error. `port` is the result of
+    trying the server's port over TCP, such as `SILENT` or `REFUSED`. `tls` says why the server's certificate
+    is not accepted, or is empty."""
     if port == SILENT:
         return warning(
             "nothing responds",

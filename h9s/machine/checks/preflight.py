@@ -46,6 +46,7 @@ class NeededPort:
     protocol: str
     port: int
     purpose: str
+    #: The advice that follows "stop that program, or" if the port is taken.
     setting: str = "choose other ports with --base-port"
     #: Whether the component listens on an address of its own. Then only a program that listens on all
     #: addresses is in its way.
@@ -154,7 +155,7 @@ def preflight_findings(
         yield _NO_HAPROXY
     reserve = Settings.disk_reserve_bytes
     if role == "server" and facts.free_bytes < 2 * reserve:
-        # Below one reserve, the apiserver takes no more data.
+        # The apiserver takes no more data once less than `reserve` is free, so a new server needs more.
         yield fault(
             f"only {facts.free_bytes // _MIB} MiB are free for {layout.state}",
             f"free up at least {2 * reserve // _MIB} MiB, or mount a larger disk there",
@@ -241,7 +242,7 @@ def _import_errors(modules: Iterable[str]) -> Iterator[str]:
 
 
 def _address_error(address: str) -> str:
-    """Return why no program can listen at the address; port 0 is any free one."""
+    """Return why no program can listen at the address, or "" if one can. Any free port is tried."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
         with socket.socket(family, socket.SOCK_STREAM) as probe:

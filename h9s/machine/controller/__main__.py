@@ -74,7 +74,7 @@ def main(address: str, metrics_address: str) -> None:
     layout = Layout()
     settings = load_settings(layout.configuration)
     try:
-        # This must run before there is an event loop, because it asks the kernel with one of its own.
+        # This must come before the event loop starts, because `interface_of` runs a loop of its own.
         interface = settings.interface or interface_of(address)
     except H9sError as error:
         raise click.ClickException(error.message) from error

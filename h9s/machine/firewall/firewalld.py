@@ -28,8 +28,8 @@ _POLICY = """\
   <egress-zone name="{egress}"/>
 </policy>
 """
-#: The pods' bridge, overlay and tunnel. They are in the default zone anyway, but firewalld 2 applies no
-#: policy between two interfaces that are there without being named.
+#: The pods' bridge, overlay and tunnel. An interface that no zone names belongs to the default zone, but
+#: firewalld 2 applies no policy between two such interfaces. So h9s names them in that zone.
 _DEVICES = ("interface=h9s-+", "interface=h9v-+", "interface=h9w-+")
 #: firewalld has a running and a saved configuration, each with its own command. h9s changes both.
 _RUNTIME = ("firewall-cmd",)
@@ -47,7 +47,8 @@ _LISTS = {
     "rich rules": "rich-rule",
 }
 _SWITCHES = ("masquerade", "forward", "icmp-block-inversion")
-#: Settings that open a port, or the web's services: those of a zone, and rich rules for some senders.
+#: Matches a setting that opens ports, as `settings_in` returns it: `port=80/tcp`, `service=http` or
+#: `service=https`, or a rich rule that opens the same to a `source`.
 _OPENS = re.compile(
     r'(?:port=|service=|rich-rule=.* source .* (?:port port|service name)=")'
     r'(?P<ports>[\d-]+|https?)(?:(?:/|" protocol=")(?P<protocol>\w+))?(?:".* accept.*)?'
@@ -109,8 +110,8 @@ def limited_ports(zones: str) -> Iterator[PortRange]:
 
 
 def _narrowed(policies: str, zones: str, needs: Needs) -> Needs:
-    """Narrow the needs as `Needs.narrowed` describes. The listings are those of the saved policies and
-    zones."""
+    """Return the needs in which ports that the administrator restricts are opened only to the cluster's
+    members (see `Needs.narrowed`). `policies` and `zones` are listings of the saved configuration."""
     saved = settings_in(policies).get(_INPUT, [])
 
     def is_open(opening: Opening) -> bool:

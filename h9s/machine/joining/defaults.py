@@ -48,6 +48,7 @@ async def await_defaults(client: Client) -> MachineDefaults:
 
 def wanted_defaults(defaults: MachineDefaults, settings: MachineSettings, role: Role) -> MachineDefaults:
     """Return the defaults that apply to this machine, and that its own settings leave open."""
+    # `given` are the settings that the user has chosen, and `cluster_defaults` turns inheriting on or off.
     names = set(FIELDS) - settings.given if settings.cluster_defaults else set()
     runs_ingress = settings.ingress
     if role == SERVER:
@@ -82,7 +83,7 @@ def take_defaults(
         warn(f"skipped --vip {taken.vip}: {problem}")
         taken.vip = ""
     if taken.ingress and (findings := [*rivals, *ingress_findings(layout)]):
-        # The Ingress' options are saved all the same, so that this command is all that it takes later.
+        # The Ingress' other options are still saved, so that the command in the warning is enough later.
         warn(
             f"skipped --ingress: {'; '.join(each.cause for each in findings)}. When that is fixed, run "
             "`h9s server --install --ingress`"

@@ -21,7 +21,8 @@ _MARKS = {codecs.BOM_UTF8: "utf-8", codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM
 
 
 class _Scalar(str):
-    """A value as it was written. Go's and Python's parsers disagree on what `y`, `1e3` or `1:30` mean."""
+    """A value that is kept and written back exactly as it was in the file. Interpreting it could change it,
+    because Go's and Python's parsers disagree on what `y`, `1e3` or `1:30` mean."""
 
     node: yaml.ScalarNode
 

@@ -37,7 +37,8 @@ _RETRY_SECONDS = 1.0
 
 
 def policy_table_name(cluster: str) -> str:
-    """Return the name of the table of the cluster with this label."""
+    """Return the name of a cluster's nftables table for policies. `cluster` is the label that marks the
+    cluster's containers and rules on this machine."""
     return f"h9s-policies-{cluster[:8]}"
 
 
@@ -75,7 +76,7 @@ class PolicyEnforcement:
     ) -> None:
         """Prepare the enforcement for the `nodes` on this machine.
 
-        `open_table` takes the arguments of ManagedTable.
+        `open_table` is called with the name `table`, and a function that returns the table's whole ruleset.
         """
         self._client = client
         self._nodes = frozenset(nodes)

@@ -2,9 +2,12 @@
 longer has.
 
 The snapshot is sent in parts, one at a time, which also limits the rate. The follower says where the next
-part has to begin, so a transfer continues after a lost part or connection. Keeps invariant 5: installing
-never goes back, keeps acknowledged entries behind the snapshot if its last term matches, and is acknowledged
-at exactly its index, once it is on disk.
+part has to begin, so a transfer continues after a lost part or connection.
+
+This module keeps invariant 5 of `docs/architecture.md`. A follower never installs a snapshot that is older
+than its state. It keeps the acknowledged entries that come after the snapshot, if its log has the snapshot's
+last entry with the same term. It acknowledges exactly the snapshot's index, and only once the snapshot is on
+disk.
 
 The follower checks and stores the snapshot in a thread. Only replacing its state blocks its event loop.
 """

@@ -14,6 +14,7 @@ from h9s.gateway.status import StatusError
 #: The size limit for the objects in one line. A larger object gets a line of its own. A browser parses this
 #: much without dropping a frame.
 MAX_LINE_BYTES = 64 * 1024
+#: The most uids in one entry of a DIAGNOSES line.
 _MAX_UIDS = 1000
 _DIAGNOSES = b'{"type":"DIAGNOSES","diagnoses":[%b]}\n'
 #: A line that says nothing. It only shows the client that the stream is alive.
@@ -45,8 +46,9 @@ def lists(resource: str, items: Sequence[bytes]) -> Iterator[bytes]:
 
 
 def changes(events: Sequence[Event], revision: int) -> Iterator[bytes]:
-    """Yield the CHANGE lines with all events up to `revision`. Each names the last revision that is complete
-    with it, so a client that resumes there misses nothing."""
+    """Yield the CHANGE lines with all events up to `revision`. The events of one revision may be split over
+    two lines. So each line names the last revision whose events have all been sent, and a client that resumes
+    there misses nothing."""
     texts = [each.text for each in events]
     for start, end in _runs(texts):
         complete = events[end].revision - 1 if end < len(events) else revision
@@ -54,7 +56,8 @@ def changes(events: Sequence[Event], revision: int) -> Iterator[bytes]:
 
 
 def diagnoses(uids: Mapping[tuple[str, Verdict], Sequence[str]]) -> Iterator[bytes]:
-    """Yield the DIAGNOSES lines for these objects, by their kind and verdict; none without objects."""
+    """Yield the DIAGNOSES lines, or nothing if there are no objects. `uids` maps a kind and a verdict to the
+    objects of that kind which have that verdict."""
     texts = [
         orjson.dumps({"kind": kind, "uids": alike[start : start + _MAX_UIDS], **verdict.document()})
         for (kind, verdict), alike in uids.items()
@@ -65,7 +68,8 @@ def diagnoses(uids: Mapping[tuple[str, Verdict], Sequence[str]]) -> Iterator[byt
 
 
 def synced(revision: int, time: float, forbidden: Sequence[str]) -> bytes:
-    """Return the SYNCED line. `time` is in seconds since 1970."""
+    """Return the SYNCED line. `time` is in seconds since 1970, and `forbidden` names the resources that the
+    user may not list."""
     return _line(type="SYNCED", revision=revision, time=format_time(int(time)), forbidden=forbidden)
 
 

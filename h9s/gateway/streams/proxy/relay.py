@@ -16,7 +16,8 @@ from h9s.gateway.status import bad_request
 from h9s.gateway.streams.byte_streams import copy, run_with, until_first_ends
 from h9s.gateway.streams.protocol_switches import RawConnection, wanted_upgrade, websocket_protocols
 
-#: Changes the headers of a response. It may read the start of the body, and returns what to send for it.
+#: A function that changes the headers of a response. It may also read the start of the body, and then returns
+#: the bytes to send in place of what it has read.
 Rewrite = Callable[[CIMultiDict[str], Exchange], Awaitable[bytes]]
 
 _HOP_BY_HOP = frozenset(
