@@ -80,6 +80,7 @@ class ClientConfig:
         destination.parent.mkdir(parents=True, exist_ok=True)
         text = io.StringIO()
         write_yaml(document, text)
+        # `is_shared` allows other processes to write the file at the same time. It does not affect the mode.
         with replacing(destination, sync="content", is_shared=True) as file:
             file.write(text.getvalue().encode())
 

@@ -43,8 +43,10 @@ def as_h9s_error(error: Exception, *, doing: str) -> H9sError:
 
 
 def error_of_failure(failure: Failure, operations: Sequence[api_pb2.Operation]) -> H9sError:
-    """Return the error for a transaction that the store did not apply, other than for a guard of the
-    server."""
+    """Return the error for a transaction that the store did not apply.
+
+    A guard that has failed here is a precondition of the client. If a guard that the apiserver has added
+    fails, the commit is built again, and this function is not called."""
     if failure.kind is FailureKind.GUARD:
         return _failed_precondition(failure, operations)
     if failure.kind is FailureKind.EXPIRED:

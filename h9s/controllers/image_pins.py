@@ -256,7 +256,8 @@ class ImagePinController(Controller[Workload]):
             )
             has_room = has_capacity(requirements, self._nodes[name].with_pods(held))
             has_room &= states.get(name) == image_pins.PRESENT or self._full_until.get(name, now) <= now
-            # A node that has room but cannot get the images gives way only to one that has had them.
+            # A standby that cannot get the images ranks below the recent nodes, which have had them, but
+            # above all other nodes.
             if name in states:
                 preference = 2 if states[name] == image_pins.FAILED else 0
             else:
@@ -443,7 +444,8 @@ def _references(
     controller = eventual_controller_of(own[0]) if own else None
     if controller is None:
         return []
-    # The controller is the workload itself, which is missing or being deleted.
+    # If the controller is the workload itself, that is missing or being deleted, since `owner` is None. A dot
+    # in `api_version` means another API group, whose kind only has the same name.
     if controller.kind == key.kind and key.kind in built_in and "." not in controller.api_version:
         return []
     return [

@@ -83,7 +83,8 @@ async def _run(arguments: Arguments) -> None:
     arguments.settings(arguments.address, has_docker=False)
     machine_shuts_down = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGUSR1, machine_shuts_down.set)
-    # A supervisor may have blocked the signal until here, so that it is not lost.
+    # A supervisor may have started this process with the signal blocked. A signal that was sent during the
+    # start then waits, and reaches the handler now.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGUSR1})
     with _exclusive(arguments.data_dir):
         config = await _client_config(arguments)
@@ -184,7 +185,8 @@ async def _serve(
             howbelet.context.recorder.record(howbelet.context.node, "Warning", "MetricsPortTaken", warning)
         reports = NodeReports(howbelet.context, chosen.info, howbelet.known_pods, howbelet.usage)
         server = await _start_server(howbelet, reports)
-        # `on_change` makes sure that the cluster keeps its label when a CA is replaced.
+        # The cluster's label on the containers must stay the same when a CA is replaced. `on_change` stores
+        # the new CAs with the label, so that the next start recognizes the cluster.
         renewal = CertificateRenewal(
             arguments.client_config or config_path(arguments.data_dir),
             client,

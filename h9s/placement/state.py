@@ -6,6 +6,9 @@ resources. It stays assumed until it is seen with a node or deleted, or its bind
 
 A pod that waits for its victims to end holds room on its nominated node in the same way, but gives it up
 while pods of higher priority have their turn.
+
+A *round* is one call of `schedule`, in which each pod of a batch has one *turn*. In a pod's turn, `states`
+holds what each plugin has worked out about the pod in advance.
 """
 
 from __future__ import annotations
@@ -156,14 +159,14 @@ class SchedulingState:
         """Note that a node has been created, changed or deleted."""
         if new is None:
             assert old is not None
-            name, empty = old.metadata.name, None
+            name, without_pods = old.metadata.name, None
             self._nodes.pop(name, None)
             self._preemption.forget(name)
         else:
-            name, empty = new.metadata.name, observed_node(new)
+            name, without_pods = new.metadata.name, observed_node(new)
             self._nodes[name] = new
-        if empty != self._cluster.empty_nodes.get(name):
-            self._cluster.set_node(name, empty)
+        if without_pods != self._cluster.empty_nodes.get(name):
+            self._cluster.set_node(name, without_pods)
             self._retry_unschedulable()
 
     def observe_pod(self, old: core_pb2.Pod | None, new: core_pb2.Pod | None) -> None:
@@ -253,7 +256,8 @@ class SchedulingState:
                 cycle.unschedulable.append((pending.pod, why))
                 if nomination := self._preempt(key, pending, states):
                     nominations[key] = nomination
-            # This holds if it had a nominated node, and has neither got that node nor been nominated again.
+            # The pod has freed room if it had a nominated node, and is now neither assigned to that node nor
+            # nominated for it.
             has_freed |= held_node not in ("", name or pending.nominated_node)
         self._is_stuck = bool(self._waiting) and not has_advanced
         if has_freed or self._owes_retry:
@@ -347,7 +351,9 @@ class SchedulingState:
         return self._best(pending.pod, pod, states)
 
     def _best(self, pod: core_pb2.Pod, observed: ObservedPod, states: Sequence[CycleState]) -> str | None:
-        """Return the cheapest node, unless that would have to pull images which another one has."""
+        """Return the node with the lowest cost, or None if the pod fits nowhere. If that node would have to
+        pull the pod's images, `PULL_COST` is added to its cost, and it competes with the nodes that have
+        them."""
         best = self._chooser.best(observed, states)
         keeping, recent = self._images.nodes_for(pod)
         if (
@@ -382,8 +388,8 @@ class SchedulingState:
         pod = pending.observed
         # Pods with equal values here get the same explanation. Replicas share one `info`, which matters only
         # to plugins.
-        sort = pod.requirements, id(pod.info) if states else None, pod.claims
-        why = explained[sort] = explained.get(sort) or self._chooser.explain(pod, states)
+        similarity = pod.requirements, id(pod.info) if states else None, pod.claims
+        why = explained[similarity] = explained.get(similarity) or self._chooser.explain(pod, states)
         pending.message = why.summary()
         self._unschedulable[key] = pending
         if pod.info.has_affinity or pod.info.spread_constraints:

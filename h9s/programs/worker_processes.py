@@ -35,7 +35,8 @@ IDLE_SECONDS = 300.0
 MEMORY_BYTES = 512 * 2**20
 #: So many jobs of one queue may wait.
 QUEUE_LENGTH = 1000
-#: A queue whose last job took longer is slow. Slow queues together leave one process to the others.
+#: A queue counts as slow if its last job took longer than this. Slow queues together never take all
+#: processes: they leave one to the other queues.
 SLOW_SECONDS = 0.25
 #: How much longer than its processor time a job may take on a busy machine.
 _GRACE_SECONDS = 30.0
@@ -73,7 +74,7 @@ class WorkerProcesses:
     async def run(
         self, function: Callable[[*Arguments], R], *arguments: *Arguments, seconds: float, queue: str = ""
     ) -> R:
-        """Return the result of `function(*arguments)`, or its H9sError.
+        """Return the result of `function(*arguments)`, or raise its H9sError.
 
         `queue` names the origin of the job. Jobs of one queue run one after the other, and queues take turns.
         Raises WorkerLimitError after `seconds` of processor time or beyond MEMORY_BYTES, and OverloadedError
@@ -233,7 +234,8 @@ class _Process:
                     stdin=theirs.fileno(),
                     stdout=subprocess.DEVNULL,
                     env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path)},
-                    # Out of the reach of Ctrl-C. In a session of its own, Linux would ignore its niceness.
+                    # A process group of its own keeps Ctrl-C from reaching the child. A new session would do
+                    # that too, but Linux would then ignore the child's niceness.
                     process_group=0,
                 )
             except OSError:

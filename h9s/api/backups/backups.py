@@ -28,7 +28,8 @@ COPY_POLICY = "h9s-copy"
 COPY_OF = "h9s.io/copy-of"
 #: One step in the plan of a restored copy says what the copy can connect to. That step begins with this text.
 REACHES = "the copy reaches"
-#: What users are told about a plan for which `restore_steps.may_hide_claims` is true.
+#: The warning for a restore plan that an old server has cut off, so that it may replace claims which it does
+#: not list (`restore_steps.may_hide_claims`).
 HIDDEN_CLAIMS = "the server that restores is too old to list all claims that such a long plan would replace"
 #: The value of `spec.schedule` for a target that gets no scheduled backups.
 NEVER = "never"
@@ -111,8 +112,8 @@ def is_suspect(backup: ClusterBackup, target: BackupTarget) -> bool:
 
 
 def newest_first(backups: Iterable[ClusterBackup]) -> list[ClusterBackup]:
-    """Sort the backups of one owner, the newest first. Revisions decide, since a clock may have been
-    wrong."""
+    """Sort the backups that one cluster has made, the newest first. Revisions decide, since a clock may have
+    been wrong."""
     return sorted(
         backups, key=lambda each: (each.status.revision, each.status.start_time.seconds), reverse=True
     )

@@ -42,10 +42,11 @@ _PARSERS: dict[str, Callable[[str], Any]] = {
 
 
 def rule_errors(value: Any, schema: Schema, old: Any = None, location: Location = None) -> list[FieldError]:
-    """Return the first rules that a value of the right types breaks. `old` is None if it is new.
+    """Return an error for each rule that the value breaks, up to `MAX_REPORTED`. The value must already have
+    the types of the schema. `old` is the value before the update, or None if it is new.
 
-    For a part that is unchanged, only the rules that use `oldSelf` are run. All rules share one budget.
-    """
+    For a part that is unchanged, only the rules that use `oldSelf` are run. All rules share one budget for
+    the cost of their evaluation."""
     evaluation = _Evaluation()
     field_errors = evaluation.field_errors(value, old, schema, location, unchanged=False)
     return list(islice(field_errors, MAX_REPORTED))

@@ -2,6 +2,9 @@
 
 A record is the ReplicatedVolume object of a volume. Releasing it (`spec.released`) removes the volume's
 copies.
+
+In all checks, `keys` reads objects as the earlier operations of the same Commit have left them, and `index`
+is the position in that Commit of the operation that is checked.
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ def check_spec(new: ReplicatedVolume, old: ApiObject | None, keys: ReadWriteSet,
     is_protected = storage.VOLUME_PROTECTION in volume.metadata.finalizers
     if new.spec.released and (is_protected or not volume.metadata.HasField("deletion_timestamp")):
         raise _refused(new, "cannot be released while its PersistentVolume exists: delete the claim")
+    # `key.stored` is None if this same Commit creates the PersistentVolume, which is allowed.
     if old is None and key.stored is not None and replication.is_replicated(volume):
         raise _refused(new, "cannot be created after its PersistentVolume, which would get empty copies")
 
@@ -43,6 +47,7 @@ def check_status(new: ReplicatedVolume, old: ReplicatedVolume) -> None:
     if old.spec.released and not (new.status.copies or new.status.retired):
         # The record names no copy any more, and is about to be deleted.
         return
+    # `restored` marks a record that has come back from a backup. Clearing the mark needs a new epoch.
     ends_restore = old.status.restored and not new.status.restored
     least = old.status.epoch + 1 if ends_restore else old.status.epoch
     if new.status.epoch < least:

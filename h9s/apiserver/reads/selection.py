@@ -64,8 +64,8 @@ class Selection:
     - `selects` tells whether a value is selected. If it is None, all are.
     - `node_name`, unless it is "", is the node whose pods alone are selected.
     - `kind` is None for all kinds. A watch of a custom kind ends with its definition.
-    - `custom` selects custom objects in place of `selects`. It is None if there are none, and outside the
-      event loop.
+    - `custom` selects custom objects in place of `selects`. It is None if the kind is a built-in one, or if
+      the selection was made without `custom_reads`.
     - `metadata_only` and `for_notifier` reduce what the caller gets of each object: see `shown_part`.
     """
 

@@ -70,8 +70,8 @@ class HostFoldersService(Service, host_folders_pb2_grpc.HostFoldersServicer):
         view = await self.current_view(context)
         for pod in request.pods:
             await self._require_admitted(pod, request.namespace, caller, view, context)
-        setting = find(view, StorageClass, "", storage.LOCAL_PATH_CLASS) or StorageClass()
-        shared = [path for path in paths if host_folders.is_shared(path, setting.metadata.annotations)]
+        local_class = find(view, StorageClass, "", storage.LOCAL_PATH_CLASS) or StorageClass()
+        shared = [path for path in paths if host_folders.is_shared(path, local_class.metadata.annotations)]
         paths = [path for path in paths if path not in shared]
         if not paths:
             return FindFoldersResponse(shared_paths=shared)
@@ -168,6 +168,8 @@ def _overlapping(paths: Sequence[str], claim: PersistentVolumeClaim) -> list[str
 
 
 def _describe(answer: NodeFolders, node: Node, request: FindFoldersRequest, view: View) -> None:
+    """Fill in the node's name, whether it takes pods, and the services that may run on it: those whose
+    placement allows the node (`allowed_services`), and those whose volumes do (`reachable_services`)."""
     answer.node_name = node.metadata.name
     is_tainted = any(taint.effect != "PreferNoSchedule" for taint in node.spec.taints)
     is_ready = conditions.is_true(node.status.conditions, "Ready")
@@ -184,7 +186,7 @@ def _describe(answer: NodeFolders, node: Node, request: FindFoldersRequest, view
 
 def _is_on(volume: PersistentVolume, node: Node) -> bool:
     if replication.is_replicated(volume):
-        # Other pods may keep it on its primary.
+        # Only the primary, which this label names, counts: other pods may keep the volume there.
         return volume.metadata.labels.get(storage.HOSTNAME_LABEL) == node.metadata.name
     terms = node_affinity_terms(volume)
     return terms is None or node_affinity.matches_any(terms, node.metadata.name, node.metadata.labels)

@@ -35,7 +35,7 @@ _NODES_OF_ONE_PROCESS = 12
 #: How many plans may be in progress. Each holds a copy of the cluster while it waits for a worker.
 _MAX_AT_ONCE = 8
 _MAX_OF_ONE_USER = 4
-#: How many stuck objects get a note of their own.
+#: How many stuck objects, which make no progress with or without the planned change, get a note of their own.
 _MOST_STUCK = 5
 _CATCH_UP_SECONDS = 0.5
 _HIDDEN = "objects that you may not list are affected"
@@ -141,12 +141,12 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
         name says that there are some."""
 
         @cache
-        def may_list(group: str, name: str, namespace: str) -> bool:
+        def may_list(group: str, kind_name: str, namespace: str) -> bool:
             # A finding about an object can also name its pods, and one about an Ingress its Services.
-            kinds = {_KINDS.get((group, name), POD)}
+            kinds = {_KINDS.get((group, kind_name), POD)}
             if namespace:
                 kinds.add(POD)
-            if name == "Ingress":
+            if kind_name == "Ingress":
                 kinds.add(_KINDS["", "Service"])
             return all(
                 self.authorizer.allows(caller, Attributes.of_kind("list", kind, namespace)) for kind in kinds
@@ -183,8 +183,10 @@ class PlansService(Service, plans_pb2_grpc.PlansServicer):
 
 
 async def confirmed_status(read: Callable[[], ClusterStatusResponse]) -> ClusterStatusResponse:
-    """Return the leader's status, in which a replica that stays behind is not connected. A frozen replica
-    keeps its connection, and a healthy one may be behind for a moment."""
+    """Return the leader's status, with each replica that lags in two readings marked as not connected.
+
+    The connection alone says too little, because a frozen replica keeps it. So does one reading, because a
+    healthy replica may lag for a moment."""
     status = read()
     if behind := _behind(status):
         await asyncio.sleep(_CATCH_UP_SECONDS)

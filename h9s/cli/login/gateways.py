@@ -39,8 +39,10 @@ class Gateways:
             raise UsageError("the cluster's CA is not a list of certificates in PEM") from error
 
     def ask(self, step: str, **fields: str) -> dict[str, Any]:
-        """Return the answer to an AskProviderRequest, from the first gateway that takes a connection. Raises
-        UnauthenticatedError if the provider or the cluster refuses the person, else CommandError."""
+        """Send one step of signing in, such as "begin" or "redeem", to the first gateway that takes a
+        connection, and return its answer. `step` and `fields` are the fields of an AskProviderRequest.
+
+        Raises UnauthenticatedError if the provider or the cluster refuses the person, else CommandError."""
         problems = []
         for address in self._addresses:
             try:

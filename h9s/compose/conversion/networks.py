@@ -1,4 +1,7 @@
-"""Names, ports and networks: Services and NetworkPolicies."""
+"""Names, ports and networks: Services and NetworkPolicies.
+
+In the comments here, a *service* is an entry of the Compose file, and a *Service* is the cluster's object.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,8 @@ _ALIAS = re.compile(r"[\w-]{1,63}(?:\.[\w-]{1,63})*", re.ASCII)
 #: The most ports that the Service with a service's name lists. It forwards all ports anyway.
 _MAX_LISTED = 100
 
-#: The service and its port, by the published port and the protocol.
+#: The ports that services of the stack have published so far. The key is the published port and the protocol.
+#: The value is the service's name and the port in its container.
 _Published: TypeAlias = dict[tuple[int, str], tuple[str, int]]
 
 
@@ -56,6 +60,8 @@ def convert_networking(services: Sequence[Service]) -> None:
             service.pod |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
         extras.convert_name_servers(service)
         targets, published = _ports(service, taken)
+        # `routed_ports` has the ports that the service's Ingresses name, each with whether a route to it is
+        # open.
         routed = {number: _port(number, "tcp") for number in service.routed_ports}
         targets = [
             *routed.values(),
@@ -153,8 +159,8 @@ def _publish(service: Service, entry: Keys, ports: _Ports, taken: _Published) ->
     if address in ("0.0.0.0", "::"):
         address = ""
     mode = entry.choice("mode", ("ingress", "host"))
-    # People choose `mode: host` to see their clients' addresses. A proxy sees them here at every node, so its
-    # ports need not be limited to its own machine.
+    # People choose `mode: host` to see their clients' addresses. The Service of a proxy (`has_proxy_ports`)
+    # preserves these on every node, so its ports need not be limited to its own machine.
     on_own_machine = address or (mode == "host" and not service.has_proxy_ports)
     if mode == "host" and not on_own_machine:
         text = "the proxy's port is open on every node, and preserves the client's address"

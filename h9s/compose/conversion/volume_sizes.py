@@ -46,7 +46,8 @@ def set_requests(stack: Stack, sizes: Mapping[str, str]) -> None:
 
 
 def _claims_by_path(service: Service) -> dict[str, str]:
-    """Return the claims of nodes' volumes that the service mounts, by the paths in its container."""
+    """Return the claims of the service's named volumes that are stored on one machine, by their mount paths
+    in its container."""
     by_volume = {}
     for volume in service.pod.get("volumes", ()):
         claim = volume.get("persistentVolumeClaim", {}).get("claimName")
@@ -68,7 +69,7 @@ def _sizes(keys: Keys) -> Iterator[str]:
         stated["driver_opts"] = options["size"]
     for key, value in stated.items():
         try:
-            # Files leave variables empty to get an ordinary volume.
+            # An empty value, as from a variable that is not set, states no size.
             size = quantity_of(str(value or 0))
         except ValueError as error:
             raise keys.error(key, str(error)) from error

@@ -82,8 +82,8 @@ class Transfers:
         self.bytes_done = 0
 
     async def upload(self, job: BackupJobRequest.Upload) -> None:
-        """Upload the job's parts, and report them when all have arrived. Only then is it certain that their
-        capture has held."""
+        """Upload the job's parts, and report them only when all have arrived. Until then it is not certain
+        that the capture, from which they are read, has stayed valid."""
         if job.parts[0].type == backups.IMAGE:
             store = self._node.images.store
             await self._store(job, job.parts, [store.path(part.name) for part in job.parts])
@@ -176,6 +176,7 @@ class Transfers:
         if part.type == backups.CLAIM:
             await self._volume(part)
         elif not part.source.ByteSize():
+            # A folder without a source is an emptyDir.
             self._empty_dir(part)
 
     async def _store(
@@ -331,6 +332,8 @@ class Transfers:
         return volume
 
     def _progress(self, before: int, count: int) -> None:
+        """Note restic's progress. `count` is the bytes of its present run, and `before` those of the job's
+        earlier runs."""
         self.bytes_done = max(self.bytes_done, before + count)
 
     def _warn(self, message: str) -> None:
@@ -375,9 +378,11 @@ def _leads_to(path: Path, handle: int) -> bool:
 
 
 def _has_keys(folder: Path, data_dir: Path, volumes: Path) -> bool:
-    """Return whether the folder is above or among h9s' own files. Those include the cluster's keys. On an
-    installed machine and with `h9s up`, the files of all other components are beside the howbelet's data
-    directory, so its parent counts too."""
+    """Return whether the folder contains h9s' own directories, which hold the cluster's keys, or lies inside
+    one of them. Lying inside `volumes` does not count.
+
+    On an installed machine and with `h9s up`, the files of all other components are beside the howbelet's
+    data directory, so its parent is one of these directories."""
     state = data_dir.resolve()
     if any(state.with_name(name).exists() for name in ("machine.yaml", "howbectl.yaml")):
         state = state.parent

@@ -71,6 +71,7 @@ def _first(
     own: security_pb2.SecurityContext,
     shared: security_pb2.PodSecurityContext,
 ) -> int | None:
+    """Return the container's value of the field, or else the pod's, or None if neither sets it."""
     if own.HasField(field):
         return int(getattr(own, field))
     return int(getattr(shared, field)) if shared.HasField(field) else None

@@ -26,7 +26,8 @@ logger = logging.getLogger(__name__)
 _PING_SECONDS = 2.0
 #: After this time a ping is sent again, on a new connection.
 _PING_TIMEOUT_SECONDS = 60.0
-#: An engine that refuses connections is away at once, and one that is silent after so long.
+#: An engine that does not answer counts as away after this long. One that refuses connections counts as away
+#: at once.
 _SILENT_SECONDS = 10
 #: A pod is looked after once its worker has waited so long for the runtime.
 _LATE_SECONDS = 2.0
@@ -38,7 +39,8 @@ class EngineWatch:
     def __init__(self, context: NodeContext, workers: PodWorkers, *, on_change: Callable[[], None]) -> None:
         self._context, self._workers, self._on_change = context, workers, on_change
         self._limit = context.settings.unhealthy_seconds
-        #: Why the last ping, and the last list of all pods, has failed; "" if it has not.
+        #: Why the last ping has failed, and why the last listing of the runtime's pods has; "" if it has not.
+        #: The howbelet does that listing, and sets `list_problem`.
         self.ping_problem = self.list_problem = ""
         #: Seconds without an answer. They are counted in ticks, and not read from the clock, so that a
         #: howbelet which got no processor for a while does not blame the engine.
@@ -128,7 +130,10 @@ class EngineWatch:
         return 0.0 if since is None else self._context.clock.monotonic() - since
 
     async def _tend(self, engine: Engine, worker: PodWorker) -> None:
-        # An engine that is only busy will get to the pods that have yet to start.
+        """Check the pod once in place of its worker. If the pod has failed and the runtime is overdue by
+        `unhealthy_seconds`, the pod is given up."""
+        # A long wait counts only for a pod that was ready. An engine that is only busy will get to the pods
+        # that have yet to start.
         has_waited = worker.outage.was_ready and self._waited(worker) >= self._limit
         try:
             await worker.outage.tend(engine, is_overdue=has_waited or self._silence >= self._limit)

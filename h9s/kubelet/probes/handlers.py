@@ -114,7 +114,7 @@ async def run_command(
     """Run a command in the container. Raises ProbeError unless it exits with 0, and TimeoutError if it
     runs too long. Raises GoneError or RuntimeUnavailableError if it could not run, also if a command with
     a time limit does not start soon. A command that has not ended by then is killed."""
-    code, is_held_up = None, False
+    code, was_stalled = None, False
     try:
         session = await _begin(runtime, target, action, is_bounded=timeout_seconds is not None)
         try:
@@ -124,11 +124,11 @@ async def run_command(
             try:
                 if code is None:
                     # The command has timed out. If it stayed, every probe would add another one.
-                    is_held_up = await _kill(session)
+                    was_stalled = await _kill(session)
             finally:
                 await session.close()
     except TimeoutError:
-        if is_held_up:
+        if was_stalled:
             raise RuntimeUnavailableError("the runtime was held up while a command ran") from None
         raise
     except (GoneError, RuntimeUnavailableError):
@@ -188,8 +188,8 @@ def _not_started() -> RuntimeUnavailableError:
 
 
 async def _kill(session: ExecSession) -> bool:
-    """Kill a command, and return whether the runtime was late. A command that cannot be killed does not make
-    the runtime late."""
+    """Kill a command, and return whether the runtime was stalled, which means that the kill took longer than
+    `_KILL_SECONDS`. If the kill fails, return False."""
     now = asyncio.get_running_loop().time
     began = now()
     try:

@@ -70,7 +70,8 @@ def attachments() -> list[Attachment]:
 
 
 def save_attachment(attachment: Attachment) -> None:
-    """Store an attachment. The file is in memory, so this does not block."""
+    """Store an attachment. The file is in memory, so this does not block. It is named after the volume's
+    port, which is also the minor number of its DRBD device."""
     RUN.mkdir(exist_ok=True, mode=0o700)
     content = json.dumps(dataclasses.asdict(attachment)).encode()
     replace_file(RUN / f"minor-{attachment.port}", content, sync="nothing")
@@ -121,7 +122,8 @@ class DeviceStack:
         await self.setup("attach", f"/dev/{mapped}", meta, "flexible", *options)
 
     async def attach_data(self, entries: Path = LOOPS) -> str:
-        """Attach the data file to a loop device, and return that. This is the first step of `attach`."""
+        """Attach the data file to a loop device, and return that device. This is the first step of `attach`.
+        `entries` is the folder that lists the copies for `initialization`."""
         # Only a copy with write-through gets an entry, which lets `initialization` work on it.
         entry = entries / self.folder.name if await self._write_through() else None
         loop = (await run(*_NEW_LOOP, self.folder / DATA)).strip()
@@ -272,7 +274,9 @@ class DeviceStack:
         """Start the snapshot: from now on, each block goes to the store before it first changes."""
         size_bytes = _size(self._mapped())
         if _size(self._mapped(self._snapshot)) != size_bytes:
-            # The volume has grown. To pass the store on directly, the kernel wants a suspended device.
+            # The volume has grown, so the snapshot needs a larger table. The kernel hands a store from one
+            # snapshot table to the next only while the device is suspended. A table without a store in
+            # between avoids that handover.
             await _replace_table(self._snapshot, _table(size_bytes, "error"))
             await _replace_table(self._snapshot, self._snapshot_table())
         self._is_origin = True
@@ -289,8 +293,8 @@ class DeviceStack:
         return self.snapshot_point in linux_mounts.mounts_below(self.snapshot_point.parent)
 
     async def is_snapshot_valid(self) -> bool:
-        """Return whether the snapshot is still whole. The kernel gives up one whose store takes no more, and
-        lets the volume's write pass."""
+        """Return whether the snapshot is still whole. When its store cannot take another block, the kernel
+        marks the snapshot as invalid, and the write to the volume succeeds all the same."""
         return re.search(r" snapshot \d+/", await run("dmsetup", "status", self._snapshot)) is not None
 
     async def remove_snapshot(self, why: str = "it has ended") -> None:

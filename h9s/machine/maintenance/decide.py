@@ -51,7 +51,8 @@ SETTLE_SECONDS = 10
 PATIENCE_SECONDS = 10
 #: A replacement that has found no node for this long will find none until the machine is back.
 _NO_ROOM_SECONDS = 30
-#: A pod that comes to a node this long after the cordon ignores cordons, and so would its replacement.
+#: A pod that is created on a node more than this long after the cordon ignores cordons. It is not evicted,
+#: because its replacement would come to the node too.
 _CORDON_SECONDS = 5
 _MOST_PREDICTIONS = 500
 #: The steps in which the machine whose turn it is goes away.
@@ -194,7 +195,8 @@ class _Decider:
         self._decision = Decision(self._maintenance)
         self._spec, self._status = self._maintenance.spec, self._maintenance.status
         self._is_drill = self._spec.action == words.DRILL
-        #: Whether this is a round of the reboot window, which skips the machines that it cannot reboot.
+        #: Whether the reboot window has started this round. Only the window sets `not_after`, the time after
+        #: which no further machine is drained. Such a round skips the machines that it cannot reboot.
         self._is_window = self._spec.HasField("not_after") and not self._is_drill
         #: The machine whose turn it is.
         self._machine = self._status.remaining[0] if self._status.remaining else ""
@@ -508,7 +510,7 @@ class _Decider:
     def _end(self, phase: str, message: str) -> None:
         """End in this phase. The message also says which machines were rebooted, and which were skipped."""
         status = self._status
-        # Without a step, it never ran, and a cordon belongs to another Maintenance.
+        # A Maintenance without a step has never run, so any cordon belongs to another one and must stay.
         if status.step:
             # A machine that returns late then takes pods again without anybody's help.
             self._decision.writes.extend(uncordons(self._observed.nodes.values()))

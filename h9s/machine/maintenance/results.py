@@ -1,4 +1,7 @@
-"""What a drill watches, what the plan says of it, and how the two compare. Pure."""
+"""What a drill watches, what the plan says of it, and how the two compare. Pure.
+
+The *cut* is the time during which the drill disconnects its machine.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +38,7 @@ from h9s.presentation import plans
 STAYS, PAUSES, DEGRADED, STOPS = FATES = ("Stays", "Pauses", "Degraded", "Stops")
 #: Until the cluster has noticed a loss, some requests go to the lost machine. No plan mentions that.
 FAILOVER_SECONDS = 20.0
-#: What is away for this last part of the cut has not come back without the machine.
+#: An object that does not serve at any time in these last seconds of the cut has the fate `STOPS`.
 _END_SECONDS = 5.0
 
 
@@ -86,8 +89,8 @@ class Watched:
 
 
 def presences(machine: str, snapshot: Snapshot) -> dict[Subject, Presence]:
-    """Return the presence of workloads, claims, and Services that have pods but cannot be probed. This is a
-    rule for `Reader.ask`."""
+    """Return the presence of workloads, claims, and Services that have pods but cannot be probed. Call this
+    through `Reader.ask`, which reads the objects that `snapshot` is asked for."""
     by_subject = {}
     ready_pods: dict[str, list[Pod]] = defaultdict(list)
     for workload, ready in _workloads(snapshot):

@@ -177,7 +177,8 @@ class MachineUpgrade:
         if before == name and load_supervisor(self._layout.supervisor_state) is not None:
             self._progress.show("restart", f"not needed: {name} is already running", done=True)
             return
-        # Versions give the notifier different roles, and each writes this file at its start if it is missing.
+        # The notifier's role differs between versions. Each version writes the notifier's client
+        # configuration at its start if that is missing, so removing the file gives it the right role.
         self._layout.client_config(NOTIFIER).unlink(missing_ok=True)
         with self._progress.step("restart") as step:
             try:
@@ -205,11 +206,12 @@ class MachineUpgrade:
         """Let the supervisor start the installed version in its own process, and wait until all is back."""
         state = load_supervisor(self._layout.supervisor_state)
         started = 0.0
-        # Whether systemd runs the supervisor. One that does not run is started through systemd below.
+        # Whether systemd runs the supervisor. If no supervisor runs (`state` is None), systemd starts one
+        # below.
         is_service = state is None or systemd.service_state() == "active"
         if state is not None:
             started = state.started_at
-            # It stops the apiserver last, which hands its leadership over.
+            # SIGHUP restarts the supervisor. It stops the apiserver last, which hands its leadership over.
             os.kill(state.pid, signal.SIGHUP)
         elif systemd.is_installed():
             # systemd gives up a service that ends too often.

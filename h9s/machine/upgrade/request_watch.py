@@ -100,6 +100,8 @@ class RequestWatch:
         self._start()
 
     async def _release_after(self, own: UpgradeRequest) -> None:
-        """Free the Lease for the next machine. The process that has upgraded this one may have kept it."""
+        """Free the upgrade Lease for the next machine if this machine has finished the request `own`. The
+        process that has upgraded this machine may have kept the Lease. One that was renewed after that
+        upgrade ended is in use again, and stays."""
         if (answer := await read_answer(self._client, own)) and answer.is_finished:
             await release_lease(self._client, self._machine, UPGRADE, ended=answer.sent_at)

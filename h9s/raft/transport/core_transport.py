@@ -1,6 +1,6 @@
 """AppendEntries, RequestVote and their answers: translated for PySyncObj, and checked for safety.
 
-The numbers are those of the invariants in `docs/architecture.md`:
+This module upholds the following invariants, which keep their numbers from `docs/architecture.md`:
 
 1. The journal is synced before a message shows the term or the vote, or acknowledges entries.
 3. A follower's commit index never passes the last entry that the message verified. An acknowledgement has
@@ -98,7 +98,8 @@ class CoreTransport(Transport):  # type: ignore[misc]
         if kind == "append_entries":
             self._fill_append(node.id, message, out)
         elif kind == "next_node_idx":
-            # The message only carried the commit index, and asks for no answer.
+            # This is PySyncObj's answer to an AppendEntries. None is sent if that message only carried the
+            # commit index, which its sequence 0 shows.
             if not self._answering:
                 return True
             self._fill_ack(message, out)

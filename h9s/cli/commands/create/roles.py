@@ -103,6 +103,7 @@ def cluster_role_command(
             raise UsageError("--aggregation-rule cannot be used with verbs, resources, names or URLs")
         role.aggregation_rule.cluster_role_selectors.add(match_labels=parse_labels(aggregated.split(",")))
     elif not resources and (names or not urls):
+        # Only a role that has URLs and no --resource-name can do without resources.
         raise UsageError(
             "specify the resources with --resource, or use --non-resource-url or --aggregation-rule"
         )
