@@ -47,7 +47,7 @@ logger = logging.getLogger(__name__)
 T = TypeVar("T")
 
 #: This long after a job has fallen silent, its restic has certainly ended. Either its node has noticed the
-#: silence and stopped it, or the dead man's switch has.
+#: silence and stopped it, or the dead man's switch has: a wrapper that ends restic when its input stops.
 DEAD_SECONDS = 2.0 * dead_mans_switch.SILENCE_SECONDS + dead_mans_switch.CLEANUP_SECONDS
 #: restic itself gives up a lock that it could not renew for so long.
 _ABANDONED_SECONDS = 30 * 60.0
@@ -213,7 +213,8 @@ class Target:
                     logger.info("lock %s has gone, or cannot be read: %s", lock, error.message)
                     return False
         for holder, first_seen in known.values():
-            # A holder that this cluster does not know may still run.
+            # A holder is dead once its job has been over for `DEAD_SECONDS`. One that this cluster does not
+            # know counts as having ended just now, so it may always still run.
             may_still_run = now - self._holders.get(holder, now) <= DEAD_SECONDS
             is_abandoned = now - first_seen >= _ABANDONED_SECONDS
             if may_still_run and not is_abandoned:

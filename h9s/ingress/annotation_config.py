@@ -2,6 +2,8 @@
 
 Text from users is escaped with `_word`, so that it stays one argument. Where HAProxy reads a format, `%`
 is doubled too, so that the text cannot insert any of HAProxy's values.
+
+The lines read variables of the request, `txn.*`, that `haproxy_config` and `scripts.lua` set.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ _CONNECT_RETRIES = 2
 
 
 def route_id(match: Match) -> str:
-    """Return an id that tells the paths of one backend apart."""
+    """Return an id that tells the paths of one backend apart. It is a hash of the match without its host."""
     return hashlib.sha256(repr(match[1:]).encode()).hexdigest()[:12]
 
 
@@ -171,8 +173,8 @@ def _rewrite(options: BackendOptions, by_path: Mapping[str, Match]) -> list[str]
         return [*lines, f"http-request redirect code 302 location {_format(rewrite_target)}"]
     path, mark, query = rewrite_target.partition("?")
     # As in ingress-nginx, a path is not rewritten to itself: "/" with the target "/" passes everything on.
-    rewritten = "".join(f" !{_is(name)}" for name, match in by_path.items() if match.path == rewrite_target)
-    condition = f" if{rewritten}" if rewritten else ""
+    exceptions = "".join(f" !{_is(name)}" for name, match in by_path.items() if match.path == rewrite_target)
+    condition = f" if{exceptions}" if exceptions else ""
     lines += [
         f"http-request set-var-fmt(txn.target) /{_format(path)}{condition}",
         # Refuse a rewritten path with "." or ".." in it. A group may begin in the middle of a path element,
@@ -239,12 +241,16 @@ def _cookie_path(match: Match) -> str:
 
 
 def _is(route: str) -> str:
-    """Return the condition that a request has the route with this `route_id`."""
+    """Return the condition that a request has the route with this `route_id`.
+
+    `txn.route` has the form BACKEND|INGRESS|REDIRECT|ROUTE_ID.
+    """
     return f"{{ var(txn.route),field(4,|) -m str {route} }}"
 
 
 def _format(template: str) -> str:
     """Return an HAProxy format for a text with nginx's variables."""
+    # Literal texts and the names of variables alternate: "/a/$1" is split into "/a/", "1" and "".
     parts = VARIABLE.split(template)
     parts[::2] = [_word(text.replace("%", "%%")) for text in parts[::2]]
     parts[1::2] = [
@@ -254,4 +260,5 @@ def _format(template: str) -> str:
 
 
 def _word(text: str) -> str:
+    """Return the text as one argument for HAProxy, with special characters as hexadecimal escapes."""
     return _TO_ESCAPE.sub(lambda found: b"\\x%02x" % found[0][0], text.encode()).decode()

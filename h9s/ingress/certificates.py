@@ -57,6 +57,7 @@ def names_of(bundle: bytes) -> tuple[str, ...]:
         certificate = x509.load_pem_x509_certificate(bundle)
         common = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
         names = [str(each.value) for each in common]
+        # The common name counts only if the certificate has no subject alternative names.
         with suppress(x509.ExtensionNotFound):
             found = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
             names = found.value.get_values_for_type(x509.DNSName)
@@ -95,6 +96,7 @@ class CertificateReader:
 
     async def _read(self, secret: Key) -> str:
         try:
+            # `user` names who needs the watch on the Secret. `read` ends that need under the same name.
             obj = await self._secrets.get(config_pb2.Secret, *secret, user="/".join(secret))
             if obj is None:
                 self._remove(secret)

@@ -4,7 +4,8 @@ The invariant: unless a person allows it, no file is removed while this machine 
 copy of a volume. So everything that can refuse comes first, and the files go last:
 
 1. Ask whether a replicated volume needs this machine.
-2. Leave the cluster, while h9s still runs. The other servers may refuse, and so may the volumes again.
+2. Leave the cluster, while h9s still runs. The other servers may refuse. After the pods have ended, the
+   question of step 1 is asked again.
 3. Stop h9s, and only then remove what it would otherwise create again.
 4. Remove the files, which until then let the command be repeated.
 """
@@ -105,7 +106,8 @@ class Uninstallation:
         """
         node = identity.node_name if identity is not None else ""
         is_server = identity is not None and identity.role == SERVER
-        # The replica and the node that the cluster knows are those of a clone's original.
+        # If the cluster has refused this machine's name, the machine is a clone. The replica and the Node
+        # with that name then belong to the original, and must stay.
         is_member = not self._layout.name_refusal.exists()
         if identity is not None and is_server and is_member:
             with self._progress.step("cluster") as step:
@@ -178,7 +180,8 @@ class Uninstallation:
         return "has no context of this cluster any more"
 
     def _open_client(self, config: ClientConfig | None = None) -> Client:
-        # A replaced server must not remove its namesake from the restored cluster.
+        # After a restore, another server may have this one's name. Binding the client to the cluster's
+        # generation in its certificate keeps it from removing that server.
         config = with_generation(config or ClientConfig.load(self._layout.admin_config))
         retry = RetryPolicy(deadline=_ANSWER_SECONDS * slowness())
         return Client(config, clock=self._clock, rng=system_random(), retry=retry, name="h9s")

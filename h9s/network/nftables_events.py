@@ -26,7 +26,7 @@ _SO_RCVBUFFORCE = 33
 class TableChanges:
     """The changes since the last look."""
 
-    #: The netlink ports of the programs that changed the table.
+    #: The netlink ports of the programs that changed the table. Such a port identifies a netlink socket.
     authors: set[int] = field(default_factory=set)
     #: The netlink port of the program that made the last change, or 0 if there was none.
     last_author: int = 0
@@ -82,6 +82,7 @@ class TableEvents:
             if concerns_tables and data.startswith(self._name, offset + _HEADER.size):
                 seen.authors.add(port_id)
                 seen.last_author = port_id
+            # Messages are padded to a multiple of 4 bytes.
             offset += length + (-length % 4)
 
     def close(self) -> None:

@@ -60,8 +60,9 @@ def _emptying(table: str, contents: Mapping[str, list[Mapping[str, Any]]], kept:
     lines = [f"add table {full_name}", f"flush table {full_name}"]
     for kind in ("map", "set"):
         for each in contents[kind]:
-            # On older kernels, the elements of a deleted map still keep its chains from being deleted. So a
-            # definition must not jump from an anonymous map: those cannot be flushed.
+            # A map is flushed before it is deleted. On older kernels, its elements would otherwise keep the
+            # chains that they jump to from being deleted. An anonymous map cannot be flushed, so the
+            # definition of a table must not jump to a chain from one.
             lines += [f"flush {kind} {full_name} {each['name']}", f"delete {kind} {full_name} {each['name']}"]
     lines += [
         f"delete chain {full_name} {each['name']}"

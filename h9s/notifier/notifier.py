@@ -1,4 +1,4 @@
-"""The loop that looks, decides and sends.
+"""The loop that looks at the cluster, decides which alerts are due, and sends them to a webhook.
 
 A ConfigMap lists the alerts that fire, so a restart repeats no message. A notifier writes its name there
 before it sends, so of several notifiers only one does. If it is killed before it has recorded the delivery,
@@ -108,10 +108,12 @@ class Notifier:
 
     async def _report_cluster(self, failure: str) -> None:
         """Send or resolve the alert that the cluster does not answer. `failure` is "" if it answers."""
+        # The only subject here is the cluster itself. It always exists, and has a problem if it has failed.
         seen = Observation({self._cluster: fault(failure, "")} if failure else {}, {self._cluster}, {CLUSTER})
         alerts = self._cluster_tracker.due(seen, firing=self._cluster_firing, now=self._now())
         if alerts:
             await self._deliver(alerts)
+            # A due alert is always a change: a firing one was resolved, or it has begun to fire.
             self._cluster_firing = set() if self._cluster_firing else {self._cluster}
 
     async def _step(self) -> None:

@@ -50,7 +50,8 @@ def rules_of(
     """Return a Service's rules on the machine with these nodes, if no other Service claims the same address
     and port.
 
-    `paths` is given only for a Service that keeps clients' addresses.
+    `paths` says which other machines a client's packets can reach with their source address unchanged. It is
+    given only for a Service that keeps clients' addresses.
     """
     spec = service.spec
     if spec.type == "ExternalName" or spec.cluster_ip == "None":
@@ -58,6 +59,7 @@ def rules_of(
     slices = list(slices)
     frontends: list[Frontend] = []
     local_addresses: set[str] = set()
+    # Unlike `local_addresses`, these two sets leave out the endpoints whose node is unknown.
     here: set[str] = set()
     ready_here: set[str] = set()
     for port in spec.ports:
@@ -75,7 +77,7 @@ def rules_of(
         ready_here.update(each.endpoint.address for each in known if each.local and each.ready)
         frontends.extend(_frontends(service, port, protocol, known))
     has_check = spec.external_traffic_policy == "Local" and spec.health_check_node_port
-    # If two frontends have the same key, the first one wins.
+    # If two frontends have the same key, the first one wins: `reversed` makes the dict store it last.
     rules = ServiceRules(
         frontends=tuple({each.key: each for each in reversed(frontends)}.values()),
         health_check=HealthCheck(spec.health_check_node_port, len(ready_here)) if has_check else None,
@@ -230,6 +232,7 @@ class ProxyState:
         before = self._network.spec.dns_address
         self._network = network_pb2.ClusterNetwork() if new is None else new
         self._machine_dirty = True
+        # The rules of a Service at the old or the new DNS address may change; see `_without_dns`.
         addresses = {before, self._network.spec.dns_address} - {""}
         self._dirty |= {
             key for key, service in self._services.items() if addresses & set(service.spec.cluster_ips)
@@ -345,6 +348,7 @@ def machine_of(
         )
         if is_own:
             internal.update(each.address for each in node.status.addresses if each.type == "InternalIP")
+            # Only IPv4 ranges are used; the test for a dot picks them out.
             ranges.update(cidr for cidr in (*node.spec.pod_cidrs, node.spec.pod_cidr) if "." in cidr)
     return Machine(
         node_addresses=frozenset(own),

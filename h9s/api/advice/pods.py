@@ -16,7 +16,7 @@ _APPLY_KEEPS_ONE = "and an apply may keep only one of them"
 
 
 def pod_spec_advice(spec: core_pb2.PodSpec, path: str) -> tuple[str, ...]:
-    """Return the first warnings about a pod spec.
+    """Return the warnings about a pod spec, at most `values.MAX_WARNINGS` of them.
 
     They are cached, because many objects have the same spec.
     """
@@ -27,7 +27,7 @@ def pod_spec_advice(spec: core_pb2.PodSpec, path: str) -> tuple[str, ...]:
 def _of_serialized(serialized: bytes, path: str) -> tuple[str, ...]:
     spec = core_pb2.PodSpec.FromString(serialized)
     warnings = chain(
-        _containers(spec, path), _placement(spec, path), _lists(spec, path), _volumes(spec, path)
+        _containers(spec, path), _placement(spec, path), _other_fields(spec, path), _volumes(spec, path)
     )
     if has_claim(spec):
         warnings = chain(warnings, pull_policy_advice(spec, path))
@@ -98,7 +98,7 @@ def _placement(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
             yield f"{place}.labelSelector: without one, the constraint matches no pod"
 
 
-def _lists(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
+def _other_fields(spec: core_pb2.PodSpec, path: str) -> Iterator[str]:
     if spec.termination_grace_period_seconds < 0:
         yield f"{path}.terminationGracePeriodSeconds: pods get 1 instead of a negative value"
     for index, secret in enumerate(spec.image_pull_secrets):

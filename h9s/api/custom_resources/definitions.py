@@ -79,7 +79,7 @@ def schemas_changed(new: CustomResourceDefinition, old: CustomResourceDefinition
 
 
 def check_schemas(definition: bytes, old: bytes = b"") -> list[FieldError]:
-    """Call `schema_errors` in a worker process.
+    """Return the `schema_errors` of a serialized definition. The apiserver runs this in a worker process.
 
     The import is local so that only the worker loads CEL. Loading it would hold up the event loop.
     """

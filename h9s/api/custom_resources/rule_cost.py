@@ -33,6 +33,7 @@ MAX_TURNS = 10_000_000
 #: Kubernetes gives a list or map without a limit as many of its shortest items as fit into a request.
 _REQUEST_BYTES = 3 * 2**20
 #: This is more than Kubernetes assumes for the shortest value of any type, or for a value's key and comma.
+#: Larger values mean fewer items in a request, which keeps the count here below that of Kubernetes.
 _VALUE_BYTES = 32
 
 

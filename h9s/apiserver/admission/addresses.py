@@ -59,7 +59,11 @@ _Owner = services_pb2.Service | core_pb2.Node
 
 
 class Addresses:
-    """The allocations of one transaction."""
+    """The allocations of one transaction.
+
+    `keys` holds what the transaction reads and writes. Setting a key's `value` writes it, and None deletes
+    it. In all methods, `index` is the position in the Commit of the operation that the work is done for.
+    """
 
     def __init__(self, keys: ReadWriteSet, *, now: Timestamp, rng: random.Random) -> None:
         self._keys = keys
@@ -184,7 +188,7 @@ class _Allocator:
             CLUSTER_IP, (ranges.free_service_addresses,), address, but=ranges.dns_address
         )
         spec.cluster_ips[:] = [spec.cluster_ip] if spec.cluster_ip else []
-        self._require(
+        self._report_if_none(
             spec.cluster_ip, path, f"no free address was found in the range of services, {ranges.services}"
         )
 
@@ -219,7 +223,7 @@ class _Allocator:
     def _pick_port(self, path: str) -> int:
         ports = self._ranges.node_ports
         found = self._pick(NODE_PORT, (ports,), str)
-        self._require(
+        self._report_if_none(
             found, path, f"no free port was found in the range of node ports, {ports[0]}-{ports[-1]}"
         )
         return int(found or 0)
@@ -230,7 +234,7 @@ class _Allocator:
         fits = any(number in pool for pool in pools)
         if not self._claim(LOAD_BALANCER, spec.load_balancer_ip, path, "" if fits else "is not in any pool"):
             spec.load_balancer_ip = self._pick(LOAD_BALANCER, pools, address)
-            self._require(
+            self._report_if_none(
                 spec.load_balancer_ip, path, "no free address was found in the load balancers' pools"
             )
 
@@ -240,7 +244,8 @@ class _Allocator:
         keep it.
 
         Any other address that is not available is reported in `field_errors`. `why_unfit` says why nobody can
-        have the address, or is "" if the address is in its range.
+        have the address, or is "" if the address is in its range. `prefix` is the sort of address, such as
+        `NODE_PORT`.
         """
         if not value:
             return False
@@ -281,7 +286,7 @@ class _Allocator:
                 return value
         return ""
 
-    def _require(self, found: str, path: str, exhausted: str) -> None:
+    def _report_if_none(self, found: str, path: str, exhausted: str) -> None:
         if not found:
             self.field_errors.append(FieldError(path, exhausted))
 

@@ -33,8 +33,8 @@ def check_phase(caller: Identity, new: Pod, old: Pod, keys: ReadWriteSet) -> Non
     if not must_not_overlap or not _has_howbelet(node, keys):
         return
     if has_ended:
-        # Not even the pod's node may undo the end. The node may have started with a copy of the pod from
-        # before its end.
+        # Not even the pod's node may undo the end. After a restart, the node may be working from an old
+        # version of the Pod object, in which the pod still runs.
         raise RefusedError(f'pod "{name}" has terminated and may have been replaced: its phase is final')
     raise RefusedError(
         f'pod "{name}" must never run twice, so only node {node} can report that it has terminated. Delete '

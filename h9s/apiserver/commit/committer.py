@@ -12,8 +12,8 @@
 
 An error that depends on the state may be wrong: the leader's state may be old, or the request may be the
 retry of one that has succeeded. So before such an error is reported, a transaction without an effect goes
-through the log. It confirms that the request was not executed, and that the next state read is younger than
-the request.
+through the log. It confirms that the request was not executed, and that the leader's state now has every
+write from before the request. The commit is then marked `is_confirmed_new`, and built again.
 
 `builder` builds the transactions, `pending_commits` keeps the waiting callers and their deadlines, and
 `retry_results` answers the retry of a commit that has succeeded.
@@ -177,6 +177,7 @@ class Committer:
         if error is not None:
             on_done(error)
             return
+        # The seed identifies the commit while it is in progress. A retry has the same nonce, and so finds it.
         seed = request.request_id.nonce or self._rng.randbytes(NONCE_BYTES)
         commit = PendingCommit(request, caller, author_of(caller), seed, [(deadline, on_done)])
         self._pending.add(commit)
@@ -218,6 +219,7 @@ class Committer:
             # All waiters have timed out, and nothing was done.
             self._remove(commit)
             return
+        # The weights estimate the work of each operation. A heavy build pauses, to let other work run.
         weights = self.builder.weights(commit)
         if needs_pauses(commit.request.operations, weights, has_calls=commit.calls is not None):
             self._start(self.builder.build_with_pauses(commit, weights), partial(self._on_prepared, commit))
@@ -282,6 +284,7 @@ class Committer:
         elif isinstance(prepared, H9sError):
             self._finish(commit, prepared)
         elif prepared.final or commit.is_confirmed_new:
+            # The build has rejected the commit. `final` means that the error does not depend on the state.
             self._finish(commit, prepared.error)
         else:
             # The error may come from an old state, or from the effect of a first attempt. Confirm it through

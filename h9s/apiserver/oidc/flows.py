@@ -45,8 +45,8 @@ async def authorize(
     provider: Provider, redirect_uri: str, *, offline: bool, rng: random.Random
 ) -> AskProviderResponse:
     """Return where to send the browser. With `offline`, ask for a refresh token."""
-    state = _text(rng.randbytes(16))
-    verifier = _text(rng.randbytes(32))
+    state = _base64url(rng.randbytes(16))
+    verifier = _base64url(rng.randbytes(32))
     scopes = await scopes_of(provider, offline=offline)
     query = {
         "response_type": "code",
@@ -87,13 +87,13 @@ async def begin_device(provider: Provider, *, rng: random.Random) -> AskProvider
     answer = await provider.post(DEVICE_ENDPOINT, form)
     if "code_challenge" in _refusal(answer):
         # PKCE is no part of this flow's standard, but Keycloak can require it.
-        verifier = _text(rng.randbytes(32))
+        verifier = _base64url(rng.randbytes(32))
         answer = await provider.post(DEVICE_ENDPOINT, form | _challenge(verifier))
     if answer.status != 200:
         is_scope = answer.document.get("error") == "invalid_scope"
         raise ProviderError(_refusal(answer) + (SCOPE_ADVICE if is_scope else _DEVICE_ADVICE))
     document = answer.document
-    # The last is Google's name.
+    # Google calls the field `verification_url`.
     names = ("verification_uri_complete", "verification_uri", "verification_url")
     url = next((document[name] for name in names if is_https(document.get(name))), "")
     code = document.get("device_code")
@@ -210,8 +210,8 @@ def _nonce(verifier: str) -> str:
 
 
 def _hash(text: str) -> str:
-    return _text(hashlib.sha256(text.encode()).digest())
+    return _base64url(hashlib.sha256(text.encode()).digest())
 
 
-def _text(data: bytes) -> str:
+def _base64url(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).decode().rstrip("=")

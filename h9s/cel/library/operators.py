@@ -1,4 +1,8 @@
-"""Arithmetic, order, `in`, `size`, and the functions of optional values, timestamps and durations."""
+"""Arithmetic, order, `in`, `size`, and the functions of optional values, timestamps and durations.
+
+A name with a leading dot, such as ".size", is a method, whose receiver is the first parameter. A `metered`
+overload gets the Budget as its first argument, and charges its own cost.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +46,7 @@ _DURATION_UNITS = {
     ".getSeconds": SECOND,
     ".getMilliseconds": SECOND // 1000,
 }
-#: A time zone may have to be read from its file.
+#: The cost of using a time zone, which may have to be read from its file.
 _ZONE_UNITS = 30
 
 
@@ -167,7 +171,8 @@ OVERLOADS = [
     Overload("optional.none", (), Optional, lambda: NONE),
     Overload(".hasValue", (Optional,), bool, lambda optional: optional is not NONE),
     Overload(".value", (Optional,), object, _value),
-    # For the checker. The compiler has its own code for these two, which evaluates no more than is needed.
+    # These two are listed only for the type checker. The compiler has its own code for them, which evaluates
+    # the second argument only if it is needed.
     Overload(".or", (Optional, Optional), Optional, lambda a, b: b if a is NONE else a),
     Overload(".orValue", (Optional, object), object, lambda a, b: b if a is NONE else a.value),
 ]

@@ -94,6 +94,7 @@ async def _read(client: Client, arguments: Sequence[ObjectArgument], query: Quer
         if isinstance(result, ReadResult):
             results.append(result)
             continue
+        # `result` is the NotFoundError for this name, so try the name as a prefix.
         try:
             everything = await read_argument(client, replace(argument, name=""), query)
         except ForbiddenError:

@@ -133,6 +133,7 @@ def _schema_errors(message: ApiObject, kind: Kind) -> list[FieldError]:
     from h9s.api.custom_resources import objects, versions
 
     if versions.has_status(version):
+        # Copying from None removes the status.
         objects.copy_status(message, None)
     message.content = objects.normalize(version.SerializeToString(), message.content).content
     return objects.object_errors(version.SerializeToString(), message.SerializeToString(), None)

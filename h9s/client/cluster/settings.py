@@ -1,6 +1,7 @@
 """Reads and writes the objects in which the cluster keeps its settings, with the caller's rights.
 
-A *group* is a set of related settings. Its *place* says in which objects its values are stored.
+A *group* is a set of related settings, and its name is called its *section*. Its *place* says in which
+objects its values are stored.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ from h9s.settings.table import GROUPS
 async def read_settings(client: Client) -> InForce:
     """Read all settings. A section that the caller may not read, or whose object is wrong, gets a problem."""
     objects, values, problems = {}, {}, {}
-    # Groups that are kept in the same objects share them, so that both can change in one commit.
+    # Several groups may be stored in one object. They get the same copy of it, so that one commit can
+    # change them all.
     known: dict[tuple[Any, ...], list[Any]] = {}
     for section, group in GROUPS.items():
         key = (group.place.kind, group.place.namespace, group.place.name)

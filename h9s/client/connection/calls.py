@@ -93,7 +93,7 @@ class WriteAttempts:
             self.maybe_executed = True
 
 
-class _Refusals:
+class _CertificateRefusals:
     """The evidence, during one call, that no server will take this client's certificate.
 
     One refusal does not prove that: a server that is stopping closes the connection in the same way, and the
@@ -266,7 +266,7 @@ class Calls:
         last_error: H9sError | None = None
         # The servers that have turned out not to be of this cluster, or not to accept this client.
         untrusted: set[str] = set()
-        refusals = _Refusals()
+        refusals = _CertificateRefusals()
         # The last answer of a replica that lacks the requested history.
         not_held: HistoryNotHeldError | None = None
         timeouts = 0
@@ -383,7 +383,10 @@ async def watch(
     state), and errors that a retry would not fix.
 
     With `confirm`, the first response is yielded even if it does not advance the revision, and until then
-    FutureRevisionError is raised at once. `h9s.client.connection.lookout` explains `rare_bookmarks`.
+    FutureRevisionError is raised at once.
+
+    Bookmarks show that a server works. Of the watches with `rare_bookmarks` on one server, only one, the
+    *lookout*, gets them often. It notices for the others when the server hangs.
     """
     position = request.after_revision
     backoff = calls.backoff()

@@ -120,7 +120,7 @@ class Deletions:
             operation.verb = api_pb2.Operation.EVICT
         (stored,) = (await request.client.commit([operation], dry_run=options.dry_run)).objects
         if not options.dry_run:
-            # This tells the cache not to keep the object.
+            # The result is not needed: `deleted=True` tells the cache not to keep the object.
             self._cache.get(request.resource, stored, deleted=True)
         return stored
 

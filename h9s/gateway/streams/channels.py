@@ -45,6 +45,7 @@ class Channel:
         self._has_room = asyncio.Event()
 
     async def read(self) -> bytes:
+        """Wait for input and return all that has arrived. Return b"" when the input has ended."""
         if not self._has_ended:
             await self._readable.wait()
         data = bytes(self._input)

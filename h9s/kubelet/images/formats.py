@@ -42,6 +42,7 @@ def compression_of(head: bytes) -> str:
         raise InvalidError("it is compressed with zstd: use `zstd -dc FILE | howbectl image load -`")
     if head.startswith(_UTF16):
         raise InvalidError("it is UTF-16 text, as PowerShell's > writes it: use `docker save -o FILE`")
+    # A tar header has its magic word at this offset.
     if head[257:262] == b"ustar":
         return ""
     if len(head) < HEAD_BYTES:

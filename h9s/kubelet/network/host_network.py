@@ -109,7 +109,8 @@ class HostNetwork:
         the sandbox has ended."""
         host_devices = self._devices()
         gateways = {addresses.gateway(sandbox.address.network)}
-        # The bridge is only looked up if it is known to have this gateway. 0 means that it must be set up.
+        # `bridge` is the index of the device, or 0 while it still has to be set up. If it already has this
+        # gateway, looking it up is enough.
         bridge = host_devices.bridge() if gateways <= self._applied.gateways else 0
         bridge = bridge or host_devices.ensure_bridge(gateways, mtu=self._applied.mtu)
         return host_devices.connect_sandbox(
@@ -117,7 +118,8 @@ class HostNetwork:
         )
 
     def reconcile(self, wanted: DesiredNetwork) -> None:
-        """Correct everything. The nftables rules are only compared with the last ones that were applied."""
+        """Make the host's network match `wanted`. The rules of `apply_rules` are compared only with those
+        that were applied last, and not with the kernel's."""
         host_devices, own = self._devices(), wanted.own
         # The rules come first, so that nothing is open before it is protected.
         self.apply_rules(wanted, check=False)
@@ -238,7 +240,7 @@ class HostNetwork:
         if self._applied.filtered == (ranges, self._listing(chain)):
             return
         try:
-            self._rules().run(
+            self._open_nftables().run(
                 nftables_rules.bridge_ruleset(cluster=self._cluster, node=self._node, ranges=ranges)
             )
         except NftablesError as error:
@@ -267,14 +269,14 @@ class HostNetwork:
         )
         if text == self._applied.ruleset and (not check or self._listing(table) == self._applied.listing):
             return
-        replace_table(self._rules(), self._table, text)
+        replace_table(self._open_nftables(), self._table, text)
         self._applied.ruleset, self._applied.listing = text, self._listing(table)
         changed = self._applied.ports ^ set(ports)
         if any(port.protocol == "udp" for port in changed):
             host_ports.forget_stale(changed, ports, local=self._devices().local_addresses())
         self._applied.ports = set(ports)
 
-    def _rules(self) -> Nftables:
+    def _open_nftables(self) -> Nftables:
         if self._nftables is None:
             self._nftables = Nftables()
         return self._nftables
@@ -282,16 +284,16 @@ class HostNetwork:
     def _listing(self, what: str) -> str:
         """Return a table or chain as the kernel has it, or "" if there is none."""
         try:
-            return self._rules().run(f"list {what}")
+            return self._open_nftables().run(f"list {what}")
         except NftablesError:
             return ""
 
     def clear(self, own: Collection[IPv4Network], *, pods: IPv4Network) -> bool:
         """Remove everything of this howbelet, which had these ranges. Return whether nothing of the cluster
         is left on the host."""
-        self._rules().run(removal(self._table))
+        self._open_nftables().run(removal(self._table))
         if self._listing(f"table bridge {self._table}"):
-            self._rules().run(f"delete table bridge {self._table}")
+            self._open_nftables().run(f"delete table bridge {self._table}")
         is_last = self._devices().clear(own, pods=pods)
         if is_last:
             try:

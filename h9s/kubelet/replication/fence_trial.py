@@ -1,8 +1,9 @@
 """Proves that the kernel can run the fence handler, without which no volume survives the loss of a machine.
 
-DRBD promotes a disk that is only Consistent if the handler allows it, and not otherwise. So the trial
-promotes a tiny device in memory, which has no peer. The question and its answer take the same way as in a
-failure: through the kernel's helper, the handler and the howbelet's socket.
+A disk in DRBD's state Consistent does not know whether its peer has newer data. DRBD makes such a disk the
+primary only if the handler allows it. So the trial tries that with a tiny device in memory, which has no
+peer. The question takes the same way as in a failure: the kernel runs DRBD's helper, a script that h9s has
+installed; the helper runs the handler; and the handler asks the howbelet through its socket.
 """
 
 from __future__ import annotations
@@ -42,6 +43,7 @@ async def problem(helper: Path) -> str:
     await clean_up()
     await asyncio.to_thread(_write_files)
     data, meta = [(await run("losetup", "--find", "--show", file)).strip() for file in (_DATA, _META)]
+    # The minor numbers of real volumes are in `PORTS`, so the trial takes the first free one above them.
     minor = next(each for each in itertools.count(replication.PORTS.stop) if each not in drbd.minors())
     await run("drbdsetup", "new-resource", _RESOURCE)
     await run("drbdsetup", "new-minor", _RESOURCE, minor, 0)

@@ -1,7 +1,8 @@
 """Packs directories into tar archives and unpacks them, with GNU tar.
 
 A volume's content is untrusted. tar stores links and device nodes without following or opening them, and
-unpacks only into a new directory, where it makes links that could lead out of it last.
+unpacks only into a new directory. A link that could lead out of that directory is created only after all
+other files, so that nothing is written through it.
 """
 
 from __future__ import annotations
@@ -97,6 +98,7 @@ def measure(directory: Path) -> tuple[int, int]:
             for entry in entries:
                 with suppress(FileNotFoundError):
                     status = entry.stat(follow_symlinks=False)
+                    # A file with several hard links counts with an equal share for each of them.
                     size += status.st_blocks * 512 // max(status.st_nlink, 1)
                     count += 1
                     if entry.is_dir(follow_symlinks=False):
@@ -170,6 +172,7 @@ async def _run(*command: str, beside: Path | None, pieces: AsyncIterator[bytes] 
         try:
             while not (await asyncio.wait([complaint], timeout=_SPACE_CHECK_SECONDS))[0]:
                 check_space()
+            # Without an exception, a line was read. Otherwise stderr has ended, or its line was too long.
             if complaint.exception() is None:
                 check_space()
                 raise _failure(complaint.result().decode(errors="replace").strip())

@@ -61,6 +61,7 @@ def _try_network() -> tuple[str, str]:
 def _try_nftables() -> str:
     try:
         with closing(Nftables()) as nftables:
+            # Create the proxy's table as it is without any Service, replacing a table of that name.
             nftables.run(removal(_TABLE) + base(_TABLE))
     except NftablesError as error:
         return error.message

@@ -55,6 +55,7 @@ def hang_findings(hangs: Iterable[Hang]) -> Iterator[Verdict]:
     """Yield a fault for each process that stands still, and a warning for each that was restarted."""
     for hang in hangs:
         verdict = of_hangs("this machine", trouble=hang.trouble, description=str(hang))
+        # HUNG means that the process stood still for so long that it was restarted.
         finding = warning if hang.trouble is Trouble.HUNG else fault
         yield finding(verdict.cause, verdict.next_step)
 

@@ -25,7 +25,7 @@ _PROGRAMS = {HOWBELET: HOWBELET_PROGRAM, PROXY: PROXY_PROGRAM, INGRESS: INGRESS_
 _TAKEN_OVER = {
     *("client_config", "data_dir", "cluster_label", "node_name", "node_label", "node_taint", "address"),
     *("join", "token", "token_file", "remove_pods", "cleanup", "longest_grace", "warm_sandboxes"),
-    # The machine controller offers it.
+    # On an installed machine, the machine controller forwards this port instead of the proxy.
     "local_api_port",
     # The supervisor names its own components.
     "component_metrics",

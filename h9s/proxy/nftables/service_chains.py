@@ -163,6 +163,9 @@ class _ChainBuilder:
     def _afterwards(self) -> str:
         """Return the verdict that records the session affinity and masquerades, or "" if neither is
         needed.
+
+        The helpers return `goto` verdicts. They are turned into `jump` where the packet must come back to the
+        calling chain for its further rules.
         """
         frontend = self._frontend
         outside = ""
@@ -207,7 +210,11 @@ class _ChainBuilder:
             self._result.elements[f"after-{self._protocol}-ports", f"{port}"] = verdict
 
     def _scope(self, group: EndpointGroup) -> str:
-        """Return the word that distinguishes the chains and maps of a frontend's endpoint groups."""
+        """Return the word that distinguishes the chains and maps of a frontend's endpoint groups.
+
+        "kept" is for a Service that keeps clients' addresses: it names the endpoints that can see such an
+        address, if those are not all.
+        """
         if group.only_local:
             return "local"
         return "cluster" if group == self._frontend.internal else "kept"

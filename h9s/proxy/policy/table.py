@@ -1,4 +1,14 @@
-"""The contents of the nftables table for NetworkPolicies, and the commands that change it. No I/O."""
+"""The contents of the nftables table for NetworkPolicies, and the commands that change it. No I/O.
+
+`policy.state` fills in the maps, sets and empty chains of the common part, `_BASE`:
+
+    ingress, egress    a pod's address -> the verdict that applies its policies
+    same-pod           the connections of a pod to itself, which no policy blocks
+    guarded-pods       the pods whose egress policies also apply to connections to this machine
+    known-pods         the addresses on this machine that the proxy has learned of
+    unknown-*          for the other addresses in this machine's pod ranges. They drop packets while a pod
+                       that a policy selects has no known address yet, and are empty otherwise.
+"""
 
 from __future__ import annotations
 
@@ -133,6 +143,7 @@ class PolicyTable:
             else:
                 rules.append(f"flush chain {full_name} {name}")
             rules += [f"add rule {full_name} {name} {rule}" for rule in now]
+        # Create sets and chains before anything refers to them, and delete them when nothing does any more.
         lines = [
             *creations,
             *rules,

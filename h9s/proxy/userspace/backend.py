@@ -82,6 +82,7 @@ class UserspaceBackend:
             await self._clean_up()
 
     async def run(self) -> NoReturn:
+        """Keep retrying the listeners that could not be opened, and restoring addresses that were removed."""
         while True:
             await asyncio.sleep(_RETRY_SECONDS)
             async with self._lock:
@@ -100,7 +101,8 @@ class UserspaceBackend:
         await self._clean_up()
 
     def _claim(self, service: ServiceKey) -> dict[FrontendKey, None]:
-        """Update the claims of a Service. Returns the keys whose claims may have changed."""
+        """Update the claims of a Service. Returns the keys whose claims may have changed, in a dict that
+        serves as an ordered set."""
         rules = self._rules[service]
         if rules.keeps_client_address:
             self._warn(service, "clients from outside are refused: the mode userspace hides their addresses")

@@ -25,7 +25,7 @@ class LeadershipTransfer:
         wake: Callable[[], None],
     ) -> None:
         """Prepare for transfers. `successors` returns the connected voters that could lead, the best
-        first."""
+        first. `wake` asks for a tick soon, which calls `advance`."""
         self._core = core
         self._send = send
         self._successors = successors
@@ -84,5 +84,6 @@ class LeadershipTransfer:
                 # Raft's TimeoutNow, a message without fields, makes the successor begin an election at once.
                 message = log_pb2.PeerMessage(term=self._core.term)
                 message.timeout_now.SetInParent()
+                # Sending fails if there is no connection. The next tick then chooses again.
                 self._must_choose = not self._send(name, message)
                 return

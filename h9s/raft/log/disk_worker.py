@@ -15,8 +15,8 @@ class DiskWork(Protocol):
     """Slow work in steps."""
 
     def advance(self) -> bool:
-        """Do the next step, and return whether there is another one. This must not raise: an error ends the
-        work and is raised on the event loop."""
+        """Do the next step, and return whether there is another one. This must not raise. If a step fails,
+        the work keeps the error and returns False; its owner raises the error later, on the event loop."""
         ...
 
 
@@ -62,8 +62,8 @@ class DiskThread:
 
     def notify(self, done: Callable[[], None]) -> None:
         self._done = done
-        # The thread reads `_done` after it has released the lock. So either this code or the thread calls
-        # `done`.
+        # The thread reads `_done` after it has released the lock. So if the work ends right now, `done` is
+        # not missed, but both this code and the thread may call it.
         if not self._busy.locked():
             self._loop.call_soon(done)
 

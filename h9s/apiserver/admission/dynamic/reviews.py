@@ -114,6 +114,7 @@ class Reviews:
 
     async def _shown(self, kind: Kind, obj: ApiObject, api_version: str, subresource: str) -> Shown:
         obj = await self._in_version(kind, obj, api_version)
+        # To show a custom object as a Scale, the `subresources` that its definition declares are needed.
         declared = None
         if subresource == "scale" and kind.definition is not None:
             version = version_of(kind.definition, api_version)
@@ -128,13 +129,15 @@ class Reviews:
         definition = kind.definition
         if definition is not None and definition.spec.conversion.strategy == "Webhook":
             return (await self._converter.convert(definition, [obj], api_version))[0]
-        # The object is not pruned, because the way there and back must lose nothing.
+        # Without a webhook, only `apiVersion` changes. Fields that this version's schema lacks are kept,
+        # because the object may be converted back, and must lose nothing then.
         renamed = copy.deepcopy(obj)
         renamed.api_version = api_version
         return renamed
 
 
 def _queue(kind: Kind) -> str:
+    """Return the name of the queue in which work on this kind waits for a worker process."""
     return f"admission/{kind.resource}"
 
 
