@@ -55,6 +55,7 @@ class Requirement:
                 return False
             limit = int(self.values[0])
             return number > limit if self.operator is Comparison.GREATER else number < limit
+        # What remains is Exists, which wants the key, and DoesNotExist, which wants it absent.
         return (self.key in labels) is (self.operator is Operator.EXISTS)
 
     def __str__(self) -> str:

@@ -85,7 +85,7 @@ class Macro(Node):
 
 @dataclass(slots=True)
 class Entry:
-    """An entry of a map, an object or a list, where it has no key.
+    """An entry of a map, an object or a list. In a list, `key` is None.
 
     It is `optional` if it is written with `?`.
     """
@@ -134,7 +134,8 @@ _RESERVED = (
 def parse(text: str, functions: Container[str]) -> Node:
     """Return the syntax tree of an expression, or raise CompileError.
 
-    `functions` tells `sets.contains(a, b)` from a method of a variable.
+    `functions` has the names of the known functions. They are needed to tell a function with a dotted name,
+    such as `sets.contains(a, b)`, from a method of a variable `sets`.
     """
     if len(text) > MAX_LENGTH:
         raise CompileError(f"the expression is longer than {MAX_LENGTH:,} characters", text, 0)
@@ -249,6 +250,7 @@ class _Parser:
                 if not optional and self._accept("("):
                     node = self._method(node, name, self._until(")", self.expression))
                 elif name.value == "requestResource" and dotted_name(node) == "authorizer":
+                    # This variable is written like a field, but h9s implements it as a method.
                     node = Call(name.offset, ".requestResource", [node])
                 else:
                     node = Select(name.offset, node, name.value, optional)

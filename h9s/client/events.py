@@ -73,6 +73,7 @@ class EventRecorder:
         #: The events that were recorded or repeated since they were last written.
         self._unwritten: dict[tuple[str, ...], _Series] = {}
         self._wakeup = asyncio.Event()
+        #: The metric that counts the written events.
         self._written = metrics.EVENTS_RECORDED.labels(component)
 
     def record(

@@ -49,7 +49,7 @@ async def name_images(client: Client, specs: Sequence[LoadedImageSpec]) -> list[
     async def writes() -> list[api_pb2.Operation]:
         return [await _write(client, spec) for spec in specs]
 
-    # Somebody else may load or remove one of the names meanwhile.
+    # Somebody else may load or remove one of the names meanwhile, so every error of a race is retried.
     await read_merge_write(client, writes, client.commit, is_race=lambda *_: True)
     return [await client.get(LoadedImage, loaded_images.object_name(spec.image)) for spec in specs]
 
@@ -87,6 +87,7 @@ async def _upload(
         # The apiserver sends an empty response first, once it has authorized the upload.
         await exchange(None)
         await exchange(UploadImageRequest(start=start))
+        # `waiting` has the bytes that are not sent yet, and `limit` is the size of the next message.
         waiting, limit = bytearray(), _SMALLEST_CHUNK_BYTES
         async for chunk in chunks:
             waiting += chunk

@@ -1,6 +1,7 @@
 """The objects that howbe-ingress watches, and what has changed since it last applied them.
 
-Changes of endpoints matter only for Services that Ingresses refer to; those of other Services are cheap.
+A change of endpoints is recorded only as the key of its Service, and does not cause the routing rules to be
+recomputed.
 """
 
 from __future__ import annotations

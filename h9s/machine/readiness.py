@@ -37,9 +37,10 @@ async def await_ready(
     *,
     awaits_node: bool = True,
 ) -> list[Verdict]:
-    """Wait until the cluster has a leader and, if pods run here, all conditions of this node say that it
-    serves. Return what is left to warn of. Without `awaits_node`, bad conditions of the node are returned as
-    warnings instead of being waited out.
+    """Wait until the cluster has a leader and, if pods run here, this node's conditions are all good.
+
+    Return the remaining warnings. If `awaits_node` is false, the call does not wait for the node, and returns
+    its bad conditions as warnings.
 
     Raises TimeoutExpiredError with what is missing, and RefusedError if the cluster was replaced.
     """
@@ -54,7 +55,7 @@ async def await_ready(
                 partial(_missing_restore_check, client, layout), what=f"{name} to be ready"
             )
         await await_on_this_machine(
-            partial(_missing, client, name, layout, has_node=has_node and awaits_node),
+            partial(_missing, client, name, layout, awaits_node=has_node and awaits_node),
             what=f"{name} to be ready",
         )
         network = await read_network(client)
@@ -89,11 +90,11 @@ async def _missing_restore_check(client: Client, layout: Layout) -> str:
     return "a leader" if status.looks_for_successor else ""
 
 
-async def _missing(client: Client, node_name: str, layout: Layout, *, has_node: bool) -> str:
+async def _missing(client: Client, node_name: str, layout: Layout, *, awaits_node: bool) -> str:
     """Return what is missing, or "". Raises RefusedError."""
     clones.require_own_name(layout)
     try:
-        if not has_node:
+        if not awaits_node:
             status = await client.cluster_status()
             return "" if status.leader_id else "a leader"
         node = await client.get(core_pb2.Node, node_name)

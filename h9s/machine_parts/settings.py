@@ -203,7 +203,8 @@ def _requests(message: machine_pb2.MachineConfiguration) -> IngressSettings:
 def _image_gc(message: machine_pb2.MachineConfiguration) -> dict[str, int | str]:
     """Return the given settings for the removal of unused images. Raises UsageError.
 
-    They are checked last, because one threshold may be in the file, and the other among the options.
+    They are checked here and not in `_problems`, which sees the file and the options separately. One
+    threshold may be in the file, and the other among the options.
     """
     given = {each.name: value for each, value in message.ListFields() if each.name in IMAGE_GC_FIELDS}
     # The policy is built only to check the values.

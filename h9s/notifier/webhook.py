@@ -20,7 +20,8 @@ TIMEOUT_SECONDS = 10.0
 _LONGEST_CAUSE = 400
 #: How many bytes of a webhook's error page are shown.
 _LONGEST_ANSWER = 200
-#: No chat takes such a name for markup. A dot is missing on purpose: it can make a name a link.
+#: A name of only these characters needs no quotes, because no chat takes it for markup. The dot is left out
+#: on purpose: it can make a name a link.
 _PLAIN = re.compile(r"[A-Za-z0-9 /-]*")
 #: What is said of a subject: when its alert fires, and when it is resolved.
 _WORDS = {
@@ -40,6 +41,7 @@ def sentence(alert: Alert, *, quote: str = "") -> str:
     subject = _name(str(alert.subject), quote)
     firing, resolved = _WORDS.get(alert.subject.kind, ("is unhealthy", "is healthy again"))
     if not alert.is_firing:
+        # A resolved alert has a cause only if its subject is gone.
         return f"{subject} {'no longer exists' if alert.cause else resolved}"
     line = f"{subject} {firing}"
     if cause := _quoted(alert.cause, quote):

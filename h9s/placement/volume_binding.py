@@ -214,7 +214,8 @@ class _ClaimState:
 
     @property
     def needs_copy(self) -> bool:
-        """Whether a volume that is provisioned for the claim takes room on a node that is not chosen yet."""
+        """Whether the claim would get a new replicated volume whose node is not chosen yet. The pod's node
+        must then have room for a copy."""
         found = self.storage_class
         return found is not None and found.provisioner == replication.PROVISIONER and not self.selected_node
 
@@ -235,6 +236,8 @@ class _VolumeBindingState:
         return self.bind(node)[1]
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
+        """Return an extra cost for each node; lower is better. A node costs more if one of the pod's
+        replicated volumes has its primary on another node."""
         volumes = filter(
             replication.is_replicated, filter(None, (each.bound_volume for each in self._claims))
         )

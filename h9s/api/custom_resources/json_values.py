@@ -31,7 +31,7 @@ def canonical(value: Any) -> bytes:
 
 
 def same(a: Any, b: Any) -> bool:
-    """Return whether two values are equal. Unlike for `==`, true is not 1."""
+    """Return whether two values are equal as JSON. Unlike with `==`, true, 1 and 1.0 are all different."""
     return bool(a == b) and canonical(a) == canonical(b)
 
 

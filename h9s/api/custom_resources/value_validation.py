@@ -1,7 +1,8 @@
 """Validates a value by its schema, except for CEL rules. The messages are those of Kubernetes.
 
 A part that an update leaves unchanged is not validated again (ratcheting), so that objects stay writable when
-their schema becomes stricter. An object that has duplicates in a set or a map already may keep and add them.
+their schema becomes stricter. A list of type set or map must have no duplicates. But if the old object has
+any, an update may keep them and add more.
 """
 
 from __future__ import annotations
@@ -192,6 +193,8 @@ def _is_multiple(value: float, factor: float) -> bool:
 
 
 def _junctor_errors(value: Any, schema: Schema, at: Location) -> _FieldErrors:
+    """Yield the errors by the schema's junctors, which are allOf, anyOf, oneOf and not."""
+
     def first_problem(option: Schema) -> FieldError | None:
         return next(_errors(value, option, None, at), None)
 

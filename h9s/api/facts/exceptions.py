@@ -1,4 +1,4 @@
-"""What the generated table does not say, and where h9s differs from it.
+"""What the generated table of Kubernetes' types (`table.py`) does not say, and where h9s differs from it.
 
 Keys are names of messages; fields have their JSON names. A message that follows the table, or that Kubernetes
 does not have, needs no entry. Fields that have no effect in h9s are in `manifests.unsupported_fields`.
@@ -88,8 +88,8 @@ INLINE_UNIONS = {
 
 # Where h9s differs.
 
-#: h9s' messages share one namespace, so these have another name than in Kubernetes. A Condition stands for
-#: another type in each kind.
+#: Kubernetes' types for the messages that h9s has named differently, because all its messages share one
+#: namespace. Condition has "", because it stands for a different type in each kind.
 TYPE_NAMES = {
     "APIServiceReference": "apiregistration.k8s.io/v1.ServiceReference",
     "Condition": "",

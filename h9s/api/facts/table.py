@@ -21,13 +21,15 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from h9s.api.facts.exceptions import NOT_IN_MANIFESTS, TYPE_NAMES
 
-#: The name of a field whose own fields JSON writes in its place.
+#: The name that a table gives to an embedded field. JSON has no key for such a field, and writes the fields
+#: of its type directly into the parent.
 INLINE = "_inline"
 LIST = "[]"
 MAP = "{}"
 SCALARS = ("bool", "bytes", "double", "int32", "int64", "string")
 _TABLES = ("kubernetes.txt", "kubernetes_extra.txt")
-#: Where several versions have a type of one name, h9s' message follows the first of these.
+#: A message of h9s stands for Kubernetes' type of the same name. If several API versions have such a type,
+#: these versions are preferred, in this order.
 _STORED_VERSIONS = ("v1", "meta", "autoscaling/v2")
 
 

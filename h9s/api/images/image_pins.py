@@ -3,8 +3,8 @@
 A *pin* records which images the pods of one revision of a workload run, since a tag can later mean another
 image. A StandbyImageSet lists the images that a node keeps for pods that it would take over.
 
-The name of a pod's pin follows from the pod alone. So it also fits pods that an earlier version has started,
-and nothing is added to what users write.
+The name of a pod's pin is computed from the pod alone. So no label or annotation has to be added to pods, and
+pods that an earlier version of h9s has started find their pin too.
 """
 
 from __future__ import annotations
@@ -146,9 +146,12 @@ def inherits_from(new: ImagePin, others: Sequence[ImagePin]) -> ImagePin | None:
 
     `others` are the other pins of its workload, the latest first. There must be at least one.
 
-    If nobody has asked for the new revision, the new pin inherits from the latest one. That is the case when
-    a restore has changed the template, or when a ConfigMap or Secret has changed. After a rollback that has
-    kept the annotations of restarts, the new pin inherits from the pin that last had the same template.
+    The new pin inherits in two cases:
+
+    - No user has asked for the new revision: a restore has changed the template, or a ConfigMap or Secret has
+      changed. It inherits from the latest pin.
+    - The workload was rolled back to an earlier template, but has kept its newer annotations of restarts, so
+      that it counts as a new revision. It inherits from the pin that last had the same template.
     """
     own = new.spec
     latest = others[0]

@@ -20,8 +20,10 @@ _FIELDS_TYPE = "FieldsV1"
 _ANCIENT = "ancient-changes"
 #: An object of this size still fits into a transaction.
 _MAX_OBJECT_BYTES = 1400 * 1024
-#: This step stands for all keys of a map that no other manager names. It is not a valid key itself.
+#: A path is a tuple of steps, where `f:name` is a field or a map's key. This step is a wildcard for all keys
+#: of a map that no other manager names. It is not a valid key itself.
 _OTHER_KEYS = "f:*"
+#: The paths of the maps that may get the wildcard: the data of ConfigMaps and Secrets.
 _LARGE_MAPS = (("f:data",), ("f:binaryData",))
 
 

@@ -16,8 +16,9 @@ _HUGE_PAGES = "hugepages-"
 def set_defaults(spec: core_pb2.PodSpec) -> None:
     """Complete the resources of a pod, in place.
 
-    If the pod has limits, a missing request becomes what its containers request together, or else the pod's
-    limit. Call this after the defaults of the containers have been set.
+    A missing limit for huge pages becomes the sum of the containers' limits, unless the pod requests these
+    pages itself. If the pod has limits, a missing request becomes what its containers request together, or
+    else the pod's limit. Call this after the defaults of the containers have been set.
     """
     if not pods.has_own_resources(spec) or _has_invalid_amounts(spec):
         return
@@ -43,6 +44,7 @@ def spec_errors(spec: core_pb2.PodSpec, path: str) -> FieldErrors:
         for index, container in enumerate(containers):
             if container.resize_policy:
                 place = f"{path}.{field}[{index}].resizePolicy"
+                # Released versions lacked these rules, so a stored object that breaks them can be updated.
                 errors += check.recent(_policy_errors(container, spec, place))
     return errors
 

@@ -79,8 +79,9 @@ def written(live: core_pb2.Pod, sent: core_pb2.Pod) -> core_pb2.Pod:
 def at_its_largest(pod: core_pb2.Pod) -> core_pb2.Pod:
     """Return the pod with the largest of three amounts for each resource: asked for, granted and in force.
 
-    A resize frees nothing until it is done. If none is under way, the pod itself is returned. Raises
-    InvalidError if a quantity is invalid.
+    These are in the spec, in `allocatedResources` of the status, and in `resources` of the status. The
+    largest counts because a resize frees nothing until it is done. If none is under way, the pod itself is
+    returned. Raises InvalidError if a quantity is invalid.
     """
     wanted = asked(pod)
     largest = {}

@@ -78,7 +78,7 @@ class NodeMonitor:
         self._term = 0
         #: The time of the last check, on the monotonic clock.
         self._checked_at = clock.monotonic()
-        #: The time of the last check as `_now` counts it.
+        #: For how many seconds this replica had been able to receive heartbeats at the last check (`_now`).
         self._listened = 0.0
         #: By the key of a Node: its mod_revision, and the status and reason of its condition Ready. With
         #: this, unchanged Nodes need not be decoded.
@@ -224,6 +224,8 @@ class NodeMonitor:
         """Return the time of the node's last heartbeat, in seconds since 1970. If the node was silent before,
         an earlier leader may know it better."""
         node = core_pb2.Node.FromString(found.value)
+        # The reason HOWBELET_READY means Ready=True. So this asks whether the node is ready now, or was until
+        # this change.
         if HOWBELET_READY in (ready.reason, self._ready_condition(found)[1]):
             return int(self._clock.wall() - self._node_health.silence(node.metadata.name, now=self._now()))
         return heartbeats.last_heartbeat(node, self._clock.wall()) or node.metadata.creation_timestamp.seconds

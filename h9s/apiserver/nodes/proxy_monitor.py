@@ -22,7 +22,8 @@ from h9s.concurrency.time_limit import is_set_within
 from h9s.errors import CompactedError
 from h9s.store.protocol import Leadership, Store
 
-#: How long a proxy is active after its last report. The next one may be 1.5 s late.
+#: How long a proxy counts as active after its last report. Proxies report every second, so a report may be
+#: 1.5 s late.
 SILENCE_SECONDS = 2.5
 
 _PREFIX = collection_prefix(kind_of(services_pb2.EndpointSlice))
@@ -65,7 +66,7 @@ class ProxyMonitor:
                 self._timer.cancel()
 
     async def _pause(self) -> None:
-        """Wait a little while no caller waits, so that changes are read in larger batches."""
+        """Pause briefly, so that changes are read in larger batches. A waiting caller ends the pause."""
         if self._waiting:
             return
         self._has_waiter.clear()
@@ -112,6 +113,7 @@ class ProxyMonitor:
         self._has_waiter.set()
         try:
             self._answer_waiters()
+            # The future's result is 0 if no known slice ever had the pod as ready.
             return await future or self._store.revision
         finally:
             self._waiting.pop(future, None)

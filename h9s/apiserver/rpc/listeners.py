@@ -88,5 +88,5 @@ def _require_free(address: str) -> None:
     with socket.socket(family) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         probe.bind((host, port))
-        # Binding alone does not collide with a socket that is bound, reusable, and listens.
+        # With SO_REUSEADDR, `bind` may succeed although the port is taken, so try to listen as well.
         probe.listen(1)

@@ -86,6 +86,8 @@ def patch_command(
         elif patch_type == "merge" or isinstance(message, CustomObject):
             patched = merge_patch(document, patch)
         else:
+            # With `extended`, setting one field of a union removes the others, and the items of a list are
+            # told apart by all their keys, such as port and protocol.
             patched = strategic_merge_patch(document, patch, message.DESCRIPTOR, extended=True)
         if any(patched.get(name) != document[name] for name in ("apiVersion", "kind")):
             raise CommandError("a patch cannot change the kind of an object")

@@ -146,8 +146,11 @@ def _pod_count(count: int) -> str:
 
 
 async def _read(client: Client, setting: Rebalancing, namespace: str, timeout: float | None) -> Rebalancer:
-    """Return a Rebalancer that knows the cluster at one revision. With a `timeout`, wait first until no move
-    is under way."""
+    """Return a Rebalancer that knows the cluster at one revision.
+
+    First wait until no move is under way, at most `timeout` seconds for each. A `timeout` of 0 means no
+    limit, and None means not to wait at all.
+    """
     listing = await client.list(Pod)
     while timeout is not None and (other := next(filter(rebalancing.is_moving, listing.items), None)):
         click.echo(f"waiting for the move of {_title(other)}", err=True)

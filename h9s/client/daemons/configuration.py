@@ -36,6 +36,7 @@ def load_checked(path: str | os.PathLike[str]) -> ClientConfig:
             result = check()
         except InvalidError as error:
             raise UsageError(f"{path}: {name}: {error.message}") from error
+        # Only `is_pair` can return False. The other checks can only raise an error.
         if result is False:
             raise UsageError(f"{path}: key: it belongs to another certificate than the one in this file")
     return with_generation(config)

@@ -81,7 +81,8 @@ class EndpointsController(Controller[Key]):
 
     async def decide(self, key: Key) -> Decision:
         now, cluster = self._clock.monotonic(), self._cluster
-        # The time of the last write is put back only while it still delays the next one.
+        # `delay` is how long the next write must still wait. The time of the last write is removed here, and
+        # put back below only if there is a delay.
         delay = self._written.pop(key, now - ENDPOINTS_SECONDS) + ENDPOINTS_SECONDS - now
         if delay > 0:
             self._written[key] = now + delay - ENDPOINTS_SECONDS

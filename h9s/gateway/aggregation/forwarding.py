@@ -48,8 +48,9 @@ async def forward(
 ) -> web.StreamResponse:
     """Pass the request on to the Service, and answer with its response.
 
-    `client` is delegated for the request. A revocable request ends when it is not allowed any more. `failure`
-    says why the Service is not available, if that is known.
+    `client` calls the apiservers on behalf of the request's user. `is_revocable` says that the user can lose
+    the permission while the request runs. It is then checked repeatedly, and the request ends once it is
+    gone. `failure` says why the Service is not available, if that is known, and is otherwise "".
     """
     user = await check(client)
     _require_unambiguous(http.rel_url.raw_path)
@@ -82,6 +83,7 @@ async def _pass_on(
     async def on_response(_headers: CIMultiDict[str], _exchange: Exchange) -> bytes:
         # The response has begun, so lift the timeout. The body may be a watch.
         limit.reschedule(None)
+        # `relay` wants back the part of the body that this function has read, which is nothing.
         return b""
 
     try:

@@ -22,7 +22,8 @@ T = TypeVar("T")
 
 #: How long one request may keep the event loop.
 _SLICE_SECONDS = 0.002
-#: A larger object is rendered in a thread, because a custom one may take longer than `_SLICE_SECONDS`.
+#: A larger object is rendered in a thread, because a large custom resource may take longer than
+#: `_SLICE_SECONDS`.
 _LARGE_BYTES = 64 * 1024
 
 
@@ -101,7 +102,8 @@ class Renderer:
 
     @property
     def can_stream(self) -> bool:
-        """Whether the answer is the cached JSON as it is. Other forms are made from the whole list."""
+        """Whether a list can be sent page by page with `stream_list`. That takes a GET for JSON that is not
+        pretty-printed. Other answers are made from the whole list."""
         request = self._request
         return self.media_type == JSON and not request.flag("pretty") and request.http.method == "GET"
 

@@ -64,6 +64,7 @@ class AcmeSettings:
         try:
             text = decode(Path(self.ca_file).read_bytes(), self.ca_file)
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            # `cadata` must be ASCII. Other characters can only be in comments between the certificates.
             context.load_verify_locations(cadata=text.encode("ascii", "ignore").decode())
             return context
         except (ssl.SSLError, ValueError, InvalidError):

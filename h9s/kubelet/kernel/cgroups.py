@@ -1,5 +1,7 @@
-"""Reads and sets the limits of cgroups, version 1 and 2: the one around a machine that is a container, and
-the one around all pods. The functions block."""
+"""Reads and sets the limits of cgroups, version 1 and 2. The functions block.
+
+Two cgroups matter: the one that holds all pods and, if the machine is itself a container, the machine's own.
+"""
 
 from __future__ import annotations
 
@@ -67,13 +69,13 @@ class PodsCgroup(Cgroup):
         super().__init__(self.parent.lstrip("/"), mount=mount)
         #: The limits that the cgroup should have; 0 means that they are not known yet.
         self.memory_bytes = self.pids = 0
-        #: The limit of one container, so that it cannot take the last pids of the others.
+        #: The pid limit of each single container, so that it cannot take the last pids of the others.
         self.container_pids = 0
         self._warned_files: set[Path] = set()
 
     def lift(self) -> None:
-        """Remove the limits that an earlier howbelet has set, if this one does not maintain them. Raises
-        OSError."""
+        """Remove the limits that an earlier howbelet has set. A howbelet that sets no limits itself calls
+        this. Raises OSError."""
         if self.memory_limit() is not None:
             self.memory_limit_file.write_text("max" if self._is_version_2 else "-1", encoding="ascii")
         if self.pid_limit() is not None:
@@ -109,6 +111,7 @@ def remove_pods_cgroup(mount: Path = MOUNT) -> None:
     """Remove the cgroup of all pods and those of single pods, unless containers are in them. A slice is left
     to systemd."""
     own = (f"{PODS}/{ONE_POD}*", f"{ONE_POD}*", PODS)
+    # Version 2 has these cgroups directly in `mount`. Version 1 has them in one folder for each controller.
     for group in (found for name in own for found in (*mount.glob(name), *mount.glob(f"*/{name}"))):
         try:
             group.rmdir()

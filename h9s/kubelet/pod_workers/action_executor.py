@@ -56,9 +56,9 @@ from h9s.kubelet.status.termination_messages import TerminationMessages
 from h9s.kubelet.volumes import stack_volume_mounts
 from h9s.syntax import quantity
 
-#: How long a wait for an image lasts at least, before a change of the pod may interrupt it.
+#: An action always waits this long for an image, even if the pod changes meanwhile.
 _IMAGE_SECONDS = 1.0
-#: How much longer it lasts at most. Then the pod is reconciled even if it has not changed.
+#: After that, it waits until the pod changes, but at most this long. Then the pod is reconciled again.
 _LOOK_SECONDS = 10.0
 
 #: How an action changes the pod's sync state.
@@ -209,6 +209,7 @@ class ActionExecutor:
     async def _run_container(
         self, pod: core_pb2.Pod, action: RunContainer, last: ObservedContainer | None
     ) -> Outcome:
+        """Get the image, then create and start the container. `last` is its newest known run, if any."""
         container = container_roles.find(pod, action.name)
         assert container is not None, "only containers of the spec are run"
         # `policy` is always the back-off that applies if the next step fails.
@@ -220,7 +221,8 @@ class ActionExecutor:
                 return _unchanged
             policy = self._context.settings.runtime_retry
             container_id = action.container_id or await self._create_container(pod, container, action, image)
-            # After a long wait for the runtime, the pod's replacement may run already.
+            # The steps above can take long. If the pod was ended meanwhile, its replacement may run already,
+            # so the container must not start.
             current = self._context.desired.get(pod.metadata.uid)
             if current is None or not pods.is_active(current):
                 return _unchanged
@@ -312,7 +314,11 @@ class ActionExecutor:
 
     async def _before_news(self, getting: Coroutine[Any, Any, Image]) -> Image | None:
         """Return the image, or None if the pull takes long and the pod should be reconciled first, since it
-        may have been deleted. The pull continues, and the next call joins it."""
+        may have been deleted.
+
+        Cancelling `getting` ends only the wait: the runtime goes on pulling, and the next call joins that
+        pull.
+        """
         image = asyncio.create_task(getting)
         news = asyncio.create_task(self._news.wait())
         self._waiting += 1

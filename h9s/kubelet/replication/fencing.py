@@ -34,7 +34,8 @@ from h9s.kubelet.replication.observed import Device
 logger = logging.getLogger(__name__)
 
 HELPER = "drbd-helper"
-#: What `fence_trial` has in place of a volume's name. No volume can have this name.
+#: `fence_trial` tests that the kernel can run the handler, and uses this as the name of its volume. No real
+#: volume can have this name.
 TRIAL = "TRIAL"
 
 _PARAMETER = Path("/sys/module/drbd/parameters/usermode_helper")
@@ -85,8 +86,9 @@ def helper_script(*, run: Path, earlier: str, client_config: Path, node: str) ->
 def leave_file(resource: str, run: Path = block_devices.RUN) -> Path:
     """Return the path of a resource's leave file, which stands for permission to go on without the peer.
 
-    While the file exists, the helper lets the resource go on without asking, which saves a takeover the start
-    of a handler and a commit. It must be gone before the resource connects.
+    While the file exists, the helper lets the resource go on without asking. A copy that is promoted without
+    its peer thus need not wait for a handler and a commit. The file must be gone before the resource
+    connects.
     """
     return run / f"{_LEAVE}{resource}"
 
@@ -151,15 +153,18 @@ class Arbiter:
         *,
         check_disk: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """Create the arbiter. `check_disk` is `RollbackCounter.check`, if the disk is to be checked before a
-        verdict."""
+        """Create the arbiter. `check_disk` is called before the store is read. It gives up this node's copies
+        if the disk was rolled back (`RollbackCounter.check`)."""
         self._check_disk = check_disk
         self._client, self._node, self._read_devices = client, node, read_devices
 
     async def attempt(self, volumes: Collection[str]) -> dict[str, int]:
-        """Make one read and one commit for the handlers of these volumes. Return the verdicts of those that
-        need not ask again. If the store gives no verdict, only the handler of a frozen volume has to ask
-        again. Any other handler was called for a promotion, which is denied now and tried again later."""
+        """Make one read and one commit for the handlers of these volumes, and return verdicts by volume.
+
+        The handler of a volume that is missing from the result has to ask again. After a conflict, all are
+        missing. If the store gives no verdict for another reason, only frozen volumes are missing. Any other
+        handler was called for a promotion, which is denied now and tried again later.
+        """
         try:
             verdicts = await self._commit(volumes)
         except ConflictError:
@@ -183,6 +188,7 @@ class Arbiter:
         restored = {each.metadata.name for each in stored if each.status.restored}
         verdicts: dict[str, int] = {}
         changes: dict[str, ReplicatedVolume] = {}
+        # `attached` is by volume, and `decide.fence` needs the devices by port.
         devices = dict(attached.values())
         led = [each for each in stored if each.status.primary == self._node]
         # A record from a backup may be wrong, so its volume gets no verdict here.
@@ -218,7 +224,8 @@ class FenceServer:
         try:
             while True:
                 await self._asked.wait()
-                # A handler that asks from here on needs a later read.
+                # A verdict must rest on a read of the store that began after the handler asked. So handlers
+                # that ask from here on wait for the next attempt.
                 asking = dict(self._waiting)
                 verdicts = await self._arbiter.attempt(set(asking.values()))
                 for answer, volume in asking.items():

@@ -25,14 +25,18 @@ _MEBIBYTE = 1 << 20
 
 
 def report(seen: Observed, *, problem: str = "", full_at_bytes: int = 0) -> Commit | None:
-    """Return the commit that brings the copy's report up to date, or None if it is."""
+    """Return the commit that brings the copy's report up to date, or None if there is nothing to write.
+
+    `full_at_bytes` is for a volume that grows by itself: the size at which it was found to fill up.
+    """
     record = seen.record
+    # `is_heard` is false if the stored record is missing, from a backup, or older than the node's own note.
     if record is None or not seen.is_heard:
         return None
     own = copy_on(record, seen.node)
     if own is None:
         return None
-    # Files that were never created are not missing.
+    # A copy gets its public key when its files are created. Until then, missing files are no damage.
     damage = damage_of(seen) if own.public_key else ""
     new_report = CopyReport(problem=damage or problem)
     if seen.copy_id == own.id:
@@ -65,4 +69,5 @@ def _describe_copy(new_report: CopyReport, seen: Observed, full_at_bytes: int) -
         # It is rounded down to mebibytes, so that it seldom changes during a pause.
         new_report.bytes_left = device.out_of_sync_bytes // _MEBIBYTE * _MEBIBYTE
     elif device.connection in FOLLOWS_PACE and device.connection != "PausedSyncS":
+        # The peer sets the rate of a running resync or comparison. This says how often it is to halve it.
         new_report.slowdown = seen.slowdown

@@ -1,7 +1,8 @@
 """The rules of h9s in ufw: ordinary ones, after the administrator's, with the comment `h9s`.
 
-ufw has one rule for each kind of packet: adding a second one replaces the first, whatever that says. So a
-rule is not added where the administrator has one, and one whose comment was changed is the administrator's.
+ufw keeps only one rule for the same packets. Adding a second one replaces the first, even if the first denies
+them. So h9s adds no rule for packets that the administrator has a rule for. A rule of h9s whose comment was
+changed counts as the administrator's.
 """
 
 from __future__ import annotations
@@ -59,7 +60,10 @@ def difference(added: str, needs: Needs) -> Difference:
 
 
 def narrowed(added: str, needs: Needs) -> Needs:
-    """Narrow the needs as `Needs.narrowed` describes. `added` is the output of `ufw show added`."""
+    """Return the needs, with the ports that the administrator restricts opened only to the cluster's members.
+
+    `Needs.narrowed` has the exceptions. `added` is the output of `ufw show added`.
+    """
     limited: list[PortRange] = []
     for match in filter(None, map(_ADDED.fullmatch, added.splitlines())):
         # The administrator restricts a port by allowing it to some senders, or by denying it to anyone.

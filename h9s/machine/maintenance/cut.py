@@ -24,6 +24,8 @@ def isolation(seconds: int, *, inside: Collection[str], ssh_ports: Collection[in
     """
     local = ", ".join(f'"{name}"' for name in sorted(inside))
     ssh = ", ".join(map(str, sorted(ssh_ports)))
+    # The UDP ports are those of DHCP and DHCPv6. The ICMPv6 types are those of neighbour discovery and of the
+    # multicast listener discovery that it relies on.
     addressing = """udp sport { 67, 68, 546, 547 } udp dport { 67, 68, 546, 547 } accept
         icmpv6 type { 130-136, 143 } accept"""
     return f"""{removal("inet")}table inet {TABLE} {{
@@ -52,7 +54,10 @@ def isolation(seconds: int, *, inside: Collection[str], ssh_ports: Collection[in
 
 
 def seconds_left(listed: str) -> int:
-    """Return how long an `isolation` lasts, given what nft lists of its table; 0 if there is none."""
+    """Return for how many more seconds an `isolation` lasts: at least 1, or 0 if none is in force.
+
+    `listed` is the output of `nft list table`, with a text such as `ipv4 timeout 1m expires 42s500ms`.
+    """
     found = re.search(r"ipv4 timeout \w+ expires (?:(\d+)m(?!s))?(?:(\d+)s)?", listed)
     return max(60 * int(found[1] or 0) + int(found[2] or 0), 1) if found else 0
 

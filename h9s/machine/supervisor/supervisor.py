@@ -90,6 +90,7 @@ class _Process:
     restart_at: float | None = None
     #: False once it was told to stop, so that it is not restarted.
     is_wanted: bool = True
+    #: A counter in shared memory that the process raises. `watch` notices when it stands still.
     pulse: Pulse = field(default_factory=Pulse)
     watch: HangWatch | None = None
     #: When it is killed because it hangs, on the monotonic clock.
@@ -113,7 +114,7 @@ class Supervisor:
         self._hangs = hangs
         self._watchdog = watchdog
         self._pulse = Pulse()
-        #: The ids of killed processes whose end a debugger has not passed on yet.
+        #: The ids of killed processes that `waitpid` does not report yet, because a debugger traces them.
         self._held_by_debugger: set[int] = set()
         self._is_outdated = is_outdated
         self._processes: dict[str, _Process] = {}
@@ -289,7 +290,8 @@ class Supervisor:
         if pid:
             process.last_exit = os.waitstatus_to_exitcode(status)
         elif process.is_killed and record_of(process.pid) is None:
-            # It has closed its files, but the parent of a traced process hears of that only after the tracer.
+            # The process is dead, but a debugger traces it. `waitpid` reports its end only after the debugger
+            # has taken note. Its files are closed already, so it counts as ended, and `_reap` collects it.
             self._held_by_debugger.add(process.pid)
             process.last_exit = -signal.SIGKILL
         else:
@@ -336,7 +338,8 @@ class Supervisor:
                 logger.warning("killing what did not stop within %g s: %s", seconds, names)
                 for process in alive:
                     _kill(process)
-            # A killed process ends only when its disk answers, and the next one needs its files and ports.
+            # Wait even for killed processes. One that is blocked on its disk ends only when the disk answers,
+            # and its successor needs its files and ports.
             signal.sigtimedwait({signal.SIGCHLD}, min(left, _CHECK_SECONDS) if left > 0 else _CHECK_SECONDS)
             self._look_for_hangs()
 

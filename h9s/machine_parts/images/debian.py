@@ -42,6 +42,7 @@ class Packages:
         if missing:
             raise PackageError(f"the images need Debian's packages, and this machine has no {missing[0]}")
         self._folder = folder
+        # apt needs these folders. `none` is a cache of packages that stays empty; see `_download`.
         for name in ("lists/partial", "cache/archives/partial", "none/partial"):
             (folder / name).mkdir(parents=True, exist_ok=True)
         # An empty status file tells apt that nothing is installed, so it downloads every dependency.

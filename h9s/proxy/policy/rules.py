@@ -73,6 +73,7 @@ class PortSet:
         return f"named/{self.protocol.lower()}/{self.port_name}"
 
     def keys(self, pod: PodInfo, _: Mapping[str, str] | None) -> tuple[str, ...]:
+        """Return the set's elements for a pod, such as `10.0.0.5 . 8080`. Its namespace does not matter."""
         return tuple(
             f"{pod.address} . {port.number}"
             for port in pod.ports

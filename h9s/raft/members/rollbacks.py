@@ -1,13 +1,14 @@
 """Finds out that this replica's disk was rolled back, for example to a snapshot of a virtual machine.
 
 A replica's term and its committed entries only grow. Each replica remembers how far it has seen the others
-get, and says so in every message. One that has less than it is told has forgotten votes or acknowledgements.
-It falls silent, and only asks for a read index. A leader answers that only after a majority has confirmed it.
-So an answer proves that the others are a majority without this replica, which then stops and comes back like
-a replica that lost its disk.
+get, and says so in every message. If a replica hears that it once had a later term or more entries than it
+has now, it has forgotten votes or acknowledgements. It then falls silent: it sends nothing but a request for
+a read index. A leader answers such a request only after a majority has confirmed that it leads.
 
-Otherwise it is needed, and keeps its data. It goes on in a term in which it was never seen, and helps to
-elect only a replica that has the entries which it has lost.
+- If an answer comes, the others are a majority without this replica. The replica stops, and comes back like
+  one that lost its disk.
+- If none comes in time, the cluster needs this replica, so it keeps its data. It goes on in a term in which
+  it was never seen, and votes only for a replica that has the entries which it has lost.
 
 Nothing of this is stored. If all the others have restarted since, the replica only seems to lag.
 """
@@ -43,6 +44,7 @@ class Rollbacks:
     them."""
 
     def __init__(self, core: RaftCore, send: SendFunction, connected: Collection[str]) -> None:
+        """`connected` has the names of the replicas that are connected. The caller keeps it up to date."""
         self._core, self._send, self._connected = core, send, connected
         self._others: dict[str, _Progress] = {}
         #: How far the others say that this replica had got, if that is further than its disk shows.

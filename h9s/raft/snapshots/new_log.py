@@ -3,7 +3,8 @@
 This is how a backup is restored, and how one replica continues alone after the majority was lost. It is
 deterministic: replicas that get the same state begin with the same log.
 
-Such a state may lack commits, so its records of replicated volumes are stored as restored ones.
+Such a state may lack the latest commits, so its records of replicated volumes may be outdated. They are
+therefore marked with `status.restored`, like those from a backup.
 """
 
 from __future__ import annotations
@@ -41,9 +42,10 @@ def create_log(
     term: int = FIRST.last_term,
     configuration: bytes = b"",
 ) -> None:
-    """Fill an empty data folder. `snapshot` is the state after the entry `at`; nobody got a vote in `term`.
+    """Fill an empty data folder. `snapshot` is the state after the log entry `at`.
 
-    `configuration` has the members, if they are not those from the settings. Raises UsageError.
+    The replica begins in `term`, without having voted in it. `configuration` has the members, if they are not
+    those from the settings. Raises UsageError.
     """
     try:
         files = SnapshotFiles(FileStorage(data_dir / SNAPSHOTS), identity=cluster_id)
