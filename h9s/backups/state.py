@@ -1,9 +1,12 @@
-"""The objects and keys of a backup: one snapshot in the repository "cluster", which is written last.
+"""The objects and keys of a backup: one restic snapshot in the repository "cluster".
+
+It is written after the backup's parts, and has two files:
 
     backup.json       the ClusterBackup, which names the snapshots of all parts
     cluster.tar.gz    cluster.backup, which is a state snapshot, and the files of the keys
 
-Compressed, the archive shares no data with earlier ones, so damage to one backup does not reach the next.
+Because the archive is compressed, restic finds no data that it shares with earlier ones. So damage to one
+backup does not reach the next.
 """
 
 from __future__ import annotations
@@ -38,8 +41,8 @@ OBJECTS, CA, CA_KEY = "cluster.backup", "ca.crt", "ca.key"
 SECRET_KEYS, JOIN_TOKENS = "secret-keys.yaml", "join-tokens.yaml"
 #: The prefixes of the tags of a backup's restic snapshot. The snapshots of its parts have only the first two.
 NAME_TAG, UID_TAG, PHASE_TAG, REVISION_TAG = "backup=", "uid=", "status=", "revision="
-#: The prefix of the tag of a *mark of damage*: a snapshot among the parts that tells other clusters in which
-#: backup a restore has met damage.
+#: The prefix of the tag of a *mark of damage*: a snapshot in the repository of the parts, by which other
+#: clusters learn that a restore has met damage. The rest of the tag is the id of that backup's snapshot.
 DAMAGED_TAG = "damaged="
 
 

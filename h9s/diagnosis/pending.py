@@ -1,4 +1,7 @@
-"""Judges pods that have no node yet."""
+"""Judges pods that have no node yet.
+
+A `Snapshot` has the objects of the cluster that were read for the diagnosis, as far as the user may see them.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,8 @@ _CHECK_SCHEDULER = "check that a scheduler is running: `howbectl cluster status`
 
 
 def of_pending(pod: Pod, snapshot: Snapshot) -> Verdict:
-    """Try the pod as the scheduler does. If the user sees too little for that, quote the scheduler."""
+    """Return why the pod has no node. For an unschedulable pod, this tries to place it as the scheduler does.
+    If the user may not read the objects that this needs, it quotes the scheduler."""
     # The pod of a stack's service waits for the services in its `depends_on`.
     if needed := stack_labels.dependencies(pod):
         why = command("why", pod, f"stack/{pod.metadata.labels.get(stack_labels.STACK_LABEL, 'NAME')}")

@@ -94,7 +94,8 @@ class LocalCluster:
         return True
 
     def start_all(self) -> list[str]:
-        """Start the components that do not run, so that they share memory; return their names.
+        """Start the components that do not run, and return their names. They are forked from one launcher
+        process, so that they share memory.
 
         Raises UsageError if a port is taken: before anything is started if no component runs, otherwise after
         the others were started.
@@ -154,7 +155,7 @@ class LocalCluster:
                 raise ProcessError(f"{name} has died; {self.layout.log_file(name)} ends with:\n{last}")
 
     def signal(self, name: str, number: signal.Signals) -> bool:
-        """Send a signal to a component; return whether it ran."""
+        """Send a signal to a component; return whether the component was running."""
         record = self.record(name)
         return record is not None and record.signal(number)
 

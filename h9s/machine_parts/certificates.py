@@ -75,7 +75,7 @@ def write_missing_clients(server: MachineSpec, components: Iterable[str], *, clo
     replicas = [
         apiserver_pb2.ReplicaConfiguration(api_address=each.api_address) for each in apiserver.replicas
     ]
-    # The caller's description may lack the cluster's id and replicas, which the new files need.
+    # The caller's `server` may lack the cluster's id and replicas, which the new files need.
     server = replace(server, cluster_id=apiserver.cluster_id, replicas=replicas)
     paths = {server.layout.client_config(component) for component in components}
     for file in inventory_of(server).clients:

@@ -111,14 +111,14 @@ LATENCY_BUCKETS = (0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5,
 
 #: How long a process may take to answer before it counts as stuck, in seconds.
 _TIMEOUT = 5.0
-#: How long a scrape may wait for earlier ones, and then take itself, in seconds.
+#: How long a scrape may wait for earlier ones, in seconds. It then has the same time again for its own work.
 _SCRAPE_TIMEOUT = 30.0
 _BLOCK_BYTES = 256 * 1024
 
 #: Raises where something is wrong.
 Check = Callable[[], Awaitable[None]]
-#: Computes further metrics on the event loop, in pieces of the text format. It is told whether the client is
-#: on this machine.
+#: Computes further metrics on the event loop, and returns them as pieces of text in Prometheus' format. Its
+#: argument says whether the client is on this machine.
 More = Callable[[bool], Coroutine[None, None, list[bytearray]]]
 _Wsgi = Callable[[dict[str, Any], Any], Iterable[bytes]]
 
@@ -209,7 +209,8 @@ def _with_more(plain: _Wsgi, loop: asyncio.AbstractEventLoop, more: More) -> _Ws
     """Return an application that adds the text of `more` to the metrics.
 
     The text may have tens of megabytes. So one scrape at a time computes it, and a client that reads slowly
-    holds only its compressed form. `?states=false` leaves `more` out, and `?states=only` the rest.
+    holds only its compressed form. `?states=false` leaves `more` out, and `?states=only` leaves out the
+    metrics of `REGISTRY`.
     """
     one_at_a_time = threading.Lock()
 
@@ -281,7 +282,7 @@ def _problem(loop: asyncio.AbstractEventLoop, check: Check) -> str:
 def _report(path: str, problems: dict[str, str], *, verbose: bool) -> tuple[str, str]:
     """Return the status and text of a health check as Kubernetes has them.
 
-    The status of a failure is etcd's.
+    A failure has the status 503, as in etcd.
     """
     failed = any(problems.values())
     if not failed and not verbose:
@@ -341,7 +342,8 @@ async def measure_turns(
         if used - before >= max(INTERVAL_SECONDS, _BUSY_SHARE * interval):
             busy_at = now
         if late >= INTERVAL_SECONDS and used - before >= INTERVAL_SECONDS:
-            # The turn that was too long began at some time in the interval.
+            # The long turn began at some time in the interval, so it lasted at most `late + interval`. It
+            # also cannot have used more processor time than the thread has used since the last measurement.
             observe(min(used - before, late + interval))
         if now - busy_at < _CALM_SECONDS:
             interval = INTERVAL_SECONDS

@@ -55,12 +55,14 @@ def _requests(
 ) -> list[Request]:
     """Return the requests that configure the device, in their order."""
     family, own, via = socket.AF_INET, address.ip.packed, gateway.packed
+    # The first `UP` is the new value of the flags, and the second says which flags to change.
     link = LINK.pack(socket.AF_UNSPEC, 0, index, UP, UP)
     own_address = (
         _ADDRESS.pack(family, address.network.prefixlen, 0, 0, index)
         + attribute(_IFA_ADDRESS, own)
         + attribute(_IFA_LOCAL, own)
     )
+    # A destination of length 0 makes this the default route.
     route = (
         _ROUTE.pack(family, 0, 0, 0, _MAIN_TABLE, 0, 0, _UNICAST, _ON_LINK)
         + attribute(_RTA_OIF, struct.pack("=I", index))

@@ -117,7 +117,8 @@ def known_cause(complaints: Sequence[str]) -> H9sError | None:
 
 
 def failure(complaints: Sequence[str], otherwise: str, details: Details = NO_DETAILS) -> H9sError:
-    """Return the error for a restic that has failed."""
+    """Return the error for a restic that has failed. If the complaints show no known cause, it is a
+    RefusedError with the message `otherwise` and with `details`."""
     detail = f" ({_short(complaints[0])})" if complaints else ""
     return known_cause(complaints) or details.attach_to(RefusedError(otherwise + detail))
 
@@ -128,7 +129,8 @@ def unreadable(complaint: str) -> H9sError:
 
 
 def is_targets_fault(error: H9sError) -> bool:
-    """Return whether any other upload from that machine would fail too."""
+    """Return whether the target is unusable, so that any other upload from the same machine would fail
+    too."""
     return Details.of_error(error).fault == Fault.TARGET_UNUSABLE
 
 

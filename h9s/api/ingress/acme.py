@@ -14,7 +14,7 @@ ORDER_LEASE = "h9s-acme"
 CHALLENGE_LEASE = "h9s-acme-challenges"
 #: The Secrets with the account and the orders at each authority begin with this.
 ACCOUNT_PREFIX = "h9s-acme-account-"
-#: The Secret with which hosts are proven by DNS.
+#: The Secret for DNS challenges, which prove to the authority that the cluster controls a host name.
 DNS_SECRET = "h9s-acme-dns"
 TLS_TYPE = "kubernetes.io/tls"
 #: On a Secret that h9s has made: the digest of its certificate.

@@ -22,7 +22,8 @@ _URL = re.compile(
     r"(?::(?P<port>[0-9]{1,5}))?(?P<rest>[/?].*)?",
     re.ASCII | re.IGNORECASE,
 )
-#: The headers, with their values, by which common snippets tell a sign-in service the truth about a request.
+#: The annotation `auth-snippet` has nginx directives that set headers of the request to the sign-in service.
+#: These are the headers, with their values, by which common snippets describe the visitor's request as it is.
 #: Other headers or values could lead to another site at the service's address, or pose as another client.
 _TRUE_HEADERS = {
     "x-forwarded-host": r"\$(?:best_http_|http_)?host",

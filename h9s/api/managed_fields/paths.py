@@ -2,6 +2,9 @@
 
 A step of a path is written as in FieldsV1: `f:name` for a field or map entry, `k:{"name":"web"}` for an item
 of a keyed list, and `v:"text"` for an item of a set.
+
+A `Rule` gives the shape of a value, and leads to the rules of its parts. Only the rules for the content of a
+custom object have a `schema`.
 """
 
 from __future__ import annotations
@@ -145,7 +148,8 @@ def with_parent_fields(paths: Iterable[Path]) -> set[Path]:
 def encode_fields(paths: Iterable[Path]) -> bytes:
     """Return a set of paths as FieldsV1, in compact JSON with sorted keys."""
     root: Document = {}
-    # Children come first, so that a path knows whether it needs the mark ".".
+    # In FieldsV1, a path that is in the set and has children there is marked with the key ".". Children are
+    # added first, so that it is known whether a path has any.
     for path in sorted(paths, key=len, reverse=True):
         node = root
         for step in path:

@@ -41,7 +41,8 @@ HOST_GATEWAY = "h9s.io/host-gateway"
 DNS = "h9s.io/dns"
 #: On a pod: `on-failure` lets a container stay ended if it exits with 0 although nobody has told it to stop.
 RESTART, ON_FAILURE = "h9s.io/restart", "on-failure"
-#: The condition of a ReplicaSet and its Deployment whose details name such pods. They count as replicas.
+#: The condition of a ReplicaSet and its Deployment whose details name the pods that have stayed ended in
+#: this way. They count as replicas.
 ENDED = "Ended"
 #: On a pod: the container is ready only while its image's HEALTHCHECK succeeds. The value is `image`, and
 #: then what differs from the image: `image,interval=5,timeout=2,start_period=60,retries=3`, in seconds.
@@ -51,9 +52,10 @@ HEALTH_CHECK = "h9s.io/health-check"
 REACH_UNREADY = "h9s.io/reach-unready"
 #: On a pod template: when a deploy last found that the name of its image means another image.
 NEW_IMAGE = "h9s.io/new-image-at"
-#: With `NAMESPACE/POD/CONTAINER`, the path at which a howbelet tells what the name of the image means now.
+#: At `image-id/NAMESPACE/POD/CONTAINER`, a howbelet tells which image the container's image name means now.
 IMAGE_ID_PATH = "image-id/"
-#: At the end of that path, it asks the registry. While the pull goes on, the answer is `STILL_PULLING`.
+#: With `PULL_SUFFIX` at the end of that path, the howbelet asks the registry. While the pull goes on, the
+#: answer is `STILL_PULLING`.
 PULL_SUFFIX, STILL_PULLING = "/pull", "pulling"
 #: On a Deployment: `on-failure` takes back an update that fails. The value then becomes `done: CAUSE`.
 ROLLBACK, ROLLED_BACK = "h9s.io/rollback", "done: "

@@ -72,6 +72,7 @@ def service_warning(new: Service, old: Service | None, keys: ReadWriteSet) -> st
 def _classes(keys: ReadWriteSet) -> tuple[list[IngressClass], set[str]]:
     """Return the IngressClasses, and the class names that machines serve without an IngressClass."""
     classes = [IngressClass.FromString(value) for _, value in keys.scan_unguarded(kind_of(IngressClass), "")]
+    # Only the Nodes whose stored bytes contain the prefix can announce a class, so no others are decoded.
     mention = NODE_CLASSES_PREFIX.encode()
     nodes = (
         Node.FromString(value) for _, value in keys.scan_unguarded(kind_of(Node), "") if mention in value

@@ -16,6 +16,7 @@ logger = logging.getLogger(__name__)
 BURST = 30
 #: One failure is forgiven in each such interval.
 INTERVAL_SECONDS = 2.0
+#: How many pairs of network and cause are remembered. The one that was used longest ago is forgotten first.
 MAX_SOURCES = 4096
 
 

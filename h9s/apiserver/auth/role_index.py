@@ -77,6 +77,7 @@ class _Collection:
         known = self._revisions
         self._changed = [found for found in stored.values() if known.get(found.key) != found.mod_revision]
         added = sum(found.key not in known for found in self._changed)
+        # Without deletions, the known keys and the added ones would be exactly the stored keys.
         has_deletions = len(known) + added > len(stored)
         if has_deletions:
             for key in [key for key in known if key not in stored]:

@@ -1,5 +1,10 @@
 """The parts of the write path that users configure, and the steps of a build that call their webhooks and
-policies."""
+policies.
+
+A *build* turns a Commit into a transaction. It is synchronous, so it cannot wait for a webhook or a worker
+process. It only notes such a call in `DeferredCalls`, and gets AnswerPendingError. The committer then makes
+the noted calls and builds again, and this time the answers are there.
+"""
 
 from __future__ import annotations
 
@@ -134,8 +139,8 @@ class AdmissionCalls:
         return copy.deepcopy(mutated)
 
     def validate(self, change: Change) -> None:
-        """Check the final object. Without an answer, the build goes on as if it were allowed, so that later
-        operations find the object; its transaction is not used."""
+        """Check the final object. While the answer is pending, the build goes on as if the object were
+        allowed, so that later operations find it. The transaction of such a build is not used."""
         if not self._matches(change)[1]:
             return
         if self._calls is None:
@@ -145,6 +150,7 @@ class AdmissionCalls:
             self._warn(change.index, self._calls.answer(key, partial(self._admission.validate, request)))
 
     def _matches(self, change: Change) -> tuple[bool, bool]:
+        """Return whether the change needs `mutate`, and whether it needs `validate`."""
         verb, subresource = operation_of(change.operation, self._caller, change.new, change.old)
         return self._admission.matches(change.kind, verb, subresource, self._caller)
 

@@ -90,7 +90,8 @@ class HistoryService(Service, history_pb2_grpc.HistoryServicer):
                 f"revision {last} is before revision {first}: the start must come before the end"
             )
         await self._catch_up(request.stale_ok, (first, last), context)
-        # For the caller, the namespace was empty until it was created.
+        # The caller may not see revisions before `oldest`, such as those of an earlier namespace of the same
+        # name, so the comparison begins there at the earliest.
         first = max(first, oldest)
         if last:
             last = max(last, oldest)
@@ -184,6 +185,7 @@ def _revisions(
 ) -> history_pb2.RevisionsResponse:
     first = past.first_revision
     after, up_to = request.after_revision, request.up_to_revision
+    # The cluster has dropped its history up to `compact_revision`, but this replica may hold even less.
     if not after and first > past.compact_revision and not request.partial_ok:
         raise HistoryNotHeldError(
             f"this replica's history starts at revision {first}, the cluster's at {past.compact_revision}"
@@ -193,6 +195,8 @@ def _revisions(
     limit, size = min(request.limit or _MAX_REVISIONS, _MAX_REVISIONS), 0
     if request.HasField("filter"):
         up_to = min(up_to or past.revision, past.revision)
+        # Search only the newest revisions of a long range. The client asks for the rest with `next_revision`
+        # as its `up_to_revision`.
         if up_to - after > _SEARCHED_REVISIONS:
             after = response.next_revision = up_to - _SEARCHED_REVISIONS
             response.more = True

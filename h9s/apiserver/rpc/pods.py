@@ -102,7 +102,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         if pods.is_terminal(pod):
             raise RefusedError(f"pod {pod.metadata.name!r} has ended ({pod.status.phase})")
         if first.start.dry_run:
-            _node(view, pod)
+            _require_node(view, pod)
             return
         outgoing = _with_first(first, requests)
         await self._forward(view, pod, context, lambda howbelet: howbelet.PortForward(outgoing))
@@ -146,7 +146,7 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
         await self._admit(caller, subresource, start)
         (require_running if must_run else require_started)(pod, start.container)
         if start.dry_run:
-            _node(view, pod)
+            _require_node(view, pod)
             return
         outgoing = _with_first(first, others)
         await self._forward(
@@ -193,12 +193,13 @@ class PodsService(Service, api_pb2_grpc.PodsServicer):
     ) -> None:
         """Pass on everything that the pod's howbelet answers, and its errors as they are. `ask` makes the
         call, on the stub that it is given. Raises UnavailableError if the howbelet hangs."""
-        node = _node(view, pod)
+        node = _require_node(view, pod)
         address = address_of(node)
         call = ask(api_pb2_grpc.PodsStub(self.channels.to(address, bulk=True)))
         try:
             responses = aiter(call)
             while True:
+                # PINNED has the timeouts for streams that cannot be resumed.
                 async with self.channels.awaiting_answer(node, PINNED):
                     response = await anext(responses, None)
                 if response is None:
@@ -246,6 +247,7 @@ def _needed_to_inspect(request: api_pb2.InspectNodeRequest) -> Attributes:
     namespace can have that image pulled, and learn the answer, anyway.
     """
     if request.path.startswith(IMAGE_ID_PATH) and not (request.metrics or request.pods):
+        # The path is `image-id/NAMESPACE/POD/CONTAINER`.
         return Attributes("create", "", "pods", "", request.path.split("/")[1])
     return Attributes("get", "", "nodes", "proxy", "", request.node_name)
 
@@ -256,7 +258,7 @@ async def _with_first(first: T, others: AsyncIterator[T]) -> AsyncIterator[T]:
         yield request
 
 
-def _node(view: View, pod: core_pb2.Pod) -> core_pb2.Node:
+def _require_node(view: View, pod: core_pb2.Pod) -> core_pb2.Node:
     """Return the pod's node. Raises InvalidError if it has none yet, and UnavailableError if the node is
     gone. Dry runs call this only for these errors."""
     name = pod.spec.node_name

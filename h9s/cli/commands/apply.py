@@ -91,7 +91,7 @@ def deploy_compose_files(
     """Run `stack deploy --detach` with these options.
 
     `is_plain` says that the command line has no option that only applies to manifests. Raises `error` unless
-    it is set and all files are Compose files.
+    `is_plain` is true and all `filenames` are among the Compose files that `error` names.
     """
     if not is_plain or error.sources != tuple(str(Path(each)) for each in filenames):
         raise error

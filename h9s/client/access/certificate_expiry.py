@@ -72,6 +72,7 @@ class Certificates:
     def ending(self, now: float) -> list[Certificate]:
         """Return the certificates that somebody must renew soon."""
         limit = now + _WARNING_DAYS * _DAY
+        # `own` may be among `holders` too, so each holder is taken only once.
         return list({each.holder: each for each in self.everything if each.not_after < limit}.values())
 
     def warnings(self, now: float) -> list[str]:

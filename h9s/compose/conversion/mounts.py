@@ -1,4 +1,9 @@
-"""A service's volumes, binds, configs and secrets."""
+"""A service's volumes, binds, configs and secrets.
+
+A `Keys` is one mapping of the Compose file. `take` returns a value and marks it as converted, while `peek`
+only returns it. `note` warns that a key works otherwise than in Docker, and `lose` that its function is lost.
+In these warnings and in `error`, the key "" stands for the whole mapping.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +59,8 @@ def convert_mounts(service: Service, holdings: Holdings, folders: Folders) -> No
 
 
 def _add_loans(service: Service, loans: Collection[Loan]) -> None:
-    """Give the pod the claims of its lenders. The howbelet mounts the unnamed volumes that are in them."""
+    """Give the pod the claims of its lenders, the services that `volumes_from` names. The howbelet mounts the
+    unnamed volumes that are in these claims."""
     lines = []
     for claim, lender, is_read_only in loans:
         _add_volume(service, volumes.unnamed_volume(service, claim))
@@ -156,6 +162,7 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
     is_global = service.deploy.peek("mode") == "global"
     if folders.stays_on_node(path) or files.is_special(path):
         return False
+    # `outer` is the folder with a claim that is or contains the path, and `inner` are those below the path.
     outer = folders.holding(path)
     inner = folders.below(path)
     if outer is not None:
@@ -171,7 +178,7 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
                 return False
             if tree is None:
                 for hole in (each.path for each in inner):
-                    # The copy would get a folder as its mount point.
+                    # A file that is mounted inside the copy must exist, or its mount point would be a folder.
                     if hole in folders.missing_files and folders.is_new(hole):
                         raise InvalidError(f"{files.shown(hole)} does not exist: create the file")
                 copy = folders.copy(path, {"local": entry.peek("local")})
@@ -184,6 +191,7 @@ def _local(service: Service, entry: Keys, target: str, folders: Folders, *, read
             raise entry.error("", error.message) from error
     # The folders inside that have claims of their own are mounted on top.
     for folder in inner:
+        # `is_earlier` means that the claim is from a version of h9s that gave nested folders separate claims.
         if outer is not None and folders.is_earlier(outer) and folders.is_earlier(folder):
             text = "it stays a separate volume from its parent folder, as it was deployed"
             entry.note("", text, about=files.shown(folder.path))

@@ -38,7 +38,7 @@ def share_volume(stack: Stack, name: str, keys: Keys) -> Model:
 
 
 def _read_options(text: str, keys: Keys) -> tuple[dict[str, bytes], list[str]]:
-    """Return the keys of the Secret, and the other options."""
+    """Split the mount options `o` into the login, as the data of a Secret, and the other options."""
     login, options, names_file = {}, {}, False
     for number, option in enumerate(_OPTION.findall(text), 1):
         key, has_value, value = option.partition("=")

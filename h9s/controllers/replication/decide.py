@@ -3,6 +3,8 @@
 The invariant: this controller deletes a pod without a grace period only if the volume has left its node, so
 that it can confirm no write there any more. A commit that follows from the record fails if the record has
 changed, so nothing is derived from one that is out of date.
+
+A volume's *group* is the volume and its siblings: the other volumes that pods use together with it.
 """
 
 from __future__ import annotations
@@ -26,7 +28,8 @@ from h9s.controllers.volumes.changes import operations_to, without_finalizer
 from h9s.placement.volume_matching import capacity
 from h9s.syntax.quantity import format_bytes
 
-#: A pod that was created later than this after its node lost the volume was not sent there by the scheduler.
+#: If a pod was created more than this many seconds after its node lost the volume, it was not the scheduler
+#: that sent it to that node.
 _LATEST_SECONDS = 3
 
 
@@ -55,6 +58,7 @@ def decide(observed: ObservedVolume) -> Decision:
             notes.append(EventNote(pod, "Warning", "VolumeMoved", message))
     own_changes = operations_to(old, record)
     if changes and not own_changes:
+        # This writes nothing, but makes the commit fail if the record has changed.
         own_changes = (operations.unchanged(old),)
 
     # Come back when time alone changes the decision.
@@ -182,7 +186,8 @@ def is_left_behind(observed: ObservedVolume, pod: core_pb2.Pod) -> bool:
     copy_on_node = next((each for each in (*status.copies, *status.retired) if each.node_name == name), None)
     if copy_on_node is not None and copy_on_node.state == CURRENT:
         return False
-    # Otherwise it is replaced, unless its replacement would come to the same node.
+    # Otherwise it is replaced, unless it was created after the node lost the volume. The scheduler has not
+    # chosen the node of such a pod, so its replacement would come to the same node.
     lost_at = (
         observed.record.metadata.creation_timestamp if copy_on_node is None else copy_on_node.stale_since
     )

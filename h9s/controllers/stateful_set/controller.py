@@ -24,6 +24,7 @@ class StatefulSetController(WorkloadController):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
+        #: A claim's stem is its name without the pod's ordinal at the end.
         self._claims_by_stem = Index(cluster.claims, _stem)
 
     def watches(self) -> Sequence[Watch[Key]]:
@@ -33,6 +34,7 @@ class StatefulSetController(WorkloadController):
             Watch(cluster.pods, keys_of_old_and_new(self._keys_of_part)),
             Watch(cluster.controller_revisions, keys_of_old_and_new(self._keys_of_part)),
             Watch(cluster.claims, keys_of_old_and_new(self._keys_of_claim)),
+            # Refused pods are tried again when a quota may admit more, or a service account is new.
             *self._watch_obstacles(_is_short),
         )
 

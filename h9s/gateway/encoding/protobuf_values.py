@@ -142,6 +142,7 @@ def _schema_or(name: str, other: Codec) -> Codec:
     def encode(value: Any) -> dict[str, Any]:
         if not isinstance(value, dict):
             return {name: other.encode(value)}
+        # `allows` is the field of "a schema or a bool". With a schema, that bool is true.
         if name == "allows":
             return {"schema": _encode_schema(value), "allows": True}
         return {"schema": _encode_schema(value)}

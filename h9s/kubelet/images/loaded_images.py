@@ -1,6 +1,9 @@
 """Makes this node have exactly the cluster's LoadedImages: their archives, and their images in the engine.
 
 Every node keeps every archive, also one that it cannot run, so that any node can give it to a new one.
+
+For each image that it has put into its engine, the node keeps a *record* on disk. The record has the
+image's id in the LoadedImage, and its id in the engine. The two may differ.
 """
 
 from __future__ import annotations
@@ -80,8 +83,8 @@ class LoadedImages:
         self._away_seconds = away_seconds
         #: The engine's platform, once `run` has been called.
         self.platform = ""
-        #: This is called with the id of an image that has lost its name, and stays for the pods of old
-        #: revisions.
+        #: This is called with the id of an image whose name has gone to a newer image, but that stays in the
+        #: engine because an ImagePin refers to it.
         self.on_replaced: Callable[[str], None] = lambda _: None
         self._informer = Informer(client, LoadedImage)
         self._informer.add_handler(self._on_change)
@@ -184,7 +187,10 @@ class LoadedImages:
             worker.task = group.create_task(self._work(worker), name=f"image {name}")
 
     async def _clean_up(self) -> bool:
-        """Remove the archives and names that no LoadedImage has. Return whether nothing is left to do."""
+        """Remove the archives and names that no LoadedImage has. Return whether nothing is left to do.
+
+        An archive that was just uploaded is kept for a while, because its LoadedImage may be still to come.
+        """
         try:
             needed = {image.spec.archive for image in self._informer.items()}
             discarded, is_waiting = self.store.discard_unneeded(needed)
@@ -248,6 +254,7 @@ class LoadedImages:
                 raise DamagedError("the archive on its disk was damaged, and is fetched again") from error
             raise
         logger.info("loaded image %s", spec.image)
+        # The record has a tag only if this node has tagged the old image.
         if old is not None and old.tag and is_pinned:
             self.on_replaced(old.engine_id)
 

@@ -18,8 +18,11 @@ from h9s.kubelet.runtime.observed import ObservedContainer, ObservedPod
 
 
 class RunSize(NamedTuple):
-    """The size of a run that was there at a resize: what it has now, and the hash of the spec that it stands
-    for."""
+    """The size of a run that already existed when a resize was granted.
+
+    `resources` are those that the run has now. `spec_hash` is the hash of the new spec if the run may stay,
+    and its old hash if it has to be replaced.
+    """
 
     resources: ResourceRequirements
     spec_hash: str

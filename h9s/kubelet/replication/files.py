@@ -7,6 +7,8 @@
     replicated/set-aside/VOLUME.ID     a copy from before a rollback, which only a person removes
     replicated/counter.json            see `rollbacks`
 
+A CopyNote has the copy's id, its private key, and the last record that the node has acted on.
+
 While a volume has a snapshot, `snapshot-*` beside `data` is its store, which gets the old content of each
 block that changes. The snapshot is mounted at `replicated/snapshots/VOLUME`.
 
@@ -55,7 +57,7 @@ _FS_IOC_SETFLAGS = 0x40006602 | struct.calcsize("l") << 16
 _FS_IOC_GETFLAGS = 0x80006601 | struct.calcsize("l") << 16
 _FS_SYNC_FL = 0x8
 _FS_NOCOW_FL = 0x800000
-#: One bit of DRBD's bitmap stands for 4 KiB.
+#: One bit of DRBD's bitmap stands for 4 KiB of the volume, so one byte stands for this many bytes.
 _BITMAP_RATIO = 8 * 4096
 #: In ext4's superblock: the number of blocks, the magic number and the state.
 _SUPERBLOCK = struct.Struct("<4xI48xHH")
@@ -139,6 +141,7 @@ class CopyFiles:
             # `Offer` is used only for its check of the room, and for the words of the refusal.
             if why := Offer(free_bytes=self.free_bytes() // MIB * MIB).obstacle(missing):
                 raise OSError(errno.ENOSPC, why)
+            # The metadata gets the size of DRBD's bitmap, rounded down to MiB, and 2 MiB more.
             _extend(folder / "meta", (size_bytes // _BITMAP_RATIO // MIB + 2) * MIB, flags)
             _extend(folder / DATA, size_bytes, flags)
 
@@ -249,7 +252,7 @@ def _extend(path: Path, size_bytes: int, flags: int) -> None:
 
 
 def write_note(folder: Path, old: CopyNote, record: ReplicatedVolume) -> CopyNote:
-    """Note another record durably, and return the new note."""
+    """Durably replace the record in the copy's note, and return the new note."""
     note = CopyNote(copy_id=old.copy_id, private_key=old.private_key, record=record)
     for name in ("managed_fields", "annotations", "labels"):
         note.record.metadata.ClearField(name)

@@ -1,12 +1,14 @@
 """Says which resyncs and comparisons have to wait, so that each node takes part in one at a time.
 
+A *comparison* checks whether the two copies of a volume have the same content.
+
 There is no coordinator and no lock, so nothing can deadlock. Each node decides for itself:
 
 1. It reads from the records of all volumes which resyncs and comparisons run or want to run.
 2. It sorts them. All nodes read the same records, so they get the same order.
 3. It goes through that order. An entry may run unless an earlier one that runs uses either of its two nodes.
-4. Of the entries that may not run, it holds back those whose pace it sets. The target sets the pace of a
-   resync, and the primary that of a comparison.
+4. Of the entries that may not run, it holds back those whose pace it sets. The node that receives the
+   data sets the pace of a resync, and the primary that of a comparison.
 
 While two nodes see different reports, two entries may run at once, or none.
 
@@ -44,7 +46,7 @@ class _Work(NamedTuple):
     bytes_left: int
     volume: str
     nodes: frozenset[str]
-    #: Whether the node that asks sets its pace.
+    #: Whether this node sets its pace.
     is_own: bool
 
 
@@ -105,6 +107,7 @@ def _work_of(record: ReplicatedVolume, node: str, devices: Mapping[int, Device],
         is_primary = status.primary == node
         kind = _awaited_comparison(record, primary, now, is_own=is_primary)
         return None if kind is None else _Work(kind, record.spec.size_bytes, name, nodes, is_primary)
+    # These are the states of the two sides of a comparison that runs.
     if states <= {"VerifyS", "VerifyT"}:
         left = record.spec.size_bytes * (100 - primary.report.percent_done) // 100
         return _Work(_COMPARISON, left, name, nodes, sets_pace)

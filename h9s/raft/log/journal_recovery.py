@@ -18,7 +18,7 @@ from h9s.raft.log import records
 from h9s.raft.log.entries import NO_OP, Entry
 from h9s.raft.log.storage import Storage
 
-#: A hard state record takes less than this on disk.
+#: The hard state is the replica's term and its vote. Its record takes less than this on disk.
 _MAX_HARD_STATE_BYTES = 256
 
 _PREFIX, _SUFFIX = "journal-", ".log"
@@ -88,7 +88,8 @@ def replay(storage: Storage, *, identity: str, found: Replayed | None = None) ->
     """Read all segments.
 
     Raises JournalTailDamagedError if synced records in the last segment are damaged, JournalCorruptError if
-    anything else is wrong, OSError. `found` then has everything before the damage.
+    anything else is wrong, OSError. A caller that passes an empty `found` can read from it, after such an
+    error, everything that came before the damage.
     """
     found = Replayed() if found is None else found
     names = [name for name in storage.names() if name.startswith(_PREFIX)]
@@ -136,6 +137,7 @@ def _replay_segment(found: Replayed, data: bytes, *, identity: str, name: str, i
         elif record.kind == records.SYNCED:
             _check_mark(found, record)
         elif record.kind == records.BASE:
+            # The log begins here, because a snapshot has everything up to this index.
             found.entries = [Entry(NO_OP, record.index, record.term)]
     found.segments.append(Segment(name, end, last_index))
     if _is_unwritten(data, end):

@@ -118,9 +118,11 @@ def _why_needless(record: ReplicatedVolume, ready: Collection[str]) -> str:
         return f"the volume works on {status.primary}"
     if status.phase != replication.UNAVAILABLE:
         return f"the volume is being {'deleted' if record.spec.released else 'created'}"
-    # The volume is unavailable. Look for a copy with which it will start by itself. A proven copy can be
-    # promoted without the other one. `forced` means that a person has chosen the primary's copy already, and
-    # a closed link that the primary has disconnected from the other copy.
+    # The volume is unavailable. Look for a copy with which it will start by itself.
+    # - A copy is proven if it has stayed attached since it was known to have every confirmed write. It can
+    #   then be promoted without the other one.
+    # - `forced` means that a person has chosen the primary's copy already.
+    # - A closed link means that the primary has disconnected from the other copy.
     for each in status.copies:
         name, report = each.node_name, each.report
         if name not in ready or each.state != CURRENT or report.problem:

@@ -1,7 +1,8 @@
 """OpenAPI v2 and v3, which clients read to explain, validate and patch objects.
 
-A document is made in a thread when a client first asks for it. After a definition has changed, only its own
-part is made again. Of the documents of APIServices, only the entries in the index are made here.
+A document is made in a thread when a client first asks for it. After a CustomResourceDefinition has changed,
+only the part that describes it is made again. APIServices serve their own documents; only their entries in
+the index of v3 are made here.
 """
 
 from __future__ import annotations
@@ -88,6 +89,7 @@ class OpenApi:
         own = {path: self._v3(groups, path).hash for path in groups.resources if path not in remote}
         index = {}
         for path, digest in (own | remote).items():
+            # An APIService's hash is None if it has no document, and "" if its document has no hash.
             if digest is not None:
                 query = f"?hash={quote(digest, safe='')}" if digest else ""
                 index[path[1:]] = {"serverRelativeURL": V3 + path + query}

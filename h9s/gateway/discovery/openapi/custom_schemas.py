@@ -31,7 +31,7 @@ def definition_name(resource: CustomResource, kind: str) -> str:
 def published_schema(resource: CustomResource, head: Document, *, v3: bool) -> Document:
     """Return the schema of a custom kind for OpenAPI v2 or v3. `head` has the schemas of the fields
     apiVersion, kind and metadata."""
-    # Unlike orjson, this parser lets the event loop's thread run in between.
+    # This runs in a thread. Unlike orjson, this parser lets the event loop's thread run during a long parse.
     schema = json.loads(resource.served.schema.open_api_v3_schema.raw or b"{}", object_hook=dict)
     if not v3 and schema.get(_PRESERVE):
         published: Document = {"type": "object"}
@@ -39,6 +39,7 @@ def published_schema(resource: CustomResource, head: Document, *, v3: bool) -> D
         published = _published(schema, head, v3=v3)
         published["properties"] = published.get("properties", {}) | head
     if fields := resource.served.selectable_fields:
+        # The published path has no leading dot.
         published["x-kubernetes-selectable-fields"] = [{"fieldPath": each.json_path[1:]} for each in fields]
     return published
 
