@@ -1,5 +1,8 @@
 """Restores all the data that a cluster has lost. Its objects exist already.
 
+A pod that uses a host path or an NFS export is held back by a scheduling gate, `GATE`. CronJobs and
+DaemonSets with such pods are held back by an annotation of the same name. Both are called *gates* here.
+
 The invariant: no pod starts on a folder that still lacks its files, and no application that cannot be
 restored keeps the others down. So a part that fails is only noted, and the restore goes on in this order:
 
@@ -83,7 +86,7 @@ class ClusterRestore:
         return True
 
     async def _restore_claims_on(self, node: str) -> None:
-        """Restore the claims of one node, group by group."""
+        """Restore the claims of one node, group by group. The claims of a group are bound together."""
         for group in self._plan.groups:
             into_volumes = [each for each in group if each.claim_restore]
             if group[0].node != node or not into_volumes:

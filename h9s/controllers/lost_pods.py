@@ -1,4 +1,7 @@
-"""Says what becomes of a pod whose node is lost, and what can be done if it cannot run elsewhere. Pure."""
+"""Says what becomes of a pod whose node is lost, and what can be done if it cannot run elsewhere. Pure.
+
+In this module, `node_volumes` are the volumes that only the pod's node can use.
+"""
 
 from __future__ import annotations
 
@@ -31,13 +34,13 @@ def can_move(
     if pods.was_created_with_node(pod) or (owner is not None and owner.kind == "DaemonSet"):
         return False
     requirements = requirements_of(pod)
+    # A new pod gets new ephemeral volumes, so only the volumes of the other claims limit where it can run.
     kept = _claim_names(pod)
-    # A new pod gets new ephemeral volumes.
-    needed = [node_affinity_terms(each) for each in volumes if each.spec.claim_ref.name in kept]
+    affinities = [node_affinity_terms(each) for each in volumes if each.spec.claim_ref.name in kept]
     return any(
         node.metadata.name != pod.spec.node_name
         and all(
-            each is None or matches_any(each, node.metadata.name, node.metadata.labels) for each in needed
+            each is None or matches_any(each, node.metadata.name, node.metadata.labels) for each in affinities
         )
         and passes_static_filters(requirements, observed_node(node))
         for node in nodes
@@ -50,6 +53,7 @@ def tied_folder(pod: core_pb2.Pod, claims: Collection[volumes_pb2.PersistentVolu
     labels, names = pod.metadata.labels, sorted(host_folders.possible_claims(pod))
     for claim in filter(None, (claims.get(pod.metadata.namespace, name) for name in names)):
         if host_folders.is_tie(claim) and host_folders.is_for(claim, labels):
+            # The claim may list a node of its own for this service. Otherwise the claim's node counts.
             node = host_folders.services_apart(claim).get(labels[SERVICE_LABEL], host_folders.node_of(claim))
             if node == pod.spec.node_name:
                 return host_folders.folder_of(claim)
@@ -73,7 +77,7 @@ def why_it_stays(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.Persisten
 
 def obstacle(pod: core_pb2.Pod, node_volumes: Sequence[volumes_pb2.PersistentVolume]) -> Details | None:
     """Return why no replacement of the pod can run, and the ways out. Return None if one can, or the pod has
-    no owner. `node_volumes` are those that only its node can use."""
+    no owner."""
     owner, node = controller_of(pod), pod.spec.node_name
     if owner is None:
         return None
@@ -100,7 +104,8 @@ def _held_by_volume(
     claims = [volume.spec.claim_ref.name for volume in held]
     return Details(
         text=f"its volume ({', '.join(claims)}) is on that machine, so the pod cannot run on another node",
-        # The node may have been away for seconds. `howbectl why` adds the ways out that lose data later.
+        # The node may have been away for only seconds, so this advice loses no data. After some time,
+        # `howbectl why` adds the ways out that do.
         advice=f"start {node} again; if it is permanently lost, see docs/storage/move-a-volume.md",
     )
 

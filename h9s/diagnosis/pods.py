@@ -1,4 +1,8 @@
-"""Judges a pod with its containers and probes, and a group of pods."""
+"""Judges a pod with its containers and probes, and a group of pods.
+
+`snapshot` holds the objects that one user sees at one time. `verdict.through(obj)` turns a verdict on `obj`
+into one on something that depends on `obj`, such as the pod's workload.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +52,8 @@ _EXIT_HINTS = {
 _LEAST_STABLE = 60
 #: A container that has run for this many seconds counts as healthy in any case.
 _MOST_STABLE = 600
-#: How long a probe may fail at least while its container starts, and a node may take to report a pod.
+#: A failing probe is not reported until its container has run for at least this long. A node also has this
+#: long to report the containers of a new pod.
 _START_SECONDS = 15
 #: How long a pod that is to keep running may take to start: a Deployment's default deadline.
 _LONGEST_START = 600
@@ -235,7 +240,7 @@ def _stranded(pod: Pod, snapshot: Snapshot) -> Verdict:
 
 
 def _disrupted(pod: Pod, verdict: Verdict) -> Verdict:
-    """Return the verdict, with the cause if somebody else has ended the pod."""
+    """Return the verdict. If a disruption such as an eviction has ended the pod, that becomes its cause."""
     if not (disruption := condition(pod, "DisruptionTarget", "True")):
         return verdict
     if disruption.reason != "PreemptionByScheduler":
@@ -276,6 +281,7 @@ def _ending(
     """Return the verdict on a container whose run has ended with `end`. `is_past` words it in the past
     tense."""
     status = container.status
+    # If the container runs again, the log of the ended run is the previous one.
     log = Log(pod.metadata.name, status.name, status.state.HasField("running"))
     label = State.CRASHING
     # A waiting container may run again by the time that the user reads this, so ask for the previous log.
@@ -444,13 +450,13 @@ def _failing_check(pod: Pod, container: _Container, snapshot: Snapshot) -> Verdi
     )
     # A readiness probe first runs after the startup probe has succeeded, and no status says when that was. So
     # only a recorded failure, or a very long time, shows that it fails.
-    is_due = has_probe and not (
+    fails_without_event = has_probe and not (
         spec.HasField("startup_probe") and snapshot.is_recent(status.state.running.started_at, _LONGEST_START)
     )
     if is_early:
         return None
     failure = _last_failure_text(pod, container, check, snapshot)
-    if not failure and not is_due:
+    if not failure and not fails_without_event:
         return None
     name = CHECK_NAMES[check]
     cause = f"the {name} of {container} fails{failure}"

@@ -86,7 +86,7 @@ class RotatingWriter:
         self.write_queued()
 
     def write_queued(self) -> None:
-        """Write one batch. The thread does this by itself."""
+        """Write all queued lines as one batch. The writer's thread calls this regularly."""
         lines = [self._queue.popleft() for _ in range(len(self._queue))]
         if not lines:
             return

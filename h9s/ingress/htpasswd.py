@@ -55,6 +55,8 @@ def users_of(secret: config_pb2.Secret, *, is_map: bool) -> tuple[Users, str]:
     elif "auth" not in secret.data:
         return {}, "it has no key 'auth'"
     else:
+        # A line is `user:hash`, and further fields are ignored. The added colon gives a line without one an
+        # empty hash.
         entries = [
             (f"line {number}", *(line.strip() + b":").split(b":")[:2])  # type: ignore[misc]
             for number, line in enumerate(_as_utf8(secret.data["auth"]).splitlines(), 1)
@@ -131,6 +133,7 @@ class PasswordReader:
         self._secrets = secrets
         #: The resourceVersion of each Secret that was read, and its error or "".
         self._versions: dict[PasswordSource, tuple[str, str]] = {}
+        #: The Secrets that the last call of `read` asked for.
         self._named: set[PasswordSource] = set()
         self.users: dict[PasswordSource, Users] = {}
 

@@ -19,6 +19,7 @@ from collections.abc import Iterable, Sequence
 from h9s.network.netlink import ACK, NESTED, NETLINK_NETFILTER, REQUEST, attribute
 from h9s.network.nftables import NftablesError
 
+#: The number of nftables among the subsystems of netfilter.
 _SUBSYSTEM = 10
 # The types of messages.
 _BEGIN = 0x10
@@ -30,8 +31,10 @@ _DELETE_RULE = 8
 _NEW_SET = 9
 _NEW_ELEMENTS = 12
 _DELETE_ELEMENTS = 14
+# The flags of messages.
 _CREATE = 0x400
 _APPEND = 0x800
+#: The type of the kernel's answers, both errors and acknowledgements.
 _ERROR = 2
 
 _PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
@@ -46,6 +49,7 @@ _SO_SNDBUFFORCE = 32
 
 # How `nft` describes an anonymous map from numbers to addresses and ports. It needs this to list the map.
 _ANONYMOUS_NAME = b"__map%d\0"
+#: The flags ANONYMOUS (1), CONSTANT (2) and MAP (8).
 _ANONYMOUS_FLAGS = 0xB
 _INTEGER_TYPE = 4
 _ADDRESS_AND_PORT_TYPE = 0x1CD
@@ -162,7 +166,8 @@ class Batch:
     def add_elements(self, name: str, elements: Iterable[tuple[str, str]]) -> None:
         """Add elements.
 
-        Keys are written as in `nft` ("10.0.0.1 . tcp . 80"), each with its verdict, "" in sets.
+        `name` is a set or a map. Each element is a key as `nft` writes it, such as "10.0.0.1 . tcp . 80", and
+        a verdict, such as "goto CHAIN". In a set, the verdict is "".
         """
         encoded = [_element(key_bytes(key), _verdict(verdict)) for key, verdict in elements]
         self._elements(_NEW_ELEMENTS, _CREATE, attribute(_SET_NAME, _text(name)), encoded)

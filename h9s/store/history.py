@@ -1,8 +1,8 @@
 """The recent revisions in memory, for watches and reads at an old revision.
 
-`compact_revision` is replicated: what is below it is dropped everywhere. Memory holds only the changes after
-`oldest_recent_revision`, which differs between replicas and is no part of the replicated state. Older ones
-are read from an archive (see `store.history_view`).
+Two revisions limit the history. `compact_revision` is the same on all replicas, and the changes up to it are
+dropped everywhere. `oldest_recent_revision` differs between replicas, and only the changes after it are in
+memory. The changes between the two are read from an archive (see `store.history_view`).
 
 There are no gaps between revisions, so the position of a revision in the list is known.
 """
@@ -76,7 +76,7 @@ class History:
     def replace(
         self, records: Iterable[RevisionRecord], *, compact_revision: int, oldest_recent_revision: int
     ) -> None:
-        """Replace the history by a captured one."""
+        """Replace the history. `records` are the revisions after `oldest_recent_revision`, in order."""
         self._records = list(records)
         self.compact_revision = compact_revision
         self.oldest_recent_revision = oldest_recent_revision

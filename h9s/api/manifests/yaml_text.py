@@ -251,6 +251,7 @@ def scalar(node: yaml.ScalarNode) -> Any:
 
 
 def _integer(text: str) -> float:
+    """Return the value as an int, or infinity if the text is too long."""
     if len(text) > _MAX_INTEGER_LENGTH:
         return float("inf")
     sign = -1 if text[0] == "-" else 1
@@ -271,9 +272,11 @@ def _check_limits(text: str, max_alias_bytes: int | None) -> None:
     PyYAML builds nodes recursively, in C without a limit, so deep nesting would end the process. And aliases
     of aliases double a document with each line.
     """
+    # `size` estimates the bytes so far with all aliases expanded. `repeated` is what aliases have added.
     size = repeated = 0
     limit = _MAX_ALIAS_BYTES if max_alias_bytes is None else max_alias_bytes
     anchor_sizes: dict[str | None, int] = {}
+    # For each collection that has not ended yet: its anchor, and `size` at its start.
     open_collections: list[tuple[str | None, int]] = []
     for event in yaml.parse(text, Loader=_Loader):
         if isinstance(event, yaml.ScalarEvent):

@@ -1,4 +1,8 @@
-"""Rules for ReplicaSets, ReplicationControllers, Deployments, StatefulSets and DaemonSets."""
+"""Rules for ReplicaSets, ReplicationControllers, Deployments, StatefulSets and DaemonSets.
+
+`check.recent` marks the errors of a rule that released versions of h9s did not have. Such an error does not
+refuse an update if the stored object has it too.
+"""
 
 from __future__ import annotations
 
@@ -106,7 +110,8 @@ def _stateful_set_defaults(stateful_set: apps_pb2.StatefulSet) -> None:
     if not strategy.type:
         strategy.type = "RollingUpdate"
         strategy.rolling_update.SetInParent()
-    # A manifest that names only the type gets no rollingUpdate, which would block a later change to OnDelete.
+    # A manifest that names only the type gets no default rollingUpdate, because a stored one would block a
+    # later change to OnDelete.
     rolling = strategy.rolling_update
     if strategy.type == "RollingUpdate" and strategy.HasField("rolling_update"):
         set_missing(rolling, partition=0)
@@ -282,7 +287,7 @@ def _long_running_template_errors(
 def template_errors(
     template: core_pb2.PodTemplateSpec, path: str, *, claims: Collection[str] = ()
 ) -> FieldErrors:
-    """Return the errors in a pod template."""
+    """Return the errors in a pod template. `claims` names the volumes that a StatefulSet adds to its pods."""
     # This import is late because `howbectl apply` needs only this module's defaults, and must start quickly.
     from h9s.api.rules.pods import pod_spec_errors
 

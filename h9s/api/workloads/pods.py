@@ -22,9 +22,9 @@ from h9s.syntax.quantity import ResourceList, parse_resource_list
 NODE_LOST = "NodeLost"
 #: The reason of a container that waits while the content of one of its volumes is replaced.
 RESTORING_VOLUME = "RestoringVolume"
-#: An eviction or a preemption is decided again if one of the healthy pods that its budget needs changes
-#: before it is committed. To keep the transaction small, only this many of them are checked. If a budget
-#: needs more, one of the others can be lost unnoticed between the decision and the commit.
+#: A PodDisruptionBudget allows an eviction or a preemption only if enough other pods are healthy. If one of
+#: those changes before the commit, the decision is made again. To keep the transaction small, only this many
+#: of them are checked. If a budget needs more, one of the unchecked pods can be lost unnoticed in that time.
 MAX_GUARDED_BY_DISRUPTION = 100
 
 _DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
@@ -121,7 +121,8 @@ def is_on_lost_node(pod: core_pb2.Pod) -> bool:
 def is_reached_unready(pod: core_pb2.Pod) -> bool:
     """Return whether Services reach the pod even if it is not ready.
 
-    Unlike with publishNotReadyAddresses, they never do after a crash, or on a lost node.
+    An annotation asks for that. Unlike publishNotReadyAddresses, it applies only while a main container runs
+    and the node is not lost.
     """
     return (
         pod.metadata.annotations.get(stack_labels.REACH_UNREADY) == "true"
@@ -178,7 +179,7 @@ def known_as_created_with_node(pod: core_pb2.Pod) -> bool | None:
 
 
 def is_pinned(pod: core_pb2.Pod) -> bool:
-    """Return whether the pod's controller has created it with its node."""
+    """Return whether the pod has a controller that set its `nodeName` when it created the pod."""
     return was_created_with_node(pod) and any(each.controller for each in pod.metadata.owner_references)
 
 

@@ -3,7 +3,8 @@
 The invariant: no eviction takes a pod from the last usable copy of its volume, and no drain ends while the
 node has such a copy, unless a person has allowed that on the Node. A drain only waits for pods, so a cordoned
 node with copies gets a placeholder pod, the drain guard (see `h9s.api.nodes.drain_guards`). A record is the
-ReplicatedVolume object of a volume.
+ReplicatedVolume object of a volume. A node has the *last copy* of a volume if no other node that is ready and
+not cordoned has a current one.
 """
 
 from __future__ import annotations
@@ -75,7 +76,8 @@ def check_eviction(pod: Pod, keys: ReadWriteSet, context: Context, index: int) -
 
 
 def _guard_copies(records: Sequence[ReplicatedVolume], keys: ReadWriteSet, index: int) -> None:
-    """Make the transaction fail if a peer becomes stale, or its node is lost, at the same time."""
+    """Read the records and the nodes of their copies, which makes them guards of the transaction. It then
+    fails if another copy becomes stale, or its node is lost, before the commit."""
     for record in records:
         keys.read_object(_RECORD, "", record.metadata.name, index)
         for each in record.status.copies:
@@ -103,7 +105,8 @@ def _obstacle(
 def _unfinished(
     drain_guard: Pod, records: Sequence[ReplicatedVolume], keys: ReadWriteSet, now: int, *, is_ready: bool
 ) -> str:
-    """Return what the drain has yet to wait for, during which the other copy may be lost; "" if nothing."""
+    """Return what the drain has yet to wait for, or "" if nothing. The drain guard stays until then, because
+    the other node's copy may still be lost in that time."""
     name = drain_guard.spec.node_name
     active_pods = [pod for pod in _pods_on(name, keys) if not pods.is_terminal(pod)]
     daemon_pods = [pod for pod in active_pods if (owner := controller_of(pod)) and owner.kind == "DaemonSet"]

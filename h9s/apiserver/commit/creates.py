@@ -1,4 +1,8 @@
-"""The verb CREATE. Pure."""
+"""The verb CREATE. Pure.
+
+In this module, `index` is the position of an operation in its Commit. `draft.dynamic` asks the admission
+webhooks and policies, and is None if there are none.
+"""
 
 from __future__ import annotations
 
@@ -106,8 +110,8 @@ class Creates:
         if generated or is_mutable:
             # Some names are reserved, and a mutation may have added rules or subjects.
             self._authorize(index, operation, kind, new)
-        # Only the leader says whether a node and its components are alive. A node may not set these
-        # conditions.
+        # Only the leader may set the conditions that say whether a node and its components are alive. With
+        # `keep_liveness`, they are removed from the status of the new Node.
         keep_liveness = context.caller.role == ROLE_NODE
         object_metadata.prepare_create(
             kind, new, uid=new_uid(context.rng), now=context.now, keep_liveness=keep_liveness
@@ -181,7 +185,8 @@ class Creates:
         for attempt in range(1, GENERATED_NAME_ATTEMPTS + 1):
             key = draft.keys.read_object(kind, metadata.namespace, metadata.name, index)
             if key.value is None:
-                # Nobody asked for a generated name: if it is taken meanwhile, build again with another.
+                # If a name that the client chose is taken before the commit, the client gets the error. If a
+                # generated name is taken, the transaction is built again with another.
                 if key.stored is None and not generated:
                     key.guard_for_client(index)
                 return key

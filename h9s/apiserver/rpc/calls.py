@@ -96,8 +96,8 @@ class Service:
         return self.request_timeout if remaining is None else remaining
 
     async def current_view(self, context: ServicerContext) -> View:
-        """Return the state behind a read barrier. A stream, which may have a long deadline, waits no longer
-        for it than other calls."""
+        """Wait until this replica has applied all that is committed (a read barrier), and return its state.
+        A stream, which may have a long deadline, waits no longer for that than other calls."""
         await self.store.read_barrier(timeout=min(self.request_timeout, self.timeout(context)))
         return self.store.view()
 
@@ -128,7 +128,7 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
     async def call(self: S, request: Request, context: ServicerContext) -> Response:
         clock = self.clock
         start = clock.monotonic()
-        caller, is_recorded = None, False
+        caller, committer_audits = None, False
         try:
             caller = await self.authenticator.authenticate(context)
             # This refuses calls between a restored cluster and the one that it has replaced.
@@ -146,7 +146,7 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
                         claimant, timeout=min(self.request_timeout, self.timeout(context))
                     )
             # From here on, the committer writes refusals of these methods to the audit log.
-            is_recorded = method in _COMMITTING
+            committer_audits = method in _COMMITTING
             if caller.is_revocable and method in _STREAMS:
                 serve = functools.partial(handler, self)
                 response = await serve_while_valid(
@@ -159,7 +159,7 @@ def grpc_method(handler: _Handler[S, Request, Response]) -> _Served[S, Response]
         else:
             observe_ok(clock.monotonic() - start)
             return response
-        if not is_recorded and isinstance(failure, ForbiddenError | UnauthenticatedError):
+        if not committer_audits and isinstance(failure, ForbiddenError | UnauthenticatedError):
             refused = caller or self.authenticator.origin(context)
             if isinstance(failure, UnauthenticatedError):
                 source = (refused and refused.source) or address_of_peer(context.peer())

@@ -107,7 +107,7 @@ class ClusterService(Service, cluster_pb2_grpc.ClusterServicer):
     async def Backup(  # type: ignore[override]  # grpc.aio also takes coroutines that write
         self, request: cluster_pb2.BackupRequest, caller: Identity, context: ServicerContext
     ) -> None:
-        """Send the whole state at one revision, in records."""
+        """Send a state snapshot, which has all objects at one revision, as a stream of records."""
         authorize_backup(caller)
         self.store.require_current()
         if not request.stale_ok:
@@ -277,9 +277,10 @@ def _delete(name: str) -> api_pb2.Operation:
 async def _snapshot_records(
     store: Store, header: backup_pb2.BackupHeader, *, revision: int
 ) -> AsyncIterator[bytes]:
-    """Yield the records of a state snapshot at `revision` (0: the latest); the header gets what is missing.
+    """Yield the records of a state snapshot at `revision`, or at the latest if that is 0.
 
-    Raises CompactedError, HistoryNotHeldError, FutureRevisionError.
+    The format version and the revision are filled into `header`. Raises CompactedError, HistoryNotHeldError,
+    FutureRevisionError.
     """
     loop = asyncio.get_running_loop()
     snapshot = store.capture()

@@ -57,7 +57,8 @@ def _metered(overload: Overload) -> Callable[..., Any]:
     text_positions = [position for position, kind in enumerate(overload.parameters) if kind in (str, bytes)]
     if not text_positions:
         return lambda _, *arguments: call(*arguments)
-    # A plain function, unlike a method or an operator, parses its string if it returns another type.
+    # A plain function that takes a string and returns another type counts as parsing that string. The names
+    # of methods, such as `.size`, and of operators are not identifiers, so they do not count.
     is_parser = overload.name.isidentifier() and overload.result is not str
     units = _PARSING_UNITS if is_parser else 0
 

@@ -2,6 +2,9 @@
 
 There is one channel per server, opened when it is first needed. This module retries nothing. Pings do not
 show whether a server's event loop runs: see `h9s.client.connection.hangs` for that.
+
+A cluster's *generation* is the time at which it was last restored. A daemon's configuration names one, so
+that the daemon talks only to the apiservers of that generation.
 """
 
 from __future__ import annotations
@@ -80,8 +83,8 @@ _DAEMON_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.http2.ping_timeout_ms", 5000),
 )
 
-#: For howbelets, of which there may be thousands. Their pings show both sides that the other one is alive: a
-#: server of h9s pings only clients that are silent for longer than this.
+#: For howbelets, of which there may be thousands. They ping every 2 seconds. An apiserver pings only clients
+#: that are silent for longer than that, so the howbelet's pings show both sides that the other one is alive.
 PATIENT_OPTIONS: tuple[tuple[str, Any], ...] = (
     ("grpc.keepalive_time_ms", 2000),
     ("grpc.keepalive_timeout_ms", 2500),
@@ -149,6 +152,7 @@ def open_channel(
         # The expected name contains the generation. So TLS itself rejects every apiserver from before a
         # restore, whichever version of h9s it runs.
         target_name = apiserver_name(config.generation)
+        # `OWN.agent` tells the apiserver on which machine this daemon runs.
         options["grpc.primary_user_agent"] = DAEMON_AGENT + OWN.agent
     options["grpc.ssl_target_name_override"] = target_name
     return grpc.aio.secure_channel(server, credentials, options=[*options.items()])

@@ -105,7 +105,7 @@ def write_operation(
     wanted: ApiObject, *, exists: bool = True, patch: bool = False, subresource: str = ""
 ) -> Operation:
     """Return the operation that stores the result of a merge. `patch` and `subresource` say which permission
-    an update needs. `STATUS_SUBRESOURCES` write only the status, with its field managers."""
+    an update needs. For one of `STATUS_SUBRESOURCES`, only the status and its field managers are written."""
     if not exists:
         return operations.create(wanted)
     if subresource in STATUS_SUBRESOURCES:

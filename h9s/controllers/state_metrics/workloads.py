@@ -39,14 +39,16 @@ def add_deployment(out: Exposition, deployment: apps_pb2.Deployment) -> None:
     samples.add("kube_deployment_status_replicas_updated", _UPDATED, status.updated_replicas)
     if spec.strategy.HasField("rolling_update"):
         rolling, prefix = spec.strategy.rolling_update, "kube_deployment_spec_strategy_rollingupdate"
-        fewer = int_or_string.resolve(rolling.max_unavailable, spec.replicas, round_up=False)
-        more = int_or_string.resolve(rolling.max_surge, spec.replicas, round_up=True)
+        max_unavailable = int_or_string.resolve(rolling.max_unavailable, spec.replicas, round_up=False)
+        max_surge = int_or_string.resolve(rolling.max_surge, spec.replicas, round_up=True)
         samples.add(
             f"{prefix}_max_unavailable",
             "The maximum number of unavailable pods during a rolling update.",
-            fewer,
+            max_unavailable,
         )
-        samples.add(f"{prefix}_max_surge", "The maximum number of extra pods during a rolling update.", more)
+        samples.add(
+            f"{prefix}_max_surge", "The maximum number of extra pods during a rolling update.", max_surge
+        )
 
 
 def add_replica_set(out: Exposition, owner: apps_pb2.ReplicaSet | apps_pb2.ReplicationController) -> None:
@@ -134,7 +136,8 @@ def add_autoscaler(out: Exposition, autoscaler: autoscaling_pb2.HorizontalPodAut
     samples.add(f"{prefix}_spec_max_replicas", "The maximum number of pods.", spec.max_replicas)
     samples.add(f"{prefix}_status_current_replicas", _PRESENT, status.current_replicas)
     samples.add(f"{prefix}_status_desired_replicas", _WANTED, status.desired_replicas)
-    # These are keyed by their labels, because a resource may be named twice, and a series must not be.
+    # Two metrics of the spec may name the same resource, but a series may appear only once. So the targets
+    # are first collected by the labels of their series.
     targets: dict[tuple[str, str], float | None] = {}
     for metric in spec.metrics:
         source = metric.resource if metric.HasField("resource") else metric.container_resource

@@ -73,7 +73,11 @@ def advance(restore: ClaimRestore, phase: str = "", **status: Any) -> Decision:
 
 
 def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
-    """Return the claim as it is with the new volume."""
+    """Return the claim as it will be with the new volume.
+
+    A move can give a claim a volume of another storage class, the *moved class*. The claim's spec must stay
+    as in its manifest, so that class is kept in the annotation `MOVED_TO_CLASS`.
+    """
     restore, snapshot, old = state.restore, state.snapshot, state.around.claim
     if old is not None:
         claim = copy.deepcopy(old)
@@ -181,22 +185,24 @@ def prepared_node(state: RestoreState) -> str:
         return restore.status.node_name
     if record is None or record.spec.released or record.metadata.HasField("deletion_timestamp"):
         raise RefusedError("the new volume was deleted in the meantime")
-    # This restore has all its data and goes on even if a node is lost, so the checks below do not apply.
+    # A restore from a backup that has all its data and has stopped its pods goes on even if a node is lost,
+    # so the checks below do not apply to it.
     if snapshots.outlasts_nodes(restore):
         primary = record.status.primary
         return primary if primary in state.around.nodes else restore.status.node_name
-    own = replication.copy_on(record, record.status.primary)
-    if own is None:
+    primary_copy = replication.copy_on(record, record.status.primary)
+    if primary_copy is None:
         if record.status.message:
             raise RefusedError(record.status.message)
         return ""
-    state.around.require_nodes(own.node_name)
-    require_room(state, record, own.node_name)
-    if restore.spec.node_name not in ("", own.node_name):
+    state.around.require_nodes(primary_copy.node_name)
+    require_room(state, record, primary_copy.node_name)
+    if restore.spec.node_name not in ("", primary_copy.node_name):
         raise RefusedError(
             f"the new volume does not stay on node {restore.spec.node_name!r}: is it cordoned?"
         )
-    return own.node_name if own.report.mounted and not record.status.successor else ""
+    # A record has a `successor` while another node is about to become the primary.
+    return primary_copy.node_name if primary_copy.report.mounted and not record.status.successor else ""
 
 
 def close_old_volume(state: RestoreState, **status: Any) -> Decision:

@@ -65,7 +65,8 @@ class Aggregator:
         raise AssertionError("the loop has no end")
 
     async def remote_versions(self) -> Sequence[RemoteVersion]:
-        """Return the aggregated versions for discovery, as of each Service's last check."""
+        """Return the aggregated versions for discovery, as of each Service's last check. An APIService that
+        names no Service is not *remote*, and is left out, because h9s serves its version itself."""
         await self._until_loaded()
         return [each.version for _, each in sorted(self._services.items()) if each.is_remote]
 

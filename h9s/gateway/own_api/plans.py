@@ -1,4 +1,7 @@
-"""The handler of plans: what the loss, the drain, the reboot or the drill of machines would mean."""
+"""The handler of plans: what the loss, the drain, the reboot or the drill of machines would mean.
+
+A plan has a list of `losses`. Each one says what happens while some machines are away.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,8 @@ from h9s.gateway.status import StatusError, status_of
 from h9s.presentation import plans
 
 _ANY_NODE, _REBOOT_ALL = "any-node", "reboot"
-#: A drain is planned with every option allowed. The field `atRisk` then says which options it would need.
+#: A drain is planned with every option allowed. The field `atRisk` of the answer then lists, for each option,
+#: the pods or claims that need it.
 _DRAIN = DrainOptions(ignore_daemon_sets=True, delete_empty_dir_data=True, force=True, allow_last_copy=True)
 
 

@@ -91,9 +91,9 @@ class DockerArchive:
     async def _source(self) -> AsyncIterator[str]:
         """Yield the API path of a container in which `self._path` is mounted.
 
-        The engine cannot read from a container that has ended once the source of any of its bind mounts is
-        gone, and the file of the termination log is gone by then. In that case, a stand-in container is
-        created with just this mount.
+        To read from a container that has ended, the engine needs the sources of all its bind mounts. One of
+        them, the file of the termination log, is gone by then. So for such a container, a stand-in is created
+        with just this mount.
         """
         inspected = await self._engine.call("inspect_container", "GET", f"{self._address}/json")
         mount = next((m for m in inspected["Mounts"] if m["Destination"] == self._path), None)
@@ -126,6 +126,7 @@ class DockerArchive:
         cannot read, such as those of an engine on another machine, are left out."""
         reachable = []
         for mount in await self._mounts():
+            # The archive is unpacked into the volumes that are mounted directly below `self._path`.
             is_unpacked_to = posixpath.dirname(mount["Destination"]) == self._path
             if is_unpacked_to and await asyncio.to_thread(os.access, mount["Source"], os.R_OK):
                 reachable.append(mount["Source"])
@@ -160,8 +161,8 @@ async def _sync(volumes: list[str]) -> None:
 
 
 def _names(volume: str) -> Generator[bytes, None, None]:
-    """Yield the names of all that is below the folder, in pieces, as `END_OF_NAMES` describes. No link is
-    followed."""
+    """Yield the names of all that is below the folder, in pieces. A null byte follows each name. If the list
+    is complete, its last name is `END_OF_NAMES`. No link is followed."""
     pending_folders = [""]
     piece = bytearray()
     try:

@@ -16,6 +16,7 @@ from h9s.kubelet.kernel.directories import DiskUse
 from h9s.kubelet.runtime.interface import GoneError
 from h9s.kubelet.runtime.observed import ObservedPod
 
+#: Finds the mount at `/` in a process's mountinfo. Its overlayfs option `upperdir` is the writable layer.
 _UPPER_DIRECTORY = re.compile(r"^\S+ \S+ \S+ / / .*[ ,]upperdir=([^,\n]+)", re.MULTILINE)
 
 
@@ -57,6 +58,7 @@ def _layer(inspected: Mapping[str, Any]) -> str:
         return str(layer)
     process = Path("/proc", str(inspected["State"].get("Pid", 0)))
     try:
+        # The process is the container's only if its cgroup has the container's id.
         if inspected["Id"] not in (process / "cgroup").read_text(encoding="ascii"):
             return ""
         match = _UPPER_DIRECTORY.search((process / "mountinfo").read_text(encoding="utf-8", errors="replace"))

@@ -21,7 +21,7 @@ from h9s.concurrency.time_limit import time_limit
 from h9s.errors import RefusedError
 from h9s.kubelet.runtime.interface import ExecOutput, ExecSession
 
-#: How long to read from a caller before its error is sent.
+#: How long `drain_requests` goes on reading a caller's input before the caller is sent an error.
 _DRAIN_SECONDS = 0.5
 
 _Context = grpc.aio.ServicerContext[Any, Any]

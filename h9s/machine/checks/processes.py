@@ -1,4 +1,8 @@
-"""Finds the processes of h9s on this machine, whoever started them."""
+"""Finds the processes of h9s on this machine, whoever started them.
+
+A process that the supervisor has started replaces its command line with the word `TITLE` and the names of its
+components.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,8 @@ class ProgramProcess:
 
 
 def find_processes(*, proc: Path = Path("/proc")) -> list[ProgramProcess]:
-    """Return the processes of all programs of h9s, by process id. Every user may see them."""
+    """Return the processes of the programs of h9s, except the supervised ones, sorted by process id. Every
+    user may see them."""
     return sorted(_find(proc), key=lambda process: process.pid)
 
 
@@ -89,7 +94,8 @@ def _command_lines(proc: Path) -> Iterator[tuple[int, list[str]]]:
             content = (process / "cmdline").read_bytes()
         except (FileNotFoundError, ProcessLookupError):
             continue
-        # `name_process` pads with many zeros; two are an empty last argument.
+        # A null byte ends each argument, so two at the end mean that the last argument is empty. More than
+        # two are the padding of a command line that was replaced.
         text = content.decode(errors="replace")
         yield (
             int(process.name),

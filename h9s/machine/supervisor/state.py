@@ -37,8 +37,11 @@ class SupervisorState:
     components: tuple[ComponentState, ...]
 
     def save(self, path: Path) -> None:
-        """Write the file in one step. The version that carries out an upgrade reads the new version's file,
-        and fails at a key that it does not know."""
+        """Write the file in one step.
+
+        Adding a key would break upgrades: the old version, which carries out the upgrade, reads the new
+        version's file, and fails at a key that it does not know.
+        """
         with replacing(path, sync="nothing", mode=ORDINARY) as file:
             file.write(json.dumps(asdict(self), indent=1).encode() + b"\n")
 

@@ -49,7 +49,8 @@ _COLUMNS: dict[type[Any], tuple[Column, ...]] = {
 def columns_of(kind: Kind, program: Program) -> tuple[Column, ...]:
     """Return the columns that a program shows for a kind, in order, the wide ones too.
 
-    A custom kind needs its definition for its own columns.
+    A custom kind has the `additionalPrinterColumns` of its definition. If `kind` carries none, it gets the
+    columns for name and age.
     """
     if kind.is_custom:
         return custom_resources.printer_columns(kind) or (NAME, AGE)

@@ -1,11 +1,12 @@
 """The Raft log, the term and the vote on disk: Raft's persistent state.
 
-Keeps invariants 1 and 2: nothing counts as durable before it is synced, and the log is truncated only where
-an entry of another term conflicts, never below the commit index. The files are append-only: an entry with an
-index that exists already replaces that one and everything after it. The term and the vote are in the same
-files, so that one sync covers them too.
+It keeps invariants 1 and 2 of `docs/architecture.md`: nothing counts as durable before it is synced, and the
+log is truncated only where an entry of another term conflicts, never below the commit index.
 
-The methods in camel case are what PySyncObj calls. Its own truncations are ignored.
+The files are called *segments*, and are append-only: an entry with an index that exists already replaces that
+one and everything after it. The term and the vote are in the same files, so that one sync covers them too.
+
+The methods in camel case are called by PySyncObj, the Raft library. Its own truncations are ignored.
 """
 
 from __future__ import annotations
@@ -165,7 +166,8 @@ class Journal:
         self._segments.close()
 
     def _next_batch(self) -> Batch:
-        # Committed entries may not be synced here. A mark must not promise entries that are not in the file.
+        # An entry can be committed before this replica has synced it. The commit index that is written must
+        # not name entries that are not in the file, so it is limited to the synced ones.
         batch = self._segments.batch(
             b"".join(self._unwritten),
             highest_index=self._highest_unwritten,
@@ -205,8 +207,8 @@ class Journal:
         return self._entries[position].term if 0 <= position < len(self._entries) else None
 
     def first_index_of_term_at(self, index: int) -> int:
-        """Return the first index of the entries around `index` that have the same term; a follower answers a
-        conflict with it."""
+        """Return the first index in the log that has the same term as `index`. A follower sends that index
+        to the leader when their logs conflict."""
         first = self._entries[0].index
         position = index - first
         term = self._entries[position].term

@@ -98,8 +98,8 @@ class FileStorage:
 
     def reopen(self, name: str, *, size_bytes: int, preallocate_bytes: int) -> AppendFile:
         descriptor = os.open(self._folder / name, os.O_RDWR | os.O_CLOEXEC)
-        # Zero the rest instead of cutting it off. Space that is freed may not be available again, and a
-        # replica has to start on a full disk too.
+        # The preallocated space after `size_bytes` is zeroed instead of cut off. Space that is freed may not
+        # be available again, and a replica has to start on a full disk too.
         kept_bytes = max(size_bytes, min(os.fstat(descriptor).st_size, preallocate_bytes))
         os.ftruncate(descriptor, kept_bytes)
         _clear(descriptor, size_bytes, kept_bytes)
@@ -135,7 +135,7 @@ class _PreallocatedFile:
             os.posix_fallocate(descriptor, size_bytes, preallocate_bytes - size_bytes)
         os.fsync(descriptor)
         # Recovery has read the file, so Linux may cache it in pieces of up to 2 MiB (large folios). Each
-        # small write would make a whole piece dirty.
+        # small write would make a whole piece dirty, so the file is dropped from the cache.
         os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_DONTNEED)
 
     def append(self, data: bytes | memoryview) -> None:

@@ -154,8 +154,8 @@ class Configuration:
         return Configuration.of(others, retired=self._with_retired(replica_id))
 
     def with_incarnation(self, replica_id: str, incarnation: int) -> Configuration:
-        """Make a replica that has lost its data a learner with a new incarnation. It becomes again what it
-        was once it has caught up."""
+        """Make a replica that has lost its data a learner with a new incarnation. If it was a voter, it
+        becomes one again once it has caught up."""
         member = self._member(replica_id)
         if member.incarnation == incarnation:
             return self
@@ -212,8 +212,8 @@ class Configuration:
         return (*self.retired, MemberIncarnation(member.id, member.incarnation))[-_MAX_RETIRED:]
 
     def _refuse_retired(self, replica_id: str, incarnation: int) -> None:
-        # Here 0 means that the disk is not known yet. It must not match a removed founding member, which had
-        # 0.
+        # The argument 0 means that the disk is not known yet. A removed initial member is in `retired` with
+        # the incarnation 0 too, and must not be taken for that unknown disk.
         if incarnation and (replica_id, incarnation) in self.retired:
             raise RefusedError(
                 f"replica {replica_id} was removed while it had this data: delete the data, and run "

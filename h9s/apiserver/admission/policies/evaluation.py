@@ -1,4 +1,8 @@
-"""Has the expressions of a policy or webhook evaluated in a worker, and answers their access checks."""
+"""Has the expressions of a policy or webhook evaluated in a worker, and answers their access checks.
+
+A worker is a separate process. `queue` names where a job comes from: the jobs of one queue run one after the
+other, and the queues take turns.
+"""
 
 from __future__ import annotations
 

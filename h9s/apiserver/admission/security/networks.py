@@ -23,6 +23,7 @@ from h9s.apiserver.commit.read_write_set import ReadWriteSet
 from h9s.errors import FieldError
 
 _NETWORK_NAME = re.compile(r"[\w.-]{1,255}", re.ASCII)
+#: The most missing networks that one message names.
 _MAX_NAMED = 20
 
 
@@ -41,7 +42,7 @@ def keep_list(new: ObjectMeta, old: ObjectMeta) -> str:
     """Give a confined namespace that is written without a list its old list, or an empty one, in place.
 
     A manifest or a revision from before the upgrade has no list, and must not cut off running pods. Return a
-    warning if networks stay listed, and otherwise ""."""
+    warning if the old list was put back and is not empty, and otherwise ""."""
     if not lacks_list(new):
         return ""
     if lacks_list(old):
@@ -58,6 +59,7 @@ def keep_list(new: ObjectMeta, old: ObjectMeta) -> str:
 
 def stored_networks(keys: ReadWriteSet, namespace: str) -> list[str]:
     """Return the shared networks that the stored pods and workloads of a namespace use."""
+    # Only objects whose stored bytes contain this text are decoded.
     mark = SHARED_NETWORK.encode()
     return networks_in_use(
         decode(kind, value, mod_revision=0)

@@ -36,8 +36,8 @@ SubmissionMode = Callable[[Manifest, ApiObject | None], WantedObject]
 
 
 def apply(manifest: Manifest, current: ApiObject | None, *, now: float, force: bool) -> WantedObject:
-    """Return what `howbectl apply --server-side` would store. After conflicts, the result has what `force`
-    would store."""
+    """Return what `howbectl apply --server-side` would store. If there are conflicts, they are returned
+    as problems, together with the object that `force` would store."""
     problems = []
     revision = given_revision(manifest.message)
     if current is not None and not force and revision not in ("", current.metadata.resource_version):
@@ -87,6 +87,7 @@ def edit(
     if manifest.kind.has_status:
         if mine.get("status") != before.get("status"):
             problems.append(manifest.problem(WARNING, "status", "left out: only the cluster writes it"))
+        # The status now looks unedited, so the merge keeps the stored one.
         before["status"] = mine["status"] = ABSENT
     contested: list[str] = []
     wanted = from_dict(_merged(before, mine, theirs, "", contested), custom=[manifest.kind])
@@ -105,8 +106,10 @@ def _content(message: ApiObject) -> dict[str, Any]:
 
 
 def _merged(before: Any, mine: Any, theirs: Any, path: str, contested: list[str]) -> Any:
-    """Return a three-way merge. Where both sides have changed, `mine` wins, and the path is added to
-    `contested`."""
+    """Merge the edited value, `mine`, and the stored value, `theirs`, which both started as `before`.
+
+    Where both sides have changed, `mine` wins, and the path is added to `contested`.
+    """
     if mine in (before, theirs):
         return theirs
     if theirs == before:
