@@ -135,9 +135,10 @@ class Identity:
     gateway: str = field(default="", compare=False, repr=False)
     #: Who really calls, if this user is impersonated.
     impersonator: Identity | None = field(default=None, compare=False, repr=False)
-    #: The permissions that the impersonator needs for that, as the fields of `Attributes`.
+    #: The permissions that the impersonator needs to act as this user. Each is a tuple such as (verb, API
+    #: group, resource, ...), with the fields of the apiserver's class `Attributes`.
     impersonation: tuple[tuple[str, ...], ...] = field(default=(), compare=False, repr=False)
-    #: What ends a user's credential. None for the certificates of the fixed roles.
+    #: How long a user's credential holds. None for the certificates of the fixed roles.
     validity: Validity | None = field(default=None, compare=False, repr=False)
     #: The sync and the commit for which a service account calls.
     sync: str = field(default="", compare=False, repr=False)
@@ -314,8 +315,8 @@ def sign_csr(
         uses.append(ExtendedKeyUsageOID.CLIENT_AUTH)
     if server:
         uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
-    # A user's certificate begins now instead of with its CA, so that `renew_csr` can read its lifetime from
-    # its dates.
+    # Most certificates are valid from the same date as the CA (see `_builder`). That of a user, which has a
+    # uid, is valid from now, so that `renew_csr` can read its lifetime from its dates.
     authority = None if uid else ca_certificate
     builder = (
         _builder(subject, ca_certificate.subject, public_key, days=days, clock=clock, authority=authority)

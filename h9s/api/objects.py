@@ -106,7 +106,7 @@ def key_of(obj: ApiObject) -> Key:
 
 
 def object_key(kind: Kind, namespace: str, name: str) -> str:
-    """Return the key of one object; `namespace` is "" for a cluster-scoped kind."""
+    """Return the store key of one object; `namespace` is "" for a cluster-scoped kind."""
     return f"{kind.key_prefix}{namespace}/{name}"
 
 
@@ -140,8 +140,8 @@ def controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None:
 def eventual_controller_of(message: ApiObject) -> meta_pb2.OwnerReference | None:
     """Return the owner that will manage the object in the end.
 
-    That differs from `controller_of` for the replacement of a moving pod, which the moving pod controls only
-    until the other owner takes it.
+    This differs from `controller_of` only while rebalancing moves a pod. The new pod then has two owners: the
+    old pod, which controls it for now, and the workload, which takes it over later.
     """
     controller = controller_of(message)
     if controller is None or controller.kind != "Pod":

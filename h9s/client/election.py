@@ -58,9 +58,11 @@ _DECAY = 0.97
 class LeaseTimings:
     """The timings of a leader's lease, in seconds.
 
-    When `lead` is cancelled, it has duration - renew_deadline to finish. While renewals are slow, the holder
-    extends the lease up to `longest_duration`. The renew deadline grows in proportion, and the interval
-    stays.
+    The holder renews every `renew_interval`. After `renew_deadline` without a renewal, its work is cancelled,
+    and after `duration` another candidate may take the lease. So the work has the difference to finish.
+
+    While renewals are slow, the holder extends the lease up to `longest_duration`. The renew deadline grows
+    in proportion, and the interval stays.
     """
 
     duration: float = 3.0
@@ -106,9 +108,9 @@ class LeaderElection:
     ) -> None:
         """Make a candidate that does not lead yet.
 
-        With `nodes`, an identity `NODE.NAME` tells where a candidate runs, and an extended lease is taken
-        over early if its holder's node is lost. Two candidates may then lead for a moment: if the lost node
-        returns, its candidate acts until its renewal fails.
+        If `nodes` is given, identities are read as `NODE.NAME`. When the holder's node is lost, this
+        candidate waits only for the normal duration, even if the lease was extended. Two candidates may then
+        lead for a moment: if the lost node returns, its candidate acts until its renewal fails.
         """
         self.identity = identity
         self.is_leading = False
@@ -123,14 +125,14 @@ class LeaderElection:
         self._seen_at = 0.0
         #: How long the slowest recent renewal took.
         self._round_trip = 0.0
-        #: How long after `_seen_at` this candidate may lead, by the record that it wrote then.
+        #: How long after `_seen_at` this candidate may lead: the renew deadline of its last write.
         self._lead_seconds = timings.renew_deadline
         self._leading = metrics.LEADING.labels(lease_name)
         #: While this candidate waits for the lease, the timeout that fires when the lease expires.
         self._expiry: asyncio.Timeout | None = None
         self._nodes = nodes
         if nodes is not None:
-            nodes.add_handler(lambda _old, _new: self._move_expiry())
+            nodes.add_handler(lambda _old, _new: self._reschedule_expiry())
 
     async def run(self, lead: Callable[[], Awaitable[object]]) -> None:
         """Wait for the lease, then run `lead()` while holding it.
@@ -219,13 +221,13 @@ class LeaderElection:
                         self._observe(event.object)
                     if self._free_in() <= 0:
                         return
-                    self._move_expiry()
+                    self._reschedule_expiry()
         except TimeoutError:
             logger.info("%s: %s has not renewed", self._name, self._lease.spec.holder_identity)
         finally:
             self._expiry = None
 
-    def _move_expiry(self) -> None:
+    def _reschedule_expiry(self) -> None:
         if self._expiry is not None and not self._expiry.expired():
             self._expiry.reschedule(asyncio.get_running_loop().time() + self._free_in())
 

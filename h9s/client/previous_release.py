@@ -1,4 +1,6 @@
-"""Reads codes and details out of the answers of 0.4.0, which has only a text for most of them. Pure.
+"""Derives the codes and details of errors from the message texts of h9s 0.4.0. Pure.
+
+Later versions send codes and details with each error, but 0.4.0 mostly sends only the text.
 
 The client completes each error as it arrives, so no other code needs to know which version has answered.
 The texts of a release never change. Do not add a text here that only later versions write.
@@ -97,12 +99,13 @@ def _cause_of(error: H9sError) -> dict[str, str]:
 
 
 def fault_of_finding(finding: PlanFinding) -> str:
-    """Return the fault of a plan's finding that a pod cannot be evicted, or "" if it would have none."""
+    """Given a plan's finding that a pod cannot be evicted, return the fault that a later version would have
+    sent with it, or "" for none."""
     return Fault.DISRUPTION_BUDGET if "PodDisruptionBudget" in finding.message else ""
 
 
 def fault_of_sign_in(message: str) -> str:
-    """Return the fault of the error in the answer to a sign-in, or "" if it would have none."""
+    """Return the fault that a later version would have sent with this error of a sign-in, or "" for none."""
     return _cause_of(errors.UnauthenticatedError(message)).get("fault", "")
 
 

@@ -139,7 +139,8 @@ def status_of(error: H9sError, resource: Resource | None = None, name: str = "")
         return StatusError(429, "TooManyRequests", message, {"retryAfterSeconds": 2})
     if isinstance(error, errors.TooManyDisruptionsError):
         refusal = "Cannot evict pod as it would violate the pod's disruption budget."
-        # kubectl prints only this text, so another reason than a budget has to be in it.
+        # kubectl prints only the Status's message, not its causes. So if the reason is not a budget, the
+        # error's own message is used.
         refusal = refusal if error.fault == Fault.DISRUPTION_BUDGET else message
         return StatusError(429, "TooManyRequests", refusal, _cause("DisruptionBudget", message))
     if isinstance(error, errors.AdmissionError):

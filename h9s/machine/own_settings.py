@@ -43,7 +43,7 @@ def _read_certificates(path: str) -> str:
 
 
 def server_report(settings: MachineSettings, layout: Layout) -> MachineReport:
-    """Return what this server has in force, under its replica's name. Raises UsageError for a bad
+    """Return the settings that this server uses, named by its replica's id. Raises UsageError for a bad
     apiserver.yaml."""
     own = Settings.load(layout.apiserver_config)
     report = MachineReport(

@@ -1,5 +1,8 @@
 """The plugin for inter-pod affinity and anti-affinity, required and preferred, of the pod and of existing
-pods."""
+pods.
+
+A *domain* is the set of nodes that have the same value of a term's topology label, such as one zone.
+"""
 
 from __future__ import annotations
 
@@ -73,6 +76,7 @@ class PodAffinityState(NamedTuple):
     apart: Sequence[_Rule]
     #: The weight and the counts of each preferred term, both of the pod and of existing pods.
     preferred: Sequence[tuple[int, DomainCounts]]
+    #: Why no node at all can take the pod. This plugin never sets it.
     rejection: str = ""
 
     @property
@@ -96,8 +100,8 @@ class PodAffinityState(NamedTuple):
 
     def _failed(self, node: ObservedNode) -> Iterator[_Rule]:
         for name, term, counts in self.near:
-            # The first pod of a group that has affinity to itself cannot wait for another one, nor for one on
-            # a node without the label.
+            # If pods have affinity to each other, the first of them would never find a match. So it may go to
+            # any node with the topology label. Matching pods on nodes without that label do not count.
             is_first = self.wants_itself and not any(each.total for _, _, each in self.near)
             if not (counts.at(node) or (is_first and term.topology_key in node.labels)):
                 yield name, term, counts
@@ -106,6 +110,8 @@ class PodAffinityState(NamedTuple):
                 yield name, term, counts
 
     def score(self, nodes: Sequence[ObservedNode]) -> Sequence[float]:
+        """Return a cost for each node: 0 for the one that meets the preferences best, and
+        `_UNMET_PREFERENCE_COST` for the worst."""
         weights = [sum(weight * counts.at(node) for weight, counts in self.preferred) for node in nodes]
         if not weights or max(weights) == min(weights):
             return [0.0] * len(nodes)

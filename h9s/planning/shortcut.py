@@ -31,7 +31,8 @@ _UNREACHABLE = (taints.Taint(taints.UNREACHABLE, "", taints.NO_EXECUTE),)
 
 
 class Shortcut:
-    """A fast way to replace the replicas of lost nodes. It needs a copy that is the same before each loss."""
+    """A fast way to replace the replicas of lost nodes. It remembers the new pod of each ReplicaSet, so the
+    copy of the cluster must be in the same state before each simulated loss."""
 
     def __init__(self, cluster_copy: ClusterCopy, nodes: Nodes, workloads: Workloads) -> None:
         self._copy, self._cluster, self._nodes, self._workloads = (
@@ -49,9 +50,12 @@ class Shortcut:
 
     @contextmanager
     def settled(self, lost: Collection[str]) -> Iterator[None]:
-        """Settle the copy as `Nodes.settle` does, for the time of the block. The replicas are replaced only
-        for the scheduler and the workloads, not in the store. Raises NoShortcutError if pods might be
-        preempted, or would stay."""
+        """Simulate the loss of the nodes `lost` until the copy of the cluster comes to rest.
+
+        The replacements of plain replicas are not stored. Only the scheduler and the workloads see them, and
+        only inside the `with` block. Raises NoShortcutError if a replacement might preempt other pods, or if
+        no node could take it even with enough room.
+        """
         lost_pods = sorted(
             (pod for name in lost for pod in self._cluster.pods_by_node.get(name)), key=eviction_order
         )
@@ -61,6 +65,7 @@ class Shortcut:
                 successor = self._successor(pod)
                 owner = controller_of(pod)
                 if successor is not None or (owner is not None and owner.kind == "DaemonSet"):
+                    # Hide the pod from the controllers, so that none of them evicts it.
                     self._copy.hidden.add(pod.metadata.uid)
                 if successor is not None:
                     evicted = copy.deepcopy(pod)
@@ -94,6 +99,7 @@ class Shortcut:
         if not isinstance(node, str):
             return False
         pod.spec.node_name = node
+        # The pod is ready unless something, such as a missing ConfigMap, keeps it from starting.
         pod.status.conditions.add(type="Ready", status=str(not self._nodes.obstacle(pod)[0]))
         self._notify(None, pod)
         return True

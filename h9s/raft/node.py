@@ -109,7 +109,8 @@ class RaftNode:
         applied_index: int = 0,
     ) -> None:
         """Build the replica with all its parts. `applied_index` is the last entry that `host` has applied
-        already. Without a worker in `storage`, a leader waits for its journal like a follower."""
+        already. `storage.worker` is the thread on which a leader syncs its journal. Without it, a leader
+        syncs on the event loop, as a follower does."""
         self.host, self.membership, self.environment = host, membership, environment
         self.replica_id, self.journal = membership.replica_id, storage.journal
         if storage.worker is not None:
@@ -419,7 +420,8 @@ class RaftNode:
         self._leader_sync.mark_synced_if_idle()
 
     def _stalled(self, seconds: float) -> None:
-        """Take note that this process did not run for `seconds`. That time is not silence of the others."""
+        """Take note that this process did not run for `seconds`. It could not hear the other replicas in
+        that time, so the time does not count towards their timeouts."""
         self.stalls.observe(seconds)
         self._pre_vote.discount_stall(seconds)
         self.core.discount_stall(seconds)

@@ -1,6 +1,9 @@
 """An in-memory cluster of apiservers, as a `Transport`: for unit tests of clients, with fault injection.
 
 All servers share one `FakeObjects`. Calls take a little virtual time. Works with any event loop.
+
+A call remembers the *generation* of its server's connections, a number that changes when they are closed. If
+it has changed before the answer, the call fails like one whose connection was reset.
 """
 
 from __future__ import annotations
@@ -80,7 +83,7 @@ class FakeApi(FakeServers):
                     yield cast(R, response)
             position = visible
             yield cast(R, api_pb2.WatchResponse(revision=position))
-            await self._wait_or_bookmark()
+            await self._wait_for_change_or_next_bookmark()
 
     def duplex(self, server: str, method: Method[Q, R]) -> Duplex[Q, R]:
         """Open a stream of commits, heartbeats or a proxy's reports. There are no others."""
@@ -118,7 +121,7 @@ class FakeApi(FakeServers):
             return cluster_pb2.KeepAliveResponse()
         raise InvalidError(f"{method.name} is not there")
 
-    async def _wait_or_bookmark(self) -> None:
+    async def _wait_for_change_or_next_bookmark(self) -> None:
         try:
             async with time_limit(BOOKMARK_INTERVAL):
                 await self.wait_for_change()

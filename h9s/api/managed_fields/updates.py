@@ -34,9 +34,11 @@ def record_update(
 ) -> None:
     """Set `new.metadata.managed_fields`: the manager takes over the fields that it adds or changes.
 
-    Valid entries in `new` replace the stored ones, and a single empty entry clears them, except through a
-    subresource. An existing object without entries gets none until it has been applied. A write that changes
-    no field changes no entry.
+    The client may send entries of its own in `new`. Valid ones replace the stored entries, and a single empty
+    one clears them. A write through a subresource ignores what the client has sent.
+
+    An existing object without entries gets none until it has been applied. A write that changes no field
+    changes no entry.
 
     A custom object needs `kind`, with its definition, for its schema to count.
     """
@@ -58,6 +60,7 @@ def record_update(
             managers = initial_managers(old, now, kind)
     if old is None or managers:
         changed = changed_paths(before, after)
+        # All managers lose the fields that this write changes or removes.
         release(managers, changed | (before.keys() - after.keys()))
         if changed:
             entry = managers.setdefault(

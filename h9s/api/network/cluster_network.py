@@ -21,7 +21,7 @@ NAME = "cluster"
 DEFAULT_DOMAIN = "cluster.local"
 KEY = object_key(CLUSTER_NETWORK, "", NAME)
 
-#: The number of service addresses, from the first one, that a Service only gets if it names them.
+#: This many addresses at the start of the service range are reserved: a Service gets one only if it names it.
 RESERVED_SERVICE_ADDRESSES = 16
 #: The default DNS address is the one with this offset in the service range.
 _DNS_OFFSET = 10
@@ -96,7 +96,8 @@ def _ranges(serialized: bytes) -> Ranges:
 
 def trusted_networks(spec: network_pb2.ClusterNetworkSpec) -> tuple[IPv4Network, ...]:
     """Return the networks that may reach pods and cluster IPs by a route. `spec` must be valid."""
-    # The transport is empty only in a cluster that is older than both fields. That trusts every network.
+    # `transport` is empty only in a cluster that was created before the fields `transport` and
+    # `trusted_networks` existed. Such a cluster trusts every network.
     return tuple(map(IPv4Network, spec.trusted_networks if spec.transport else [EVERY_NETWORK]))
 
 

@@ -1,8 +1,8 @@
 """The permissions of h9s's own control plane components.
 
 A component is recognized by the last part of its certificate's name: `scheduler`, `m1.scheduler`,
-`howbe-scheduler`. Certificates with other names belong to other programs, which have all rights of a
-component.
+`howbe-scheduler`. Certificates with other names belong to other programs. Nothing here limits those: they
+have every right that the role `component` gives.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Permissions:
     writes: Mapping[Kind, frozenset[int]] | None = None
     #: The allowed verbs for the kinds that are not in `writes`.
     others: frozenset[int] = frozenset()
-    #: Actions on running pods, as in `authorize_pod_access`.
+    #: The allowed actions on running pods. For example, "measure" reads the usage of their containers.
     pod_access: frozenset[str] = frozenset()
 
     def may_write(self, kind: Kind, verb: int) -> bool:
@@ -40,6 +40,7 @@ class Permissions:
         return verb in (self.writes or {}).get(kind, self.others)
 
 
+#: The permission to record Events.
 _REPORTS = {_EVENT: frozenset({_Op.CREATE, _Op.UPDATE})}
 _PERMISSIONS = {
     # Binds and preempts pods, and binds claims to volumes.

@@ -30,7 +30,7 @@ from h9s.pki import Credential, is_pair, read_pem, renew
 
 logger = logging.getLogger(__name__)
 
-_LOOK_SECONDS = 10.0
+_RELOAD_SECONDS = 10.0
 
 
 @dataclass(frozen=True)
@@ -90,8 +90,8 @@ class ServerIdentity:
 
         def changed() -> grpc.ServerCertificateConfiguration | None:
             """Return the new certificates, or None if they have not changed. gRPC calls this for every
-            connection. A result makes it build a new TLS context, so return one only after a change. Every
-            server must get it, so each needs its own credentials."""
+            connection. A result makes it build a new TLS context, so each change is returned only once. That
+            is why servers cannot share credentials: only one of them would learn of a change."""
             nonlocal used
             if self.current is used:
                 return None
@@ -113,7 +113,7 @@ class ServerIdentity:
                     if str(error) != self._last_warning:
                         self._last_warning = str(error)
                         logger.warning("cannot load new certificates, the old ones stay in use: %s", error)
-            await asyncio.sleep(_LOOK_SECONDS)
+            await asyncio.sleep(_RELOAD_SECONDS)
 
     def reload(self, settings: PkiSettings) -> None:
         """Load the files, and renew this replica's certificate if it is due.

@@ -33,7 +33,8 @@ _MAX_MISSED_MESSAGES = 2
 
 
 class HeartbeatStreams:
-    """The open streams. `run` reports them to the leader."""
+    """The open streams. `run` reports them to the leader. `grace_period` is the number of seconds without a
+    heartbeat after which the leader marks a node as not ready."""
 
     def __init__(
         self, store: Store, monitor: NodeMonitor, *, transport: Transport, clock: Clock, grace_period: float
@@ -68,10 +69,10 @@ class HeartbeatStreams:
         self._ended.pop(node_name, None)
         self._changed.set()
         reading = asyncio.create_task(self._read(node_name, requests))
-        field = "lost"
+        end_reason = "lost"
         try:
             await asyncio.wait({reading, end}, return_when=asyncio.FIRST_COMPLETED)
-            field = (end if end.done() else reading).result()
+            end_reason = (end if end.done() else reading).result()
         except asyncio.CancelledError:
             # This replica may have ended the stream at the same moment.
             abandon(end)
@@ -80,7 +81,7 @@ class HeartbeatStreams:
             reading.cancel()
             if self._open.get(node_name) is end:
                 del self._open[node_name]
-                self._ended[node_name] = field
+                self._ended[node_name] = end_reason
                 self._changed.set()
 
     async def _read(self, node_name: str, requests: AsyncIterator[api_pb2.HeartbeatRequest]) -> str:
@@ -131,6 +132,7 @@ class HeartbeatStreams:
         if leadership.leader_id in ("", leadership.replica_id):
             return self._monitor.report(report)
         try:
+            # This limit has no deadline. `_follow_leader` makes it expire when another replica leads.
             async with time_limit(None) as limit:
                 self._delivery = (leadership.leader_id, limit)
                 answer = await self._transport.unary(

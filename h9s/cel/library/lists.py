@@ -1,4 +1,4 @@
-"""Functions of lists, and of lists as sets."""
+"""CEL's functions of lists, and of lists as sets. A name with a leading dot, such as `.min`, is a method."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ def _linear(name: str, parameters: tuple[type, ...], result: type, call: Callabl
 
 
 def _ordering(name: str, result: type, call: Callable[[list[Any]], Any]) -> Overload:
-    """Return a method that needs the order of a list's items. If it returns an item, which the `result`
-    `object` means, an empty list is an error."""
+    """Return a method that needs the order of a list's items. `result` is `object` for the methods that
+    return one item, such as `.min`. For those, an empty list is an error."""
 
     def checked(budget: Budget, items: list[Any]) -> Any:
         check_comparable(name[1:], items, budget)

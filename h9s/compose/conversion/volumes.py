@@ -23,7 +23,8 @@ _PER_MACHINE = "/var/lib/h9s-volumes"
 
 
 def named_volume(service: Service, source: str) -> tuple[Model, bool]:
-    """Return the source of a pod's volume, and whether it may be filled from the image."""
+    """Convert the volume that the Compose file names `source`. Return the Kubernetes volume source, such as
+    `{"hostPath": ...}`, and whether the volume may be filled from the image."""
     stack = service.stack
     keys = stack.entry("volumes", source)
     name = object_name(keys.take("name", source))
@@ -38,6 +39,7 @@ def named_volume(service: Service, source: str) -> tuple[Model, bool]:
     if options.get("type") in ("nfs", "nfs4"):
         _nfs(stack, name, keys, flags_of(options))
         return _claim(name), False
+    # A stand-in is an ordinary volume that an earlier version created for an SMB share. It stays in use.
     if options.get("type") in SHARE_TYPES and name not in stack.stand_ins:
         return share_volume(stack, name, keys), False
     if options.get("type") == "tmpfs":
@@ -135,6 +137,7 @@ def keep_writers_apart(services: Sequence[Service]) -> None:
     """
     writers = Counter(data for service in services for data in service.written)
     for service in services:
+        # A service that writes nothing gets no rule. Nor does one whose replicas must run at the same time.
         if not service.writes_alone:
             if service.written & service.local_volumes:
                 shared = ", ".join(sorted(service.written & service.local_volumes))

@@ -1,4 +1,7 @@
-"""The long form of one short entry: a port, a volume, a device, a command. Errors are ValueError."""
+"""Expands the short syntax of a Compose file, such as the port `8080:80`, into its long form.
+
+This covers ports, volumes, devices and commands. All functions raise ValueError for an invalid entry.
+"""
 
 from __future__ import annotations
 
@@ -115,6 +118,7 @@ def command(value: Any, warn: Callable[[str], None]) -> Any:
                 "it on; use sh -c"
             )
         else:
+            # The text after the operator cannot be split into words, for example because of an open quote.
             warn(f"it is not run by a shell, and everything from {operator} onwards is dropped: use sh -c")
             value = start[0][:-1]
     if not _COMMAND.fullmatch(value):

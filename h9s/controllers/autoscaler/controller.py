@@ -93,8 +93,8 @@ class AutoscalerController(Controller[Key]):
         old: autoscaling_pb2.HorizontalPodAutoscaler | None,
         new: autoscaling_pb2.HorizontalPodAutoscaler | None,
     ) -> Sequence[Key]:
-        """Return an autoscaler whose spec has changed. Status updates must not trigger it before its
-        interval."""
+        """Return the key of an autoscaler that is new or whose spec has changed, and drop the history of a
+        deleted one. A status update returns no key: the next decision must wait for the interval."""
         if new is None:
             if old is not None:
                 self._histories.pop(old.metadata.uid, None)

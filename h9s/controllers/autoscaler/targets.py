@@ -76,8 +76,8 @@ def pod_selector(target: Target) -> Selector:
 
 
 def scale_to(target: Target, replicas: int, *, now: int) -> api_pb2.Operation:
-    """Return the operation that sets the replicas. It makes the controller manager the manager of that field,
-    so that the number stays when an applied manifest stops setting it."""
+    """Return the operation that sets the replicas. The controller manager becomes the field manager of
+    `replicas`, so that the number stays when an applied manifest stops setting it."""
     if not isinstance(target, CustomTarget):
         scaled = copy.deepcopy(target)
         scaled.spec.replicas = replicas

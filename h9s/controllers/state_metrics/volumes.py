@@ -1,4 +1,4 @@
-"""The metrics of claims, volumes and storage classes. Pure."""
+"""The metrics of claims, volumes, backup targets and storage classes. Pure."""
 
 from __future__ import annotations
 
@@ -119,6 +119,7 @@ def add_replicated_volume(out: Exposition, record: ReplicatedVolume) -> None:
 def add_backup_target(out: Exposition, target: BackupTarget) -> None:
     """Add all metrics of a BackupTarget."""
     samples, status, prefix = out.of(target=target.metadata.name), target.status, "h9s_backup_target"
+    # A proven backup is one that has passed a trial restore.
     for what in ("complete", "proven"):
         samples.add(
             f"{prefix}_last_{what}_timestamp_seconds",

@@ -41,8 +41,8 @@ from h9s.errors import RefusedError
 def decide(state: RestoreState) -> Decision:
     """Return the next commit of a restore.
 
-    All that could make the restore wrong is checked before each step, and also in the phases in which it is a
-    node's turn. A failed check ends the restore.
+    In some phases the controller takes the next step (see `STEPS`), and in the others a node does. In all of
+    them, the controller first checks that the restore can still succeed. A failed check ends the restore.
     """
     restore = state.restore
     if snapshots.is_over(restore):
@@ -137,8 +137,8 @@ def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bo
     """
     restore = state.restore
     claim = state.around.claim or volumes_pb2.PersistentVolumeClaim()
-    size = new_volumes.size_for(state, needed_bytes)
-    is_replicated = size != 0
+    replicated_bytes = new_volumes.size_for(state, needed_bytes)  # 0 for a local volume
+    is_replicated = replicated_bytes != 0
     is_in_place = may_replace and not is_replicated
     return advance(
         restore,
@@ -147,7 +147,7 @@ def _begin(state: RestoreState, node: str, needed_bytes: int, *, may_replace: bo
         volume_name=claim.spec.volume_name if is_in_place else snapshots.new_volume_name(restore),
         claim_uid=claim.metadata.uid,
         snapshot_uid=state.snapshot.metadata.uid if state.snapshot else "",
-        replicated_bytes=size,
+        replicated_bytes=replicated_bytes,
     )
 
 
@@ -197,6 +197,8 @@ def _require_still_possible(state: RestoreState) -> None:
         if problem := around.node_problem(status.node_name):
             raise RefusedError(f"{problem}: the volume has either all of its old content or all of the new")
         return
+    # A restore from a backup outlasts the loss of a node once its data has arrived and its pods have stopped.
+    # Even then, it fails if the Node object is deleted.
     if not snapshots.outlasts_nodes(restore) or status.node_name not in around.nodes:
         around.require_nodes(status.node_name)
     if status.snapshot_uid and (snapshot is None or snapshot.metadata.uid != status.snapshot_uid):
@@ -291,8 +293,8 @@ def _bind_together(state: RestoreState) -> Decision:
 def _must_stop_pods(state: RestoreState, old_node: str) -> bool:
     """Return whether the old volume has yet to be closed, and its node can do that.
 
-    Binding the new volume does not delete the pods on its node, and these would keep running with the old
-    volume.
+    Closing a volume stops its pods and sets `status.old_node_name`. Without that, the pods on the new
+    volume's node would keep running with the old volume, because binding the new one does not delete them.
     """
     return not state.restore.status.old_node_name and not state.around.node_problem(old_node)
 

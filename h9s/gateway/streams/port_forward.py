@@ -28,6 +28,7 @@ _SPDY_PROTOCOL = "portforward.k8s.io"
 _TUNNEL_PROTOCOL = f"SPDY/3.1+{_SPDY_PROTOCOL}"
 _CHANNEL_PROTOCOLS = ("v4.channel.k8s.io", "v4.base64.channel.k8s.io")
 #: Each port takes two channels, and with base64 a channel's number must be one ASCII character from "0" on.
+#: There are 80 such characters, which is enough for 40 ports.
 _MAX_PORTS = 40
 #: How long a pod has to read the rest and close after the client has reset its stream.
 _RESET_SECONDS = 1.0
@@ -35,6 +36,7 @@ _RESET_SECONDS = 1.0
 
 async def serve(request: ApiRequest) -> web.StreamResponse:
     """Forward connections until the client leaves. One that fails does not end the others."""
+    # A dry run comes first, so that a refusal is an ordinary HTTP error, before the protocol is switched.
     start = api_pb2.PortForwardRequest.Start(namespace=request.namespace, pod=request.name, dry_run=True)
     await check(request.client.port_forward(start))
     if wanted_upgrade(request.http) != "websocket":
@@ -145,7 +147,7 @@ class _SpdyForwarder:
         try:
             async with running(_copy_to_pod(data, pod)):
                 await copy(pod, data)
-                # kubectl closes its side only when both have ended.
+                # kubectl closes its side only when both the data stream and the error stream have ended.
                 await self._connection.end_output(data, errors)
                 await pod.wait_closed()
         except H9sError as error:

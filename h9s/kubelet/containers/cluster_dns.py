@@ -80,7 +80,7 @@ class ClusterNamesWatch:
         #: have answered that there is none, or the time is up.
         self._network_settled = asyncio.Event()
         #: This is set once pods need not wait for the DNS any longer: it has answered, or the time is up.
-        self._settled = asyncio.Event()
+        self._dns_settled = asyncio.Event()
         self._has_answered = mark.exists()
 
     @property
@@ -97,22 +97,22 @@ class ClusterNamesWatch:
         if self._has_answered:
             return self.current
         await self._network_settled.wait()
-        # Each pod looks at the address again, because a new cluster may get its ClusterNetwork only after
-        # its first node has started.
+        # Whether there is a DNS address to wait for is checked on every call, because a new cluster may get
+        # its ClusterNetwork only after its first node has started.
         spec = self._network.spec
         if spec is not None and spec.dns_address:
-            await self._settled.wait()
+            await self._dns_settled.wait()
         return self.current
 
     async def run(self) -> NoReturn:
         """Probe the DNS until it answers."""
         async with asyncio.TaskGroup() as group:
-            group.create_task(self._look(), name="look for the cluster's DNS")
+            group.create_task(self._probe_until_answered(), name="look for the cluster's DNS")
             group.create_task(self._stop_waiting(), name="wait for the cluster's DNS")
             await asyncio.get_running_loop().create_future()
         raise AssertionError("nobody resolves that future")
 
-    async def _look(self) -> None:
+    async def _probe_until_answered(self) -> None:
         pause = _FIRST_PAUSE
         while not self._has_answered:
             spec = self._network.spec
@@ -125,14 +125,14 @@ class ClusterNamesWatch:
             elif self._network.answered.is_set():
                 self._network_settled.set()
             await asyncio.sleep(pause)
-            if self._settled.is_set():
+            if self._dns_settled.is_set():
                 pause = _LATER_PAUSE
-        self._settled.set()
+        self._dns_settled.set()
 
     async def _stop_waiting(self) -> None:
         await asyncio.sleep(self._timeout_seconds)
         self._network_settled.set()
-        self._settled.set()
+        self._dns_settled.set()
 
     def _remember(self) -> None:
         logger.info("the cluster's DNS answers on this node: pods that start from now on ask it")

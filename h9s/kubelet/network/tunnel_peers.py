@@ -3,6 +3,8 @@
 WireGuard answers to wherever a peer's packets come from, so it is enough that one of two nodes reaches the
 other. If neither does, as behind two NATs, both send through the same server, a *relay*, until they hear each
 other. A peer is *silent* if it has no current session with this node.
+
+All mappings are by the peer's public key. `present` has the peers that the device has now.
 """
 
 from __future__ import annotations
@@ -15,7 +17,8 @@ from ipaddress import IPv4Address, IPv4Network
 from h9s.kubelet.network.peer_routes import Peer
 from h9s.network.wireguard import PORT, WireGuardPeer
 
-#: Keepalives renew a session every two minutes, and it ends after three.
+#: A peer counts as silent this long after its last handshake. Keepalives cause a handshake every two minutes,
+#: and without one a session ends after three. This value is 20 s more than that.
 _SESSION_SECONDS = 200.0
 #: How long each address of a silent peer is tried. WireGuard repeats a handshake after 5 s.
 _ATTEMPT_SECONDS = 6.0
@@ -58,7 +61,8 @@ def compute_peers(
     """Return what the device should have for these nodes, which have keys and are sorted by name."""
     wanted = {peer.key: WireGuardPeer(endpoint=_endpoint(peer, present, heard, now)) for peer in peers}
     addresses = tunnelled_addresses(peers)
-    # A relay must also not be silent, because without a majority of servers a lost one stays Ready.
+    # A silent server is no relay, even if its Node is Ready: while the cluster has no quorum, nothing marks a
+    # lost server as not ready.
     relays = [peer for peer in peers if peer.can_relay and heard[peer.key].silent_from > now]
     for peer in peers:
         ranges = {peer.pods}

@@ -19,8 +19,8 @@ logger = logging.getLogger(__name__)
 _INTERVAL_SECONDS = 1.0
 #: The timeout of one announcement of a shutdown. It is short, because the announcement is repeated anyway.
 _TIMEOUT_SECONDS = 2.0
-#: Log only after this many failures in a row: a restarting apiserver causes one or two.
-_FAILURES_TOLD = 3
+#: Heartbeats count as failing after this many failures in a row. A restarting apiserver causes one or two.
+_FAILURE_THRESHOLD = 3
 #: A stream works once it has lasted this long. A replica without a leader accepts one too, and then ends it.
 _WORKS_AFTER_SECONDS = 5.0
 
@@ -49,7 +49,7 @@ class Heartbeats:
 
     def are_failing(self) -> bool:
         """Return whether several attempts in a row have reached no leader."""
-        return self._failures >= _FAILURES_TOLD
+        return self._failures >= _FAILURE_THRESHOLD
 
     async def run(self) -> NoReturn:
         """Run until cancelled, which tells the control plane that the howbelet stops on purpose. Raises
@@ -73,7 +73,7 @@ class Heartbeats:
             except H9sError as error:
                 if success is not None:
                     success.cancel()
-                self._failed(error, is_new=success is None)
+                self._failed(error, failed_to_open=success is None)
                 await asyncio.sleep(backoff.next())
 
     async def announce_shutdown(self) -> NoReturn:
@@ -99,9 +99,9 @@ class Heartbeats:
             logger.info("the control plane accepts heartbeats again")
         self._failures = 0
 
-    def _failed(self, error: H9sError, *, is_new: bool) -> None:
-        """Handle a failure. `is_new` says that the stream was never accepted, and only such failures count
-        towards `are_failing`. Raises the error if a retry cannot fix it."""
+    def _failed(self, error: H9sError, *, failed_to_open: bool) -> None:
+        """Handle the failure of a stream. It counts towards `are_failing` only if the stream was never
+        accepted. Raises the error if a retry cannot fix it."""
         if isinstance(error, NotFoundError):
             logger.warning("node %s was deleted; registering it again", self._node_name)
             self._on_missing()
@@ -109,8 +109,8 @@ class Heartbeats:
         if not is_retriable(error):
             raise error
         metrics.HEARTBEAT_FAILURES.inc()
-        if not is_new:
+        if not failed_to_open:
             return
         self._failures += 1
-        if self._failures == _FAILURES_TOLD:
+        if self._failures == _FAILURE_THRESHOLD:
             logger.warning("no apiserver accepts heartbeats: %s", error.message)

@@ -56,7 +56,7 @@ class WorkerContext:
     holds: Mapping[ClaimKey, Hold]
     #: The runtime's id for the name of a loaded image, once the node has it; None for other images.
     resolve_image: Callable[[str], Awaitable[str | None]] | None = None
-    #: Chooses the images, also loaded ones, if the runtime has any.
+    #: Chooses the image that a container runs, whether pulled or loaded. None if the runtime uses no images.
     image_pins: ImagePins | None = None
     #: Called before a container is removed, and its log with it.
     save_log: Callable[[core_pb2.Pod, ObservedContainer], Awaitable[None]] | None = None

@@ -1,4 +1,8 @@
-"""Decides whether a node grants a resize, and which containers it restarts. The functions are pure."""
+"""Decides whether a node grants a resize, and which containers it restarts. The functions are pure.
+
+`asked` is the pod as the API has it, with the resources that it wants. `granted` is the same pod with the
+resources that the node has granted so far.
+"""
 
 from __future__ import annotations
 
@@ -42,15 +46,16 @@ def obstacle(
 
 
 def grant(sizes: PodSizes, asked: core_pb2.Pod, granted: core_pb2.Pod, observed: ObservedPod) -> PodSizes:
-    """Return the sizes once the pod has what it asks for. `sizes` must have been applied to `observed`."""
+    """Return the sizes once the pod has what it asks for. `observed` must be a result of
+    `sizes.applied_to`, so that its runs have the spec hashes from earlier resizes."""
     runs = {}
     for new, old in zip(resize.containers(asked), resize.containers(granted), strict=True):
         for run in observed.containers:
             if run.name == new.name and run.state is not State.CREATED:
                 has = sizes.runs[run.id].resources if run.id in sizes.runs else sizes.granted[run.name]
                 is_kept = not is_outdated(old, run) and not _is_replaced(asked, new, run, has)
-                # A run with the hash of the new spec stays. One that keeps its old hash is outdated, and is
-                # replaced.
+                # The howbelet replaces a run whose hash is not that of the spec. So a run that is to stay
+                # gets the hash of the new spec, and the others keep their old one.
                 runs[run.id] = RunSize(has, spec_hash(new) if is_kept else run.spec_hash)
     return PodSizes(copy.deepcopy(resize.asked(asked)), runs, asked.metadata.generation)
 

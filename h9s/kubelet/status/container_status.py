@@ -17,7 +17,8 @@ from h9s.kubelet.runtime.timestamps import timestamp
 
 @dataclass(frozen=True)
 class StatusSource:
-    """The input for the statuses of a pod's containers. `before` has the last reported statuses."""
+    """The input for the statuses of a pod's containers. `before` has the last reported statuses, and
+    `waiting` says why a container does not start. Both are by container name."""
 
     pod: core_pb2.Pod
     observed: ObservedPod
@@ -33,6 +34,7 @@ class StatusSource:
         if not container_roles.is_ephemeral(self.pod, container.name):
             status.allocated_resources.update(container.resources.requests)
             sizes = self.sync_state.sizes
+            # After a resize is granted, the status shows the old resources until the run has the new ones.
             is_behind = last is not None and last.state is State.RUNNING and sizes.is_behind(last)
             status.resources.CopyFrom(
                 sizes.runs[last.id].resources if last and is_behind else container.resources
@@ -79,6 +81,7 @@ class StatusSource:
             newest = max(ended, key=lambda run: run.attempt)
             status.last_state.terminated.CopyFrom(self._terminated(newest))
         elif before is not None and before.container_id != status.container_id:
+            # The last reported status was about an earlier run.
             ended_before = before.state if before.state.HasField("terminated") else before.last_state
             status.last_state.CopyFrom(ended_before)
         elif before is not None:

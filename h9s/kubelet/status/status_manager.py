@@ -1,8 +1,8 @@
 """Writes pod statuses to the API at once, and retries until it succeeds.
 
-While the control plane is unavailable, only the newest status of each pod is kept. There is one write per
-pod at a time; pods that are reported at the same moment share one. Conditions that others have set are
-preserved.
+While the control plane is unavailable, only the newest status of each pod is kept. At most one write is in
+progress for each pod. Statuses that are reported at the same moment are written in one Commit. Conditions
+that others have set are preserved.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from h9s.kubelet.status.pod_status import OWN_CONDITIONS
 
 logger = logging.getLogger(__name__)
 
-#: When to try again after a webhook has refused or failed: it may be back then.
+#: How long to wait before a retry when an admission webhook has refused a status, or has failed.
 _DENIED_SECONDS = 5.0
 #: The most statuses in one Commit.
 _TOGETHER = 32
@@ -208,6 +208,7 @@ class StatusManager:
             except (InvalidError, AdmissionError) as error:
                 if not report.is_last:
                     raise
+                # A refused final status must not prevent the removal of the pod below.
                 self._give_up(report, error)
         if report.is_last:
             operation = operations.delete(core_pb2.Pod, name, namespace, uid=uid, grace_period_seconds=0)
@@ -231,6 +232,7 @@ class StatusManager:
                 await self._commit([_Write(pod, merged, current_revision, is_merged=True)])
                 return
             except ConflictError:
+                # Read the pod again and retry, unless another pod has taken its name.
                 if current.metadata.uid != pod.uid:
                     raise
 

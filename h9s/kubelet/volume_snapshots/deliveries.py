@@ -1,7 +1,8 @@
 """Connects the two halves of restoring a claim from a backup.
 
-The job of the ClaimRestore knows the new volume's directory, and waits in `receive`. Only a call from a
-server has the keys of the backup. That call downloads the data into the directory with `deliver`.
+One half is this howbelet's job for the ClaimRestore. It knows the new volume's directory but lacks the keys
+of the backup, so it waits in `receive`. The other half is a call from a server, which has the keys. That call
+downloads the data into the directory with `deliver`.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ class Deliveries:
         self._opened = asyncio.Event()
 
     async def receive(self, uid: str, directory: Path) -> None:
-        """Wait until a delivery has made the directory. If a server is lost, the next one delivers again."""
+        """Wait until a delivery has filled the directory. If a server is lost, the next one delivers
+        again."""
         slot = self._slots[uid] = _Slot(directory)
         self._opened.set()
         try:
@@ -46,7 +48,8 @@ class Deliveries:
             await cancel_and_wait(*slot.attempts)
 
     async def deliver(self, uid: str, make: Callable[[Path], Coroutine[None, None, None]]) -> None:
-        """Let `make` make the directory. Raises what it raises, and RefusedError."""
+        """Call `make` with the restore's directory, after cancelling any earlier delivery that still runs.
+        Raises what `make` raises, and RefusedError."""
         try:
             async with time_limit(_ARRIVAL_SECONDS):
                 while (slot := self._slots.get(uid)) is None:

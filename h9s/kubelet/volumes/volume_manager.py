@@ -1,8 +1,10 @@
 """Creates, mounts and removes the volumes of this node's pods.
 
-  <folder>/<pod uid>/volumes/<name>              emptyDir; ConfigMaps and the like
-  <folder>/<pod uid>/sub_paths/<container>/<n>   bind mounts of subPaths
-  <memory>/<pod uid>/<name>                      Secrets and tokens, in memory
+Below the manager's folder there are:
+
+  volumes/<pod uid>/volumes/<name>              emptyDir; ConfigMaps and the like
+  volumes/<pod uid>/sub_paths/<container>/<n>   bind mounts of subPaths
+  memory/<pod uid>/<name>                       Secrets and tokens, in memory
 
 The paths of claims and hostPath, NFS or SMB volumes are never below these directories, so removing a pod's
 directory cannot delete them. All disk access runs in threads.
@@ -87,7 +89,7 @@ class VolumeManager:
         self._memory_lock = threading.Lock()
         #: (uid, volume) of claims whose fsGroup has been applied. It is applied only once, because that takes
         #: long on a large volume.
-        self._given: set[tuple[str, str]] = set()
+        self._fs_group_applied: set[tuple[str, str]] = set()
         #: What `refresh` need not write again, by uid and volume. Every change of a pod causes a refresh.
         self._written: dict[str, dict[str, payload.Payload]] = {}
         #: Pods whose volumes could not be removed so far.
@@ -119,7 +121,7 @@ class VolumeManager:
                 export = smb_export(volume, referenced.secrets)
                 volume_paths[volume.name] = self._nfs_path(pod, volume, export)
             elif payload.has_payload(volume):
-                volume_paths[volume.name] = await self._show(
+                volume_paths[volume.name] = await self._write_payload_volume(
                     pod, volume, self._payload(pod, volume, referenced, allocatable)
                 )
             else:
@@ -140,7 +142,7 @@ class VolumeManager:
             try:
                 files = self._payload(pod, volume, referenced, allocatable)
                 if files != self._written.get(pod.metadata.uid, {}).get(volume.name):
-                    await self._show(pod, volume, files)
+                    await self._write_payload_volume(pod, volume, files)
             except VolumeError as error:
                 problems.append(error)
         return problems
@@ -179,7 +181,7 @@ class VolumeManager:
     async def remove(self, uid: str) -> bool:
         """Remove everything of that pod. Return whether that succeeded; if not, `uids` still lists the
         pod."""
-        self._given = {key for key in self._given if key[0] != uid}
+        self._fs_group_applied = {key for key in self._fs_group_applied if key[0] != uid}
         self._written.pop(uid, None)
         is_unmounted = await self.nfs.remove(uid)
         is_removed = not self.has(uid) or await asyncio.to_thread(self._remove, uid)
@@ -228,7 +230,7 @@ class VolumeManager:
     ) -> payload.Payload:
         return payload.payload(volume, pod, referenced, allocatable, may_chown=self.may_mount)
 
-    async def _show(
+    async def _write_payload_volume(
         self, pod: core_pb2.Pod, volume: volumes_pb2.Volume, files: payload.Payload
     ) -> VolumePath:
         """Write the files of a volume that shows API objects, and remember them for `refresh`."""
@@ -291,9 +293,9 @@ class VolumeManager:
         try:
             found = await claimed_path(objects, pod, volume, self._replicated)
             key = pod.metadata.uid, volume.name
-            if found.may_change_owner and key not in self._given:
+            if found.may_change_owner and key not in self._fs_group_applied:
                 await asyncio.to_thread(_apply_fs_group, pod, Path(found.path))
-                self._given.add(key)
+                self._fs_group_applied.add(key)
         except (OSError, ValueError, OverflowError) as error:
             raise VolumeError(f"volume {volume.name!r}: {error}") from error
         except VolumeError as error:
@@ -408,6 +410,8 @@ class VolumeManager:
 
 
 def _make_mount_points(outer: Mount, mounts: Sequence[Mount], container: core_pb2.Container) -> None:
+    """Create the mount points that the container needs inside the read-only mount `outer`. The runtime cannot
+    create them there."""
     if not os.path.isdir(outer.host_path):
         return
     for point in sub_paths.missing_below(outer, mounts, termination_log=container.termination_message_path):
@@ -422,6 +426,7 @@ def _make_mount_points(outer: Mount, mounts: Sequence[Mount], container: core_pb
 def used_volumes(pod: core_pb2.Pod) -> list[volumes_pb2.Volume]:
     """Return the volumes that a container mounts; the others are not created."""
     names = {mount.name for container in pods.all_containers(pod) for mount in container.volume_mounts}
+    # With Compose's `volumes_from`, a container also mounts volumes that other containers lend to it.
     names |= {
         name for each in pods.all_containers(pod) for name, *_ in stack_volume_mounts.lenders(pod, each.name)
     }

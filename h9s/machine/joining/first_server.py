@@ -28,8 +28,9 @@ logger = logging.getLogger(__name__)
 _TIMEOUT_SECONDS = 2.0
 #: The pause between two rounds of connections.
 _INTERVAL_SECONDS = 0.5
-#: How long no server may have answered before this one founds a cluster. A machine that refuses connections
-#: is up, and has no cluster; a silent one may still be starting with one.
+#: How long this server keeps asking the others before it founds a cluster. The short time applies if all of
+#: them refuse the connection: they are up, and have no cluster. The long time applies if one is silent: it
+#: may have a cluster and still be starting.
 _REFUSED_SECONDS = 2.0
 _SILENT_SECONDS = 10.0
 
@@ -107,6 +108,7 @@ async def _is_own(address: str, settings: MachineSettings) -> bool:
     except OSError:
         # A name that does not resolve is not this machine's, since a machine can always resolve its own.
         return False
+    # The virtual address moves between machines, so it does not identify this one.
     hosts = {str(address_info[0]) for *_, address_info in found} - {settings.vip}
     if settings.external_address in hosts:
         return True

@@ -106,7 +106,7 @@ class MachineTakeover:
 
     @property
     def replaced(self) -> frozenset[int]:
-        """The ids of the processes that end."""
+        """The ids of the old processes, which the supervisor's own will replace."""
         return frozenset(process.pid for process in self.processes)
 
     def options(self) -> machine_pb2.MachineConfiguration:
@@ -169,8 +169,9 @@ class MachineTakeover:
         if self.apiserver is None:
             return MachineIdentity(WORKER, settings.node_name, "")
         replica_id = self.apiserver.replica_id
-        other = replica_id if replica_id != settings.node_name else ""
-        return MachineIdentity(SERVER, settings.node_name, self.apiserver.cluster_id, other)
+        # The identity records the replica's id only if it differs from the node's name.
+        differing_id = replica_id if replica_id != settings.node_name else ""
+        return MachineIdentity(SERVER, settings.node_name, self.apiserver.cluster_id, differing_id)
 
     def _others(self) -> list[str]:
         """Return the API addresses of other servers."""
@@ -274,7 +275,7 @@ def adapted_configuration(
 
 
 async def _require_dispensable(client: Client, replica_id: str) -> None:
-    """Raise RefusedError if the cluster serves, and would not without this replica."""
+    """Raise RefusedError if the cluster has a quorum now, but would lose it without this replica."""
     _, finding = await check_majority(client, replica_id)
     if finding:
         raise RefusedError(f"{finding}: adopt this server when `howbectl cluster status` shows all of them")

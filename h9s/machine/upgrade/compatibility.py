@@ -1,7 +1,8 @@
 """Whether this version of h9s can take over a machine from another one. Changes nothing.
 
-An upgrade asks the other version's own program before it switches to it, because only that one knows what it
-can read: `h9s check-files`. Its name, options and exit code must stay as they are.
+Only a version itself knows which files it can read. So before an upgrade switches to a version, it runs that
+version's `h9s check-files`: `ask` is the calling side, and `require_compatible` the answering side. The
+command's name, options and exit code must stay as they are, because other versions call it.
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ def _check_journal(settings: Settings) -> None:
     identity = f"{settings.cluster_id}/{settings.replica_id}"
     for name in storage.names():
         data = storage.map(name)
-        # The next segment is created before anything is written to it.
+        # A segment may have no record yet, because its file is created in advance.
         if records.is_record(data, 0):
             next(records.decode_segment(data, identity=identity, name=name))
 

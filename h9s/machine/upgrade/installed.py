@@ -21,12 +21,12 @@ class InstalledVersions:
         self._layout = layout
         self._installation = installation
         self._proc = proc
-        self._note = layout.state / "previous-version"
+        self._previous_version_file = layout.state / "previous-version"
 
     def running(self) -> str:
         """Return the version that the supervisor runs; if it does not run, the one that it would start.
 
-        Raises RefusedError, with what to do instead, if that is not one of `scripts/install`.
+        Raises RefusedError, with what to do instead, if `scripts/install` did not install that version.
         """
         environment = self._environment()
         if environment.parent == self._installation.folder:
@@ -41,7 +41,7 @@ class InstalledVersions:
 
     def previous(self) -> str:
         """Return the version before the last upgrade. Raises UsageError if there is none."""
-        name = self._noted()
+        name = self._previous_name()
         if name not in self._installation.versions:
             raise UsageError(
                 f"there is no previous version: {self._installation.folder} has "
@@ -62,21 +62,26 @@ class InstalledVersions:
         before = self.running()
         self._installation.switch(name)
         if before != name:
-            replace_file(self._note, f"{before}\n".encode(), mode=0o644)
+            replace_file(self._previous_version_file, f"{before}\n".encode(), mode=0o644)
 
     def remove_old(self) -> list[str]:
         """Remove all but the running version and the one before; return their names."""
-        kept = {self.running(), self._installation.current, self._noted()}
+        kept = {self.running(), self._installation.current, self._previous_name()}
         old = [name for name in self._installation.versions if name not in kept]
         for name in old:
             shutil.rmtree(self._installation.folder / name)
         return old
 
-    def _noted(self) -> str:
-        return self._note.read_text(encoding="utf-8").strip() if self._note.exists() else ""
+    def _previous_name(self) -> str:
+        return (
+            self._previous_version_file.read_text(encoding="utf-8").strip()
+            if self._previous_version_file.exists()
+            else ""
+        )
 
     def _environment(self) -> Path:
-        """Return the virtual environment of the supervisor, or of this process."""
+        """Return the virtual environment of the running supervisor. If none runs, return that of the version
+        that starts next, or, if there is no such version, that of this process."""
         state = load_supervisor(self._layout.supervisor_state, proc=self._proc)
         if state is None:
             current = self._installation.current

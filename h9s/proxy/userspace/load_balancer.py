@@ -67,6 +67,8 @@ class LoadBalancer:
         return endpoint if expiry > self._clock.monotonic() else None
 
     def _endpoint_group(self, client: str) -> EndpointGroup:
+        """Return the endpoints that may serve the client: the frontend's `internal` ones for this machine and
+        its pods, and its `external` ones for all others."""
         keeps = self._frontend.keeps_client_address
         if self._frontend.internal == self._frontend.external and not keeps:
             return self._frontend.internal
@@ -74,8 +76,9 @@ class LoadBalancer:
         ranges = tuple(each for each in (machine.pod_range, "127.0.0.0/8") if each)
         is_internal = client in machine.node_addresses or _is_in(client, ranges)
         if keeps and not is_internal:
-            # The endpoint would see this machine's address and not the client's. So clients from outside are
-            # refused. Other nodes are served, because their addresses need not be kept.
+            # The endpoints must see the client's address, but through this proxy they see the machine's. So
+            # clients outside the cluster get no endpoints. Other nodes are served, because their addresses
+            # need not be kept.
             return (
                 self._frontend.external
                 if client in machine.other_node_addresses

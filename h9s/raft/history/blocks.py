@@ -3,8 +3,9 @@
 A block has four parts: a header, the names of the authors, nine numbers for each change, and then the key,
 the value and the previous value of each change.
 
-Blocks are cheap to write, because every replica writes every revision, and can be read in part. A revision of
-256 bytes to 1 KiB takes 6 to 9 µs, and 0.6 to 2 KiB on disk, because the previous value is stored too.
+Every replica writes every revision, so blocks must be cheap to write. A revision of 256 bytes to 1 KiB takes
+6 to 9 µs, and 0.6 to 2 KiB on disk, because the previous value is stored too. A reader can decode some
+revisions of a block and skip the others.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from h9s.store.model import Change, KeyValue, RevisionRecord
 
 #: The number of changes, the size of the authors' names, and whether the rest is compressed.
 _HEADER = struct.Struct("<IIB")
-#: For each change: revision, time, author, create_revision (0: deleted), the previous value's
-#: create_revision and mod_revision (0: none), and the sizes of the key and the two values.
+#: For each change: revision, time, the author's position among the names, create_revision (0: deleted), the
+#: previous value's create_revision and mod_revision (0: none), and the sizes of the key and the two values.
 _NUMBERS_PER_CHANGE = 9
 _NUMBER_BYTES = 8
 #: What is stored in place of a value that does not exist. Its revisions of 0 say so.

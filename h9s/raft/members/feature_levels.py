@@ -7,7 +7,8 @@ ignore what they do not know.
 Replicas that are older than the previous release are always refused. So a running cluster has at least that
 release's level, even while its log records a lower one, as after a restore or the start on old data.
 
-Log entries and snapshots also have format numbers, which a new field does not change.
+The format numbers of log entries and snapshots are separate from the level. Adding a field does not change
+them.
 """
 
 from __future__ import annotations
@@ -64,7 +65,8 @@ class FeatureLevels:
         """Return the level that all members have. It is never below `PREVIOUS_LEVEL`."""
         agreed = self._agreed()
         if agreed >= FEATURE_LEVEL:
-            # Every write asks several times, and this is the answer except during an upgrade.
+            # This is the usual case outside an upgrade. It is kept fast, because every write asks several
+            # times.
             return agreed
         return max(agreed, min(map(self.of, members), default=PREVIOUS_LEVEL))
 

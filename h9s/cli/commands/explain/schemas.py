@@ -39,6 +39,7 @@ def explain_schema(kind: Kind, schema: Schema, path: Sequence[str], *, recursive
     limits = [(name.upper(), json.dumps(here[name], ensure_ascii=False)) for name in _LIMITS if name in here]
     limits += [("RULE", rule["rule"]) for rule in here.get("x-kubernetes-validations", ())]
     fields = tuple(_fields(here, recursive=recursive))
+    # The empty string is the remark on why a field has no effect. The fields of a schema have none.
     return Help(tuple(path), _type(here), "", fields, here.get("description", ""), tuple(limits))
 
 
@@ -48,12 +49,14 @@ def _fields(schema: Schema, *, recursive: bool) -> Iterator[FieldHelp]:
         description = "" if recursive else field.get("description", "")
         required = name in content.get("required", ())
         enum = tuple(map(_enum_value, _content(field).get("enum", ())))
+        # The field has no remark, and its depth is 0.
         yield FieldHelp(name, _type(field), "", 0, required, description, enum)
         if recursive:
             yield from (replace(each, depth=each.depth + 1) for each in _fields(field, recursive=True))
 
 
 def _enum_value(value: Any) -> str:
+    """Return a string as it is, and any other value as JSON. An empty string is shown in quotes."""
     return value if value and isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 

@@ -10,7 +10,8 @@ from h9s.gateway.resources import RESOURCES, Resource
 from h9s.gateway.status import bad_request
 from h9s.syntax.caches import cached_property
 
-#: The preferred version of each stored resource, by `deployments.apps` and by `deployments`.
+#: The preferred version of each stored resource, by `deployments.apps` and by `deployments`. The loop runs
+#: backwards so that, of several resources with one name, the first in `RESOURCES` wins.
 _BY_NAME = {
     name: resource
     for resource in reversed(RESOURCES.values())

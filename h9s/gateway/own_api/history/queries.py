@@ -1,4 +1,4 @@
-"""What a request says about the history: which objects, and which revisions."""
+"""Reads which objects and which revisions a request for the history selects."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Query:
     #: `from` and `to` as they are written; "" if they are not.
     start: str
     end: str
-    #: Whether the selectors that every resource has match a Revision or a Diff.
+    #: Whether a Revision or a Diff matches the request's other selectors, such as `metadata.name`.
     matches: Callable[[Document], bool]
 
     @classmethod
@@ -114,6 +114,7 @@ async def find_any_kind(client: Client, name: str) -> Kind:
         resource = CustomKinds(await client.access.discover()).find(name).resource
     kind = CustomKinds(await client.access.discover([resource])).find(resource)
     assert kind.definition is not None
+    # The first served version is the preferred one.
     for version in versions.served_versions(kind.definition):
         return versions.served_kind(kind, version) or kind
     raise InvalidError(f"{resource} is served in no version")
