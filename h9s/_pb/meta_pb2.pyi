@@ -402,12 +402,9 @@ class ConditionDetails(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
-    REPLICA_SET_FIELD_NUMBER: _builtins.int
     ENDED_PODS_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
     CANNOT_GROW_FIELD_NUMBER: _builtins.int
-    replica_set: _builtins.str
-    """Progressing, of a Deployment: the ReplicaSet that is rolled out."""
     cannot_grow: _builtins.bool
     """Replicated, of a claim: its volume should grow, but something is in the way."""
     @_builtins.property
@@ -421,14 +418,13 @@ class ConditionDetails(_message.Message):
     def __init__(
         self,
         *,
-        replica_set: _builtins.str = ...,
         ended_pods: _abc.Iterable[_builtins.str] | None = ...,
         containers: _abc.Iterable[Global___ContainerImageDetails] | None = ...,
         cannot_grow: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_grow", b"cannot_grow", "containers", b"containers", "ended_pods", b"ended_pods", "replica_set", b"replica_set"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_grow", b"cannot_grow", "containers", b"containers", "ended_pods", b"ended_pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -6,8 +6,6 @@ writes the status as JSON, until the component that owns the condition changes i
 
 from __future__ import annotations
 
-import re
-
 from h9s._pb.meta_pb2 import Condition, ConditionDetails, ContainerImageDetails
 
 
@@ -15,9 +13,6 @@ def condition_details(condition: Condition) -> ConditionDetails:
     """Return the details that the condition's message stands for."""
     message = condition.message
     match condition.type:
-        case "Progressing":
-            quoted = re.search(r'"([^"]+)"', message)
-            return ConditionDetails(replica_set=quoted[1] if quoted else "")
         case "Ended":
             return ConditionDetails(ended_pods=message.split())
         case "h9s.io/ImageDetails":

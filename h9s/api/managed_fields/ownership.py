@@ -138,7 +138,19 @@ def apply_document(
     )
     if is_default_manager:
         update_last_applied(result, config)
+    if live is not None and not kind.is_custom:
+        _keep_status(result, live, kind)
     return result
+
+
+def _keep_status(result: Any, live: Any, kind: Kind) -> None:
+    """Give the result of an apply the exact status of the live object, in place.
+
+    A manifest cannot change the status. But the merge goes through a document, which lacks the fields that
+    only gRPC shows, and those of later releases. Without them, an unchanged object would look changed.
+    """
+    if kind.has_status and live.HasField("status"):
+        result.status.CopyFrom(live.status)
 
 
 def _selector_entries(values: Values, kind: Kind) -> set[Path]:

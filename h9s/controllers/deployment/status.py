@@ -23,6 +23,15 @@ PROGRESS_DEADLINE_EXCEEDED = "ProgressDeadlineExceeded"
 PAUSED, RESUMED = "DeploymentPaused", "DeploymentResumed"
 #: This value of `progressDeadlineSeconds` means no deadline.
 NO_DEADLINE = 2**31 - 1
+#: The status and the message of the condition Progressing during and after a rollout, by its reason. `{}` is
+#: the name of the new ReplicaSet. The messages are stored and compared (`is_about`), so they never change.
+_ROLLOUT_CONDITIONS = {
+    "NewReplicaSetCreated": ("True", 'Created new replica set "{}"'),
+    "FoundNewReplicaSet": ("True", 'Found new replica set "{}"'),
+    "ReplicaSetUpdated": ("True", 'ReplicaSet "{}" is progressing.'),
+    NEW_REPLICA_SET_AVAILABLE: ("True", 'ReplicaSet "{}" has successfully progressed.'),
+    PROGRESS_DEADLINE_EXCEEDED: ("False", 'ReplicaSet "{}" has timed out progressing.'),
+}
 
 
 def observed_status(
@@ -141,20 +150,18 @@ def _progressing(
         return None
     name = new.metadata.name
     if is_complete(deployment, status):
-        message = f'ReplicaSet "{name}" has successfully progressed.'
-        return _condition("True", NEW_REPLICA_SET_AVAILABLE, message, name)
-    if current is None or (conditions.details_of(current).replica_set != name and reason != RESUMED):
+        return _rollout_condition(NEW_REPLICA_SET_AVAILABLE, name)
+    if current is None or (not is_about(current, name) and reason != RESUMED):
         if is_reused:
-            return _condition("True", "FoundNewReplicaSet", f'Found new replica set "{name}"', name)
-        return _condition("True", "NewReplicaSetCreated", f'Created new replica set "{name}"', name)
+            return _rollout_condition("FoundNewReplicaSet", name)
+        return _rollout_condition("NewReplicaSetCreated", name)
     if reason == NEW_REPLICA_SET_AVAILABLE and status.replicas == status.updated_replicas:
         # The rollout is complete. Scaling, or a pod that fails later, does not start a new one.
         return None
     if _has_progressed(deployment.status, status):
-        return _condition("True", "ReplicaSetUpdated", f'ReplicaSet "{name}" is progressing.', name)
+        return _rollout_condition("ReplicaSetUpdated", name)
     if _has_timed_out(deployment, current, now):
-        message = f'ReplicaSet "{name}" has timed out progressing.'
-        return _condition("False", PROGRESS_DEADLINE_EXCEEDED, message, name)
+        return _rollout_condition(PROGRESS_DEADLINE_EXCEEDED, name)
     return None
 
 
@@ -180,13 +187,24 @@ def _deadline_seconds(deployment: apps_pb2.Deployment) -> int | None:
     return seconds if given and seconds != NO_DEADLINE else None
 
 
-def _condition(status: str, reason: str, message: str, replica_set: str = "") -> meta_pb2.Condition:
-    """Return a condition Progressing. `message` must contain the name `replica_set` in quotes, because
-    controllers of h9s 0.4.0 look for it there."""
-    details = meta_pb2.ConditionDetails(replica_set=replica_set)
-    return meta_pb2.Condition(
-        type=PROGRESSING, status=status, reason=reason, message=message, details=details
-    )
+def is_about(progress: meta_pb2.Condition, replica_set: str) -> bool:
+    """Return whether a condition Progressing describes the rollout of this ReplicaSet.
+
+    Kubernetes' form of the condition has no field for that. So this compares it with the condition that the
+    controller would write for the ReplicaSet, with the same reason.
+    """
+    if progress.reason not in _ROLLOUT_CONDITIONS:
+        return False
+    return progress.message == _rollout_condition(progress.reason, replica_set).message
+
+
+def _rollout_condition(reason: str, replica_set: str) -> meta_pb2.Condition:
+    status, message = _ROLLOUT_CONDITIONS[reason]
+    return _condition(status, reason, message.format(replica_set))
+
+
+def _condition(status: str, reason: str, message: str) -> meta_pb2.Condition:
+    return meta_pb2.Condition(type=PROGRESSING, status=status, reason=reason, message=message)
 
 
 def _put(status: apps_pb2.DeploymentStatus, condition: meta_pb2.Condition, now: Timestamp) -> None:

@@ -165,8 +165,10 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
             status=str(status.phase == replication.REPLICATED),
             reason=status.phase,
             message=status.message,
-            details=meta_pb2.ConditionDetails(cannot_grow=status.cannot_grow),
         )
+        # An ordinary claim gets no details, because `stack deploy` of 0.4.0 would report it as changed.
+        if status.cannot_grow:
+            condition.details.cannot_grow = True
         conditions.set_condition(claim.status.conditions, condition, observed.now)
         yield from operations_to(observed.claim, claim)
 

@@ -39,7 +39,7 @@ def decide(
     progress = conditions.get(deployment.status.conditions, status.PROGRESSING)
     if new is None or not old or progress is None:
         return NOTHING_TO_DO
-    if conditions.details_of(progress).replica_set != new.metadata.name:
+    if not status.is_about(progress, new.metadata.name):
         # The condition is still about the rollout before.
         return NOTHING_TO_DO
     # The update is complete.

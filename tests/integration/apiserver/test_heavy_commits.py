@@ -225,7 +225,7 @@ async def test_the_thread_of_a_heavy_commit_shares_no_cache_with_the_event_loop(
     watch(RoleIndex, "grants")
     watch(DecodedObjects, "at")
     watch(SortedKeys, "of")
-    watch(Tokens, "_current")
+    watch(Tokens, "_current_keys")
     async with restricted_user(monkeypatch) as ann:
         both = (outcome(ann, case, is_heavy=each) for case in CASES.values() for each in (True, False))
         await asyncio.gather(*both)

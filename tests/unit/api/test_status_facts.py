@@ -6,20 +6,24 @@ from unittest.mock import Mock
 
 import pytest
 
+from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec, BackupTargetSpec, BackupTargetStatus
 from h9s._pb.core_pb2 import ContainerStateWaiting
 from h9s._pb.image_pins_pb2 import StandbyImageReport
 from h9s._pb.meta_pb2 import Condition, ConditionDetails, ContainerImageDetails
 from h9s._pb.replication_pb2 import ReplicatedVolumeStatus
-from h9s.api import conditions, old_formats, previous_release
+from h9s.api import conditions, previous_release
 from h9s.api.images import image_pins
-from h9s.api.manifests.codec import to_dict
+from h9s.api.kinds import kind_of
+from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
+from h9s.api.managed_fields.steps import Action, step_towards
+from h9s.api.manifests.codec import from_dict, to_dict
 from h9s.api.objects import from_any
 from h9s.api.stacks import stack_labels, stack_volumes
 from h9s.api.volumes import replication
 from h9s.backups.append_only import is_untried
 from h9s.backups.restore_namespace import check_namespace_plan
-from h9s.controllers.deployment.status import observed_status
+from h9s.controllers.deployment.status import is_about, observed_status
 from h9s.controllers.replica_set.decide import with_observed_status
 from h9s.controllers.volumes import image_volumes
 from h9s.errors import RefusedError
@@ -33,8 +37,6 @@ WEB = ContainerImageDetails(name="web", exposed_ports=["80/tcp", "53/udp"], heal
 @pytest.mark.parametrize(
     ("type_", "message", "details"),
     [
-        ("Progressing", 'Created new replica set "web-1"', ConditionDetails(replica_set="web-1")),
-        ("Progressing", "Deployment is paused", ConditionDetails()),
         ("Ended", "web-a web-b", ConditionDetails(ended_pods=["web-a", "web-b"])),
         (
             "h9s.io/ImageDetails",
@@ -69,19 +71,27 @@ def test_a_deployment_names_its_replica_set_for_both_releases(available):
     progress = conditions.get(observed_status(web, new, [], now=1).conditions, "Progressing")
     assert progress is not None
     assert '"web-r1"' in progress.message
-    assert (
-        progress.details == old_formats.condition_details(progress) == ConditionDetails(replica_set="web-r1")
-    )
+    assert (is_about(progress, "web-r1"), is_about(progress, "web-r")) == (True, False)
 
 
-def test_an_upgrade_does_not_restart_the_deadline_of_a_rollout():
+@pytest.mark.parametrize("available", [0, 3], ids=["rolling out", "complete"])
+def test_an_ordinary_deployment_has_no_field_that_released_clients_lose(available):
+    """Their deploys compare an object with what has come back from its document."""
     web = deployment()
     web.spec.progress_deadline_seconds = 600
-    new = replica_set_of(web, revision=1)
+    new = replica_set_of(web, revision=1, replicas=3)
+    new.status.replicas = new.status.available_replicas = available
     web.status.CopyFrom(observed_status(web, new, [], now=1))
-    for condition in web.status.conditions:
-        condition.ClearField("details")
-    assert observed_status(web, new, [], now=2) == web.status
+    assert from_dict(to_dict(web)) == web
+
+
+def test_applying_a_manifest_again_changes_nothing_although_the_status_has_details():
+    options = ApplyOptions(now=1)
+    live = apply_document(None, to_dict(deployment()), kind_of(Deployment), options)
+    assert isinstance(live, Deployment)
+    live.status.conditions.add(type="Ended", status="True", details=ConditionDetails(ended_pods=["web-a"]))
+    again = apply_document(live, to_dict(deployment()), kind_of(Deployment), options)
+    assert step_towards(again, live).action is Action.UNCHANGED
 
 
 def test_manifests_show_none_of_these_fields():

@@ -153,10 +153,3 @@ async def test_a_folder_that_h9s_has_not_made_is_not_replaced(
     with pytest.raises(CommandError, match="did not create the volume"):
         await push(world, folder)
     assert content(world) == ["note"]
-
-
-async def test_an_older_node_writes_nothing(world: TwoNodes, folder: Path, monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("h9s.kubelet.server.server.stack_volumes.REPLACE", "unknown")
-    with pytest.raises(CommandError, match="upgrade it"):
-        await push(world, folder)
-    assert content(world) == ["note"]

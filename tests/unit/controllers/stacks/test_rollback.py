@@ -9,6 +9,12 @@ from h9s.api.objects import new_controller_ref
 from h9s.controllers.deployment import revisions
 from h9s.controllers.stacks.rollback import decide
 
+MESSAGES = {
+    "ReplicaSetUpdated": 'ReplicaSet "{}" is progressing.',
+    "NewReplicaSetAvailable": 'ReplicaSet "{}" has successfully progressed.',
+    "ProgressDeadlineExceeded": 'ReplicaSet "{}" has timed out progressing.',
+}
+
 
 @pytest.mark.parametrize(
     ("reason", "crashes", "cause"),
@@ -26,7 +32,8 @@ def test_only_a_failure_during_the_update_restores_the_template(reason, crashes,
         container.image = image
         replica_sets.append(revisions.new_replica_set(web))
         replica_sets[-1].metadata.uid = image
-    web.status.conditions.add(type="Progressing", reason=reason, message=f'"{replica_sets[1].metadata.name}"')
+    message = MESSAGES[reason].format(replica_sets[1].metadata.name)
+    web.status.conditions.add(type="Progressing", reason=reason, message=message)
     pod = core_pb2.Pod()
     pod.metadata.owner_references.append(new_controller_ref(replica_sets[1]))
     if crashes:
