@@ -237,6 +237,7 @@ class CommitStream:
         tried: set[str] = set()
         streams = 0
         while True:
+            # The event stays set, so that `_send` of the new stream sees it too. Only `_send` clears it.
             await self._wakeup.wait()
             server = calls.servers.for_writing(tried)
             if server is None:
@@ -285,6 +286,7 @@ class CommitStream:
         finally:
             self._stream = None
             stream.cancel()
+        # Neither task ever returns, so the group has ended with an error.
         raise failure
 
     async def _send(self, stream: _Stream) -> None:

@@ -92,7 +92,9 @@ class Authorizer:
         roles = RoleIndex(state, in_turns=False)
         return Authorizer(state, roles=roles, definitions=self.definitions.snapshot())
 
-    # Questions
+    # Questions. They return an answer, while the methods named `authorize...` raise ForbiddenError. For a
+    # user, RBAC decides and `denial` only adds the words. For a fixed role, the code that words the denial
+    # also decides, and `allows` asks it.
 
     def allows(self, caller: Identity, attributes: Attributes) -> bool:
         """Return whether the caller, of any role, has exactly this permission. Unlike with `allows_call`, the
@@ -113,8 +115,11 @@ class Authorizer:
         return message
 
     def denial_details(self, caller: Identity, attributes: Attributes) -> dict[str, str]:
-        """Return the details for an error whose message is the denial. Only a user's denial of a resource
-        begins with its subject."""
+        """Return the details for an error whose message is the denial.
+
+        The detail `subject` names what was denied, as `pods "web"` does in `pods "web" is forbidden`. Only a
+        denial to a user has that form, and only if it is about a resource and not a path.
+        """
         if caller.role != ROLE_USER or attributes.path:
             return {}
         return {"subject": subject_of(attributes)}
@@ -175,7 +180,13 @@ class Authorizer:
 
     def authorize_method(self, caller: Identity, name: str) -> None:
         """Check the method of a call, and the REST request for which it is made. Every call passes this
-        before any other check."""
+        before any other check.
+
+        1. A gateway that calls under its own identity may call only the few methods for gateways.
+        2. A call that a gateway makes on behalf of somebody must be one that gateways may pass on.
+        3. A user also needs the permission of the method. If the call is made for a REST request, which
+           `caller.request` then describes, the user needs the permission for that request too.
+        """
         if is_notifier(caller):
             notifier_role.authorize_method(caller, name)
         role = caller.role

@@ -106,15 +106,15 @@ def _parse_access(
         warnings.append(error.message)
         resource, _, api_group = text.partition(".")
         namespaced = True
+    # The name follows the resource after a slash, or is the optional third argument.
+    name = name or "".join(rest)
     return RequestInfo(
         verb=verb,
         api_group=api_group,
         resource=resource,
         subresource=subresource,
-        namespace=_namespace(
-            session, resource, name or "".join(rest), namespaced=namespaced and not everywhere
-        ),
-        name=name or "".join(rest),
+        namespace=_namespace(session, resource, name, namespaced=namespaced and not everywhere),
+        name=name,
     )
 
 

@@ -64,14 +64,13 @@ def check_query(arguments: Sequence[ObjectArgument], query: Query) -> None:
 
 def split_fields(kind: Kind, field_selector: str) -> tuple[str, FieldSelector]:
     """Split a field selector into the part that the apiservers apply, and the part that howbectl applies
-    after converting custom objects to the requested version. Callers name the parts `stored` and `served`,
-    after the version of the object that each applies to."""
+    after converting custom objects to the requested version."""
     if not field_selector or not kind.is_custom:
         return field_selector, FieldSelector()
     from h9s.api.custom_resources.field_selection import split_selector
 
-    stored, served = split_selector(kind, FieldSelector.parse(field_selector))
-    return str(stored), served
+    server_selector, own_selector = split_selector(kind, FieldSelector.parse(field_selector))
+    return str(server_selector), own_selector
 
 
 def nothing_found(results: Sequence[ReadResult], namespace: str) -> str:
@@ -82,18 +81,22 @@ def nothing_found(results: Sequence[ReadResult], namespace: str) -> str:
 
 async def read_argument(client: Client, argument: ObjectArgument, query: Query) -> ReadResult:
     """Read the objects of one argument. Raises NotFoundError if it names an object that does not exist."""
-    cls = argument.kind
+    kind = argument.kind
     namespace = query.namespace if argument.kind.namespaced else ""
     if argument.name:
-        found = await get_object(client, cls, argument.name, namespace, revision=query.revision)
+        found = await get_object(client, kind, argument.name, namespace, revision=query.revision)
         return ReadResult(argument, (found,))
-    stored, served = split_fields(cls, query.field_selector)
+    server_selector, own_selector = split_fields(kind, query.field_selector)
     listing = await client.list(
-        cls, namespace, label_selector=query.label_selector, field_selector=stored, revision=query.revision
+        kind,
+        namespace,
+        label_selector=query.label_selector,
+        field_selector=server_selector,
+        revision=query.revision,
     )
-    objects = await as_served(client, cls, listing.items)
+    objects = await as_served(client, kind, listing.items)
     return ReadResult(
-        argument, tuple(filter(served.matches, objects) if served else objects), listing.revision
+        argument, tuple(filter(own_selector.matches, objects) if own_selector else objects), listing.revision
     )
 
 
@@ -139,42 +142,44 @@ async def watch_query(
     If the history of the cluster no longer has the last revision, list the objects again and go on.
     """
     argument = initial.argument
-    cls = argument.kind
+    kind = argument.kind
     namespace = query.namespace if argument.kind.namespaced else ""
     if argument.name:
         query = replace(query, field_selector=f"metadata.name={argument.name}")
-    stored, served = split_fields(cls, query.field_selector)
+    server_selector, own_selector = split_fields(kind, query.field_selector)
     seen = _by_identity(initial.objects)
     revision = initial.revision
     while True:
         # There is no revision to watch from, after reading a single object or after a broken watch. List the
         # objects, and report how they differ from those seen so far.
         if not revision:
-            listed = await read_argument(client, ObjectArgument(cls), replace(query, revision=0))
+            listed = await read_argument(client, ObjectArgument(kind), replace(query, revision=0))
             revision = listed.revision
             before = seen
             seen = _by_identity(listed.objects)
             for message, event_type in _differences(before, seen):
                 changed(message, event_type)
         changes = client.watch(
-            cls,
+            kind,
             namespace,
             label_selector=query.label_selector,
-            field_selector=stored,
+            field_selector=server_selector,
             after_revision=revision,
         )
         try:
             async with aclosing(changes) as batches:
                 async for batch in batches:
-                    messages = await as_served(client, cls, [event.object for event in batch.events])
+                    messages = await as_served(client, kind, [event.object for event in batch.events])
                     for event, message in zip(batch.events, messages, strict=True):
                         was_selected = seen.pop(_identity(message), None) is not None
-                        if event.type.name != "DELETED" and (not served or served.matches(message)):
+                        if event.type.name != "DELETED" and (
+                            not own_selector or own_selector.matches(message)
+                        ):
                             seen[_identity(message)] = message
                             changed(message, "MODIFIED" if was_selected else "ADDED")
-                        # It was deleted, or no longer matches `served`, the part of the field selector that
-                        # howbectl applies. An object that `served` has always hidden is not reported.
-                        elif was_selected or not served:
+                        # It was deleted, or no longer matches the selector that howbectl applies itself.
+                        # An object that this selector has always hidden is not reported.
+                        elif was_selected or not own_selector:
                             changed(message, "DELETED")
         except (CompactedError, FutureRevisionError):
             revision = 0
@@ -217,8 +222,11 @@ async def watch_object(
             async with aclosing(changes) as batches:
                 async for batch in batches:
                     for event in batch.events:
-                        left = [] if event.type is EventType.DELETED else [event.object]
-                        yield next(iter(await as_served(client, cls, left)), None)
+                        if event.type is EventType.DELETED:
+                            yield None
+                        else:
+                            (converted,) = await as_served(client, cls, [event.object])
+                            yield converted
         except (CompactedError, FutureRevisionError):
             continue
         except InvalidError as error:

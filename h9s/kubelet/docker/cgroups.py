@@ -86,8 +86,10 @@ def _group_of(container_id: str, path: str) -> str:
     """Return the container's own cgroup, which includes all cgroups below it, or "" where the path does not
     contain the container."""
     names = path.split("/")
-    depth = next((depth for depth, name in enumerate(names, 1) if container_id in name), 0)
-    return "/".join(names[:depth])
+    for depth, name in enumerate(names, 1):
+        if container_id in name:
+            return "/".join(names[:depth])
+    return ""
 
 
 def _number(file: Path) -> int:

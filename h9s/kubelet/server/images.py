@@ -43,7 +43,8 @@ class ImagesServer(images_pb2_grpc.ImagesServicer, images_pb2_grpc.ImageArchives
         """Receive an archive, and keep it if it has arrived whole."""
 
         async def next_request() -> images_pb2.UploadImageRequest:
-            # An empty response asks the caller for its next message.
+            # The caller sends each message only when an empty response asks for it. If the caller has closed
+            # the stream, the result is an empty request, which has neither `data` nor `end`.
             await context.write(images_pb2.UploadImageResponse())
             return await anext(aiter(requests), images_pb2.UploadImageRequest())
 

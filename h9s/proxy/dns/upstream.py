@@ -136,7 +136,7 @@ class Upstream:
         rng: random.Random,
         exchange: Exchange | None = None,
         timeout: float = _TIMEOUT,
-        behind_systemd: Callable[[], Sequence[Server]] = tuple,
+        behind_systemd: Callable[[], Sequence[Server]] = lambda: (),
     ) -> None:
         """Start with an empty cache.
 
@@ -147,6 +147,7 @@ class Upstream:
         self._servers = servers
         self._clock = clock
         self._rng = rng
+        # The default is this module's function `ask`, which sends one query to one server.
         self._exchange = exchange or ask
         self._timeout = timeout
         self._cache = AnswerCache(clock)
@@ -230,7 +231,7 @@ class Upstream:
 
         If there is no quick answer, the stub either waits for LLMNR or is just slow on a busy machine. To
         tell which, it is also asked for `localhost`. It reads queries in order, so if it answers that one
-        first, it is waiting for LLMNR.
+        first, it is waiting for LLMNR, and this raises TimeoutError.
         """
         asking = asyncio.ensure_future(self._exchange(query, _SYSTEMD_STUB, timeout=self._timeout))
         try:

@@ -89,5 +89,6 @@ def _operation(operation: Operation, schemas: Schemas, *, is_custom: bool) -> Do
             written["requestBody"] = {"required": required, "content": dict.fromkeys(consumes, taken)}
         else:
             written["consumes"] = consumes
-            parameters.append({"name": "body", "in": "body", "required": required, **taken})
+            body = {"name": "body", "in": "body", "required": required, **taken}
+            written["parameters"] = [*parameters, body]
     return written
