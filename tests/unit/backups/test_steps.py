@@ -85,7 +85,7 @@ def test_types_that_an_older_coordinator_has_left_behind_are_not_believed():
 def test_a_plan_that_an_older_server_has_cut_off_replaces_nothing(status, option, is_confirmed, monkeypatch):
     confirmed = []
 
-    async def plan(_, spec: BackupRestoreSpec, *, joins):
+    async def plan(_, spec: BackupRestoreSpec, *, joins_running):
         return BackupRestore(spec=spec, status=status)
 
     async def finish(_, restore, *, goes_on):
