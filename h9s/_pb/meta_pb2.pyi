@@ -404,12 +404,9 @@ class ConditionDetails(_message.Message):
 
     ENDED_PODS_FIELD_NUMBER: _builtins.int
     CONTAINERS_FIELD_NUMBER: _builtins.int
-    CANNOT_GROW_FIELD_NUMBER: _builtins.int
-    cannot_grow: _builtins.bool
-    """Replicated, of a claim: its volume should grow, but something is in the way."""
     @_builtins.property
     def ended_pods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """Ended, of a ReplicaSet and its Deployment: the pods that have done their work and are not replaced."""
+        """Ended, of a ReplicaSet: the pods that have done their work and are not replaced."""
 
     @_builtins.property
     def containers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ContainerImageDetails]:
@@ -420,11 +417,10 @@ class ConditionDetails(_message.Message):
         *,
         ended_pods: _abc.Iterable[_builtins.str] | None = ...,
         containers: _abc.Iterable[Global___ContainerImageDetails] | None = ...,
-        cannot_grow: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_grow", b"cannot_grow", "containers", b"containers", "ended_pods", b"ended_pods"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["containers", b"containers", "ended_pods", b"ended_pods"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,7 +1,8 @@
 """Reads the details of a condition that 0.4.0 or earlier has stored, which has only its message. Pure.
 
 Those versions no longer change, so neither do their texts. A condition also loses its details when a client
-writes the status as JSON, until the component that owns the condition changes it again.
+writes the status as JSON, until the component that owns the condition changes it again. A Deployment's
+condition Ended never has details, for the sake of released clients.
 """
 
 from __future__ import annotations
@@ -18,8 +19,6 @@ def condition_details(condition: Condition) -> ConditionDetails:
         case "h9s.io/ImageDetails":
             lines = (line.split() for line in message.splitlines())
             return ConditionDetails(containers=[_image_details(*words) for words in lines if words])
-        case "Replicated":
-            return ConditionDetails(cannot_grow="it cannot grow" in message)
     return ConditionDetails()
 
 

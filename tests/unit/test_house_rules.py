@@ -236,6 +236,7 @@ OWN_SEARCHES = {
     "api/validation.py": "compares two whole errors, without the positions in lists",
     "apiserver/admission/policies/expressions.py": "checks a message that a user has written",
     "cli/editor.py": "shows each line of an error as a comment",
+    "cli/resources/transfers.py": "a claim's condition, which released clients need without new fields",
     "gateway/connection.py": "an error of aiohttp",
     "gateway/own_api/submissions/stacks.py": "shows each line of a Compose error by the place before it",
     "gateway/web/static/components/basics.js": "shows what is in backticks as code",

@@ -17,6 +17,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from h9s._pb.core_pb2 import Pod
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.managed_fields.last_applied import (
     LAST_APPLIED_PATH,
@@ -139,18 +140,20 @@ def apply_document(
     if is_default_manager:
         update_last_applied(result, config)
     if live is not None and not kind.is_custom:
-        _keep_status(result, live, kind)
+        _keep_what_the_cluster_wrote(result, live, kind)
     return result
 
 
-def _keep_status(result: Any, live: Any, kind: Kind) -> None:
-    """Give the result of an apply the exact status of the live object, in place.
+def _keep_what_the_cluster_wrote(result: Any, live: Any, kind: Kind) -> None:
+    """Give the result of an apply the live object's exact status, and a pod's `created_with_node`, in place.
 
-    A manifest cannot change the status. But the merge goes through a document, which lacks the fields that
+    A manifest cannot change them. But the merge goes through a document, which lacks the fields that
     only gRPC shows, and those of later releases. Without them, an unchanged object would look changed.
     """
     if kind.has_status and live.HasField("status"):
         result.status.CopyFrom(live.status)
+    if isinstance(live, Pod) and live.HasField("created_with_node"):
+        result.created_with_node = live.created_with_node
 
 
 def _selector_entries(values: Values, kind: Kind) -> set[Path]:

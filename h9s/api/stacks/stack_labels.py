@@ -41,7 +41,7 @@ HOST_GATEWAY = "h9s.io/host-gateway"
 DNS = "h9s.io/dns"
 #: On a pod: `on-failure` lets a container stay ended if it exits with 0 although nobody has told it to stop.
 RESTART, ON_FAILURE = "h9s.io/restart", "on-failure"
-#: The condition of a ReplicaSet and its Deployment whose details name the pods that have stayed ended in
+#: The condition of a ReplicaSet and its Deployment that names the pods that have stayed ended in
 #: this way. They count as replicas.
 ENDED = "Ended"
 #: On a pod: the container is ready only while its image's HEALTHCHECK succeeds. The value is `image`, and

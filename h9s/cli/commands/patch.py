@@ -91,6 +91,9 @@ def patch_command(
             patched = strategic_merge_patch(document, patch, message.DESCRIPTOR, extended=True)
         if any(patched.get(name) != document[name] for name in ("apiVersion", "kind")):
             raise CommandError("a patch cannot change the kind of an object")
+        if patched == to_dict(message):
+            # The message stays as it is, with the fields that only gRPC shows.
+            return
         changed = from_dict(patched, custom=[session.kinds.of(message)])
         message.CopyFrom(changed)  # type: ignore[arg-type]  # the same kind
 

@@ -209,7 +209,8 @@ class Transfer:
                 return size, "increase its limit"
             state = conditions.get(claim.status.conditions, replication.CONDITION) or Condition()
             is_late = self.timeout and self.client.clock.monotonic() - began >= self.timeout
-            if is_late or conditions.details_of(state).cannot_grow:
+            # A claim has no field for this, and the user may not be allowed to read the volume's record.
+            if is_late or replication.CANNOT_GROW in state.message:
                 return size, state.message or "it did not grow in time"
             await asyncio.sleep(_POLL_SECONDS)
 

@@ -62,7 +62,11 @@ def observed_status(
     # This condition names the pods of a stack that have done their work and still count as replicas.
     ended = conditions.get(new.status.conditions, stack_labels.ENDED) if new is not None else None
     if ended is not None:
-        _put(status, copy.deepcopy(ended), moment)
+        # The copy has no details. With them, `stack deploy` of 0.4.0 would take the Deployment for changed,
+        # and could replace its pods. `details_of` reads the names from the message, which is only a list.
+        ended = copy.deepcopy(ended)
+        ended.ClearField("details")
+        _put(status, ended, moment)
     else:
         conditions.remove(status.conditions, stack_labels.ENDED)
     if _deadline_seconds(deployment) is None:
@@ -228,7 +232,4 @@ def _same(current: meta_pb2.Condition | None, condition: meta_pb2.Condition) -> 
         and current.status == condition.status
         and current.reason == condition.reason
         and current.message == condition.message
-        # A condition that h9s 0.4.0 wrote has no `details`, and `details_of` derives them from its message.
-        # So it counts as the same, is not replaced, and keeps its time.
-        and conditions.details_of(current) == conditions.details_of(condition)
     )

@@ -166,9 +166,6 @@ def _volume_changes(observed: ObservedVolume) -> Iterator[api_pb2.Operation]:
             reason=status.phase,
             message=status.message,
         )
-        # An ordinary claim gets no details, because `stack deploy` of 0.4.0 would report it as changed.
-        if status.cannot_grow:
-            condition.details.cannot_grow = True
         conditions.set_condition(claim.status.conditions, condition, observed.now)
         yield from operations_to(observed.claim, claim)
 

@@ -8,7 +8,7 @@ import pytest
 
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec, BackupTargetSpec, BackupTargetStatus
-from h9s._pb.core_pb2 import ContainerStateWaiting
+from h9s._pb.core_pb2 import ContainerStateWaiting, Pod
 from h9s._pb.image_pins_pb2 import StandbyImageReport
 from h9s._pb.meta_pb2 import Condition, ConditionDetails, ContainerImageDetails
 from h9s._pb.replication_pb2 import ReplicatedVolumeStatus
@@ -43,9 +43,7 @@ WEB = ContainerImageDetails(name="web", exposed_ports=["80/tcp", "53/udp"], heal
             "db starting\nweb 80/tcp 53/udp healthy",
             ConditionDetails(containers=[ContainerImageDetails(name="db", health="starting"), WEB]),
         ),
-        ("Replicated", "it cannot grow to 1Ti on n1: no room", ConditionDetails(cannot_grow=True)),
-        ("Replicated", "", ConditionDetails()),
-        ("Ready", "it cannot grow", ConditionDetails()),
+        ("Ready", "web-a web-b", ConditionDetails()),
     ],
 )
 def test_a_stored_condition_without_details_is_read_from_its_message(type_, message, details):
@@ -75,13 +73,15 @@ def test_a_deployment_names_its_replica_set_for_both_releases(available):
 
 
 @pytest.mark.parametrize("available", [0, 3], ids=["rolling out", "complete"])
-def test_an_ordinary_deployment_has_no_field_that_released_clients_lose(available):
+def test_a_deployment_has_no_field_that_released_clients_lose(available):
     """Their deploys compare an object with what has come back from its document."""
     web = deployment()
     web.spec.progress_deadline_seconds = 600
     new = replica_set_of(web, revision=1, replicas=3)
     new.status.replicas = new.status.available_replicas = available
+    new.status.conditions.extend(with_observed_status(new, [], ended=["web-a"], now=1).status.conditions)
     web.status.CopyFrom(observed_status(web, new, [], now=1))
+    assert stack_labels.ended_pods(web.status.conditions) == ["web-a"]
     assert from_dict(to_dict(web)) == web
 
 
@@ -91,6 +91,15 @@ def test_applying_a_manifest_again_changes_nothing_although_the_status_has_detai
     assert isinstance(live, Deployment)
     live.status.conditions.add(type="Ended", status="True", details=ConditionDetails(ended_pods=["web-a"]))
     again = apply_document(live, to_dict(deployment()), kind_of(Deployment), options)
+    assert step_towards(again, live).action is Action.UNCHANGED
+
+
+def test_applying_a_pod_again_changes_nothing_although_it_records_who_chose_its_node():
+    options = ApplyOptions(now=1)
+    live = apply_document(None, to_dict(pod()), kind_of(Pod), options)
+    assert isinstance(live, Pod)
+    live.created_with_node = False
+    again = apply_document(live, to_dict(pod()), kind_of(Pod), options)
     assert step_towards(again, live).action is Action.UNCHANGED
 
 

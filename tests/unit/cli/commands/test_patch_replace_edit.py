@@ -40,6 +40,15 @@ def test_a_strategic_patch_changes_one_container(cluster: FakeCluster, howbectl:
     assert howbectl("patch deploy/web -p", patch).lines == ["deployment.apps/web patched (no change)"]
 
 
+def test_a_patch_that_changes_nothing_keeps_the_details_of_a_condition(cluster, howbectl):
+    web = stored(cluster)
+    web.status.conditions.add(type="Ended", status="True").details.ended_pods.append("web-a")
+    cluster.put(web)
+    result = howbectl("patch deploy web --subresource=status -p {}")
+    assert result.lines == ["deployment.apps/web patched (no change)"]
+    assert stored(cluster).status == web.status
+
+
 def test_a_merge_patch_and_a_json_patch(cluster: FakeCluster, howbectl: Howbectl) -> None:
     howbectl("patch deploy web --type=merge -p", '{"metadata": {"labels": {"old": null, "new": "2"}}}')
     assert dict(stored(cluster).metadata.labels) == {"new": "2"}
