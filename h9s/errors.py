@@ -291,6 +291,13 @@ class UsageError(H9sError):
     exit_code = 2
 
 
+class CommandError(H9sError):
+    """A command is understood, but cannot be carried out."""
+
+    reason = "Command"
+    grpc_code = "FAILED_PRECONDITION"
+
+
 class DamagedError(H9sError):
     """Data on disk is not what was written."""
 

@@ -170,6 +170,11 @@ def new_controller_ref(owner: ApiObject) -> meta_pb2.OwnerReference:
     return reference
 
 
+def key_name(key: api_pb2.ObjectKey) -> str:
+    """Return the name of the object with this key, in the form that `object_name` gives."""
+    return f"{key.kind.lower()}{'.' if key.group else ''}{key.group}/{key.name}"
+
+
 def object_name(message: ApiObject) -> str:
     """Return how messages name an object: `pod/web` or `deployment.apps/web`."""
     kind = kind_of(message)

@@ -11,9 +11,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from h9s.cli.errors import CommandError
 from h9s.config import ClientConfig, Context
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 DEFAULT = "default"
 

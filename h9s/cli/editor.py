@@ -9,8 +9,7 @@ from typing import TypeVar
 
 import click
 
-from h9s.cli.errors import CommandError
-from h9s.errors import ConflictError, H9sError, InvalidError
+from h9s.errors import CommandError, ConflictError, H9sError, InvalidError
 
 T = TypeVar("T")
 

@@ -1,4 +1,4 @@
-"""howbectl's own error, and how errors and warnings are printed.
+"""How errors and warnings are printed.
 
 The format is kubectl's, which scripts rely on: `Error from server (NotFound): pods "web" not found` for an
 error of the cluster, `error: ...` for everything else.
@@ -10,13 +10,12 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import ClassVar
 
 import click
 
-from h9s.cli.printers.tables import printable
 from h9s.errors import (
     AlreadyExistsError,
+    CommandError,
     CompactedError,
     ConflictError,
     ForbiddenError,
@@ -30,6 +29,7 @@ from h9s.errors import (
     TooLargeError,
     UnauthenticatedError,
 )
+from h9s.syntax.control_characters import printable
 
 _FROM_SERVER = (
     AlreadyExistsError,
@@ -47,12 +47,6 @@ _FROM_SERVER = (
 
 #: If it is set, warnings are added to this list instead of being printed.
 WARNINGS: ContextVar[list[str] | None] = ContextVar("warnings", default=None)
-
-
-class CommandError(H9sError):
-    """An error for a command that howbectl understands, but cannot carry out."""
-
-    reason: ClassVar[str] = "Command"
 
 
 @contextmanager

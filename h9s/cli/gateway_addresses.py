@@ -11,13 +11,12 @@ from collections.abc import Iterable, Sequence
 from h9s._pb import cluster_pb2, coordination_pb2, network_pb2
 from h9s.api.network import cluster_network
 from h9s.api.network.virtual_ips import VIRTUAL_IP_LABEL, held_addresses
-from h9s.cli.errors import CommandError
 from h9s.client.access.kubeconfig import GATEWAY_OFFSET, LOCAL_API_HOST, LOCAL_API_OFFSET
 from h9s.client.client import Client
 from h9s.client.cluster.gateways import Address, list_gateways
 from h9s.client.election import NAMESPACE
 from h9s.config import is_address
-from h9s.errors import ForbiddenError, UsageError
+from h9s.errors import CommandError, ForbiddenError, UsageError
 
 _NO_GATEWAY = "no gateway is ready: `h9s up` and `h9s server` start them; use --address to specify one"
 

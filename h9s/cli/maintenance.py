@@ -11,17 +11,18 @@ import click
 
 from h9s._pb.maintenance_pb2 import Maintenance, MaintenanceSpec
 from h9s.api.machines import maintenance
-from h9s.cli.errors import CommandError, confirm, print_warning
+from h9s.cli.errors import confirm, print_warning
 from h9s.cli.options import output_option, timeout_option
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.client.machines.maintenance_checks import plan_turns
 from h9s.client.machines.maintenance_plans import predicted
 from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import TimeoutExpiredError, UnavailableError, UsageError
+from h9s.errors import CommandError, TimeoutExpiredError, UnavailableError, UsageError
 from h9s.presentation import plans
 from h9s.programs.command_line import goes_on_despite
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

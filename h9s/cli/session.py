@@ -15,9 +15,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from h9s.cli.errors import CommandError
 from h9s.clock import Clock, SystemClock, system_random
-from h9s.errors import TimeoutExpiredError, UnavailableError, UsageError
+from h9s.errors import CommandError, TimeoutExpiredError, UnavailableError, UsageError
 from h9s.syntax.caches import cached_property
 
 if TYPE_CHECKING:

@@ -15,10 +15,9 @@ import click
 
 from h9s._pb import api_pb2, core_pb2
 from h9s.api.workloads.pods import all_containers, is_terminal
-from h9s.cli.errors import CommandError
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
-from h9s.errors import H9sError, UnavailableError
+from h9s.errors import CommandError, H9sError, UnavailableError
 from h9s.presentation.columns.pods import pod_status
 
 if TYPE_CHECKING:

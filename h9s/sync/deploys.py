@@ -17,21 +17,21 @@ from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.manifests.text_encoding import decode
 from h9s.api.objects import object_name
 from h9s.api.stacks import syncs
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.apply import apply_manifests
 from h9s.cli.resources.manifests import parse_manifests
 from h9s.cli.resources.synced import digest_of, entry_of
-from h9s.cli.resources.transfers import Transfer
 from h9s.cli.session import Session
 from h9s.cli.stacks.deployment import StackDeployment
-from h9s.cli.stacks.volumes import StackVolumes
 from h9s.client.client import Client
 from h9s.compose import files
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
 from h9s.diagnosis.rules import WORKLOAD_KINDS as DIAGNOSED_KINDS
-from h9s.errors import H9sError, InvalidError
+from h9s.errors import CommandError, H9sError, InvalidError
 from h9s.stacks.deployed import read_externals
+from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.installation.search import data_folders
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, plain_name, service_of
 from h9s.stacks.proxies import read_surroundings
@@ -40,6 +40,7 @@ from h9s.sync.checkout import FolderSource
 from h9s.sync.encrypted_manifests import checked_manifests
 from h9s.sync.folders import Folder, rough_text
 from h9s.sync.owned_data import OwnedData
+from h9s.transfers.transfer import Transfer
 
 #: How long the pod that takes a folder's files may need to start.
 _TRANSFER_SECONDS = 180.0
@@ -111,7 +112,9 @@ class StackFolder:
     async def overwrite(self, client: Client, mounts: Sequence[compose.Folder]) -> None:
         """Write their files to their volumes. That stops the services that use these."""
         for each in mounts:
-            transfer = Transfer(client, self.stack.namespace, each.claim, _TRANSFER_SECONDS, quiet=True)
+            transfer = Transfer(
+                client, self.stack.namespace, each.claim, _TRANSFER_SECONDS, TerminalReporter(quiet=True)
+            )
             try:
                 await transfer.push(each.path)
             except H9sError as error:
@@ -136,7 +139,9 @@ class StackFolder:
             shared_networks=networks,
             harmless_middlewares=harmless,
         )
-        volumes = await StackVolumes.read(client, stack, timeout=_TRANSFER_SECONDS, quiet=True)
+        volumes = await StackVolumes.read(
+            client, stack, timeout=_TRANSFER_SECONDS, reporter=TerminalReporter(quiet=True)
+        )
         surroundings = await read_surroundings(client, stack, given)
         if self.expects_proxy and not any(each.runs for each in surroundings.proxies):
             surroundings.proxies.append(Proxy().running())

@@ -12,8 +12,8 @@ from h9s._pb.apps_pb2 import ReplicaSet
 from h9s._pb.core_pb2 import Event, Node, Pod
 from h9s.api.scheduling.rebalancing import MOVE, last_failure, marked_to_move
 from h9s.cli.commands.rebalance import rebalance
-from h9s.cli.errors import CommandError
 from h9s.client import operations
+from h9s.errors import CommandError
 from h9s.settings.table import Rebalancing
 from tests.sim.planning import NAMES, THREE, budget, make, serving, workload
 

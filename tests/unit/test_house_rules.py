@@ -181,7 +181,7 @@ def test_programs_are_started_in_one_place():
 OWN_WAITS_FOR_THE_LOOP = {
     "monitoring/metrics.py": "the server's own threads, which wait for a limited time",
     "ingress/acme/transport.py": "each session has its own thread, which shares nothing",
-    "cli/archives.py": "howbectl copies one archive at a time",
+    "transfers/archives.py": "its threads wait only for a call, which needs no thread",
     "cli/terminal.py": "its own thread, which only reads the terminal",
     "testing/namespaces.py": "only tests use it",
 }
@@ -236,7 +236,7 @@ OWN_SEARCHES = {
     "api/validation.py": "compares two whole errors, without the positions in lists",
     "apiserver/admission/policies/expressions.py": "checks a message that a user has written",
     "cli/editor.py": "shows each line of an error as a comment",
-    "cli/resources/transfers.py": "a claim's condition, which released clients need without new fields",
+    "transfers/transfer.py": "a claim's condition, which released clients need without new fields",
     "gateway/connection.py": "an error of aiohttp",
     "gateway/own_api/submissions/stacks.py": "shows each line of a Compose error by the place before it",
     "gateway/web/static/components/basics.js": "shows what is in backticks as code",

@@ -12,7 +12,6 @@ import click
 from h9s.api.labels import Selector
 from h9s.api.managed_fields.ownership import ApplyOptions
 from h9s.api.managed_fields.steps import Step
-from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     apply_options,
     command,
@@ -29,7 +28,7 @@ from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.apply import apply_manifests, find_prunable, read_apply_steps
 from h9s.cli.resources.manifests import ComposeFileError, kind_and_name, read_manifests
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -14,11 +14,12 @@ from h9s.cli.describe.rbac import RULE_HEADER, rule_rows
 from h9s.cli.errors import print_warning
 from h9s.cli.options import all_namespaces_option, group, output_option, pass_session
 from h9s.cli.printers.objects import print_document
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.tables import align
 from h9s.cli.resources.permissions import URL_VERBS, find_resource
 from h9s.cli.session import Session
 from h9s.client.access.kubeconfig import EXEC_VERSION
 from h9s.errors import InvalidError, UsageError
+from h9s.syntax.control_characters import printable
 
 
 @group("auth")

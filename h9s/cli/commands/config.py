@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.cli.completion import complete_contexts
-from h9s.cli.errors import CommandError
 from h9s.cli.options import group, no_headers_option, pass_session
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 if TYPE_CHECKING:
     from h9s.config import ClientConfig

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb import core_pb2
-from h9s.cli.archives import RemoteContainer
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.pods import choose_container
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object
-from h9s.errors import UnavailableError, UsageError
+from h9s.errors import CommandError, UnavailableError, UsageError
+from h9s.transfers.archives import RemoteContainer
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -49,7 +49,7 @@ def cp_command(session: Session, source: str, destination: str, container: str, 
         remote = RemoteContainer(client, namespace, in_pod.pod, choose_container(pod, container))
         try:
             if from_spec.pod:
-                await remote.download(from_spec.path, Path(to_spec.path))
+                await remote.download(from_spec.path, Path(to_spec.path), TerminalReporter())
             else:
                 await remote.upload(Path(from_spec.path), to_spec.path, preserve=not no_preserve)
         except UnavailableError as error:

@@ -14,7 +14,7 @@ from h9s._pb import core_pb2
 from h9s.api.kinds import kind_of
 from h9s.api.labels import Selector
 from h9s.cli.completion import complete_nodes
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import (
     command,
     dry_run_option,
@@ -23,7 +23,7 @@ from h9s.cli.options import (
     selector_option,
     timeout_option,
 )
-from h9s.cli.resources.commits import commit
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.delete import wait_until_deleted
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.waiting import waiting_for
@@ -39,11 +39,13 @@ from h9s.client.nodes.drain_steps import (
     problems_when_off,
     release_node,
 )
+from h9s.client.objects.commits import commit
 from h9s.client.objects.served_objects import get_object
 from h9s.client.objects.updates import write_operation
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.waiting import wait_until
 from h9s.errors import (
+    CommandError,
     ConflictError,
     ForbiddenError,
     H9sError,
@@ -274,7 +276,7 @@ async def _evict(
 ) -> bool:
     """Try to evict a pod. Return whether it is being deleted, or gone already."""
     try:
-        await commit(client, [draining.removal(pod)], dry_run=draining.dry_run)
+        await commit(client, [draining.removal(pod)], TerminalReporter(), dry_run=draining.dry_run)
     except TooManyDisruptionsError as error:
         on_delayed(pod, error.message)
         return False

@@ -8,13 +8,12 @@ import click
 
 from h9s._pb import api_pb2
 from h9s.cli.completion import complete_pods
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, container_option, pass_session
 from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.resources.pods import choose_container, find_pods
 from h9s.cli.session import Session
 from h9s.cli.terminal import can_use_tty, exit_with, local_terminal_size, stream_until_exit
-from h9s.errors import UnavailableError, UsageError
+from h9s.errors import CommandError, UnavailableError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -16,13 +16,12 @@ from h9s._pb import core_pb2
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images import loaded_images
 from h9s.api.workloads import pods
-from h9s.cli.errors import CommandError
 from h9s.cli.options import group, pass_session, timeout_option
 from h9s.cli.printers.tables import align
 from h9s.cli.resources.images import WAIT_SECONDS, by_cause, load_and_wait, some
 from h9s.cli.session import Session
 from h9s.concurrency.waiting import until_readable
-from h9s.errors import ForbiddenError, NotFoundError, UsageError
+from h9s.errors import CommandError, ForbiddenError, NotFoundError, UsageError
 from h9s.presentation.columns.column import age
 from h9s.syntax.image_names import short_name
 from h9s.syntax.suggestions import suggestion

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     HowbectlCommand,
     all_namespaces_option,
@@ -21,13 +20,13 @@ from h9s.cli.options import (
     selector_option,
 )
 from h9s.cli.printers.objects import object_name, print_reports
-from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import KeyChanges, is_change, parse_changes
 from h9s.cli.resources.object_arguments import parse_object_arguments
 from h9s.cli.resources.read import Query, check_query, read_objects
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -8,11 +8,10 @@ from typing import IO, TYPE_CHECKING
 
 import click
 
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.config import ClientConfig

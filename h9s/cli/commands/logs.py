@@ -15,14 +15,14 @@ import click
 from h9s._pb import api_pb2
 from h9s._pb.saved_logs_pb2 import ReadSavedLogRequest, SavedLog
 from h9s.cli.completion import complete_pods
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import DURATION, command, container_option, pass_session, selector_option
-from h9s.cli.printers.tables import printable
 from h9s.cli.resources.log_sources import Source, Wanted, find_sources
 from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.session import Session
-from h9s.errors import H9sError, UnavailableError, UsageError
+from h9s.errors import CommandError, H9sError, UnavailableError, UsageError
 from h9s.presentation.history import parse_time
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

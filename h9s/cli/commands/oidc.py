@@ -10,14 +10,15 @@ import click
 
 from h9s._pb.config_pb2 import Secret
 from h9s.api.access.oidc import NAMESPACE, SECRET_NAME
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import group, pass_session
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.cli.setting_options import setting_option
 from h9s.client import operations
-from h9s.errors import InvalidError, RefusedError, UsageError
+from h9s.errors import CommandError, InvalidError, RefusedError, UsageError
 from h9s.settings.table import Oidc
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s._pb.access_pb2 import TryProviderResponse

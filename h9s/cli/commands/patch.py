@@ -13,14 +13,13 @@ from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import from_dict, to_dict
 from h9s.api.manifests.yaml_text import documents
 from h9s.api.patch import json_patch, merge_patch, strategic_merge_patch
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, dry_run_option, object_output_option, objects_argument, pass_session
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.files import decode_text
 from h9s.cli.resources.object_arguments import parse_named_arguments
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 
 @command("patch")

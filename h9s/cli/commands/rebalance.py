@@ -12,17 +12,18 @@ import click
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s.api.scheduling import rebalancing
 from h9s.api.workloads import pods
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import command, pass_session, timeout_option
-from h9s.cli.resources.commits import commit
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.cli.setting_options import setting_option
+from h9s.client.objects.commits import commit
 from h9s.client.objects.served_objects import get_object
 from h9s.client.objects.updates import write_operation
+from h9s.client.reporter import Reporter
 from h9s.concurrency.bounded import gather_bounded
-from h9s.errors import ConflictError, NotFoundError, UsageError
+from h9s.errors import CommandError, ConflictError, NotFoundError, UsageError
 from h9s.placement.rebalance import CLASSES, Rebalancer
 from h9s.settings.table import Rebalancing
 from h9s.syntax.durations import human_duration, parse_duration
@@ -168,7 +169,7 @@ async def _read(client: Client, setting: Rebalancing, namespace: str, timeout: f
 async def _request_move(client: Client, pod: Pod) -> bool:
     """Ask for the pod to be moved. Return False if it has changed since it was chosen."""
     try:
-        await commit(client, [write_operation(rebalancing.marked_to_move(pod), patch=True)], warn=False)
+        await commit(client, [write_operation(rebalancing.marked_to_move(pod), patch=True)], Reporter())
     except (ConflictError, NotFoundError):
         return False
     return True

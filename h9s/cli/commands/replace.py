@@ -10,7 +10,6 @@ import click
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject, Kind, kind_of
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, creation_options, filename_option, pass_session, timeout_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.delete import DeleteOptions, delete_objects, wait_until_deleted
@@ -19,7 +18,7 @@ from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query
 from h9s.cli.resources.write import create_objects, replace_objects
 from h9s.cli.session import Session
-from h9s.errors import FieldError, InvalidError
+from h9s.errors import CommandError, FieldError, InvalidError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

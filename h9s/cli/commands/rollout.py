@@ -15,7 +15,7 @@ from h9s.api.kinds import ApiObject
 from h9s.api.labels import Selector
 from h9s.cli.describe.containers import add_pod_template
 from h9s.cli.describe.description import Section
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.history import rollouts
 from h9s.cli.options import group, objects_argument, pass_session, selector_option, timeout_option
 from h9s.cli.printers.objects import print_reports
@@ -32,7 +32,7 @@ from h9s.concurrency.tasks import abandon, cancel_and_wait
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rollouts import RolledOut, progress
 from h9s.diagnosis.verdict import State
-from h9s.errors import H9sError, NotFoundError, RefusedError, UsageError
+from h9s.errors import CommandError, H9sError, NotFoundError, RefusedError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

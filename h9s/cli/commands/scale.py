@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s.api.kinds import ApiObject, Kind
-from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     all_option,
     command,
@@ -21,7 +20,7 @@ from h9s.cli.resources.object_arguments import ObjectArgument, parse_named_argum
 from h9s.cli.resources.read import Query, check_query, read_objects
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

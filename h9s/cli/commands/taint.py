@@ -12,13 +12,12 @@ import click
 from h9s._pb import core_pb2, placement_pb2
 from h9s.api.kinds import ApiObject
 from h9s.cli.completion import complete_nodes
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, object_output_option, pass_session, selector_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 from h9s.syntax import names
 
 if TYPE_CHECKING:

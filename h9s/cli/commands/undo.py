@@ -11,9 +11,10 @@ from h9s.cli.history.changes import show_secrets_option
 from h9s.cli.history.revisions import parse_past_options, revision_at
 from h9s.cli.options import command, objects_argument, pass_session
 from h9s.cli.printers.objects import object_name
-from h9s.cli.resources.commits import commit
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.object_arguments import parse_object_argument
 from h9s.cli.session import Session
+from h9s.client.objects.commits import commit
 from h9s.errors import UsageError
 from h9s.presentation.field_changes import field_changes
 
@@ -74,7 +75,9 @@ def undo_command(
 
         revision = await revision_at(client, point)
         to_undo = [ObjectToUndo(wanted.kind, namespace, wanted.name)]
-        (restoration,) = await undo(client, to_undo, revision, partial(commit, client, dry_run=dry_run))
+        (restoration,) = await undo(
+            client, to_undo, revision, partial(commit, client, reporter=TerminalReporter(), dry_run=dry_run)
+        )
         return restoration, revision
 
     restoration, revision = session.run(work)

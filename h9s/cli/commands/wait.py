@@ -10,7 +10,6 @@ import click
 
 from h9s.api.kinds import ApiObject, Kind
 from h9s.api.manifests.codec import to_dict
-from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     all_option,
     command,
@@ -33,7 +32,7 @@ from h9s.cli.resources.read import (
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import MAX_WATCHES, gather_bounded
-from h9s.errors import NotFoundError, UsageError
+from h9s.errors import CommandError, NotFoundError, UsageError
 from h9s.presentation.jsonpath import Path, as_text
 
 if TYPE_CHECKING:

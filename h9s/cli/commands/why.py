@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 import click
 
 from h9s._pb.core_pb2 import Namespace
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import all_namespaces_option, command, objects_argument, output_option, pass_session
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.verdicts import verdict_text
@@ -21,7 +21,14 @@ from h9s.cli.session import Session
 from h9s.cli.silent_components import silent_components
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.verdict import Subject, Verdict, diagnosis_document, subject_of
-from h9s.errors import ForbiddenError, NotFoundError, TimeoutExpiredError, UnavailableError, UsageError
+from h9s.errors import (
+    CommandError,
+    ForbiddenError,
+    NotFoundError,
+    TimeoutExpiredError,
+    UnavailableError,
+    UsageError,
+)
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

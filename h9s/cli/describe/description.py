@@ -11,9 +11,10 @@ from h9s._pb import core_pb2, meta_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import controller_of
 from h9s.cli.describe.related import Related
-from h9s.cli.printers.tables import ColumnWidths, printable
+from h9s.cli.printers.tables import ColumnWidths
 from h9s.presentation.columns.column import NONE, UNKNOWN, age, cell_text
 from h9s.presentation.columns.events import event_age, event_order, event_source
+from h9s.syntax.control_characters import printable
 from h9s.syntax.names import LAST_APPLIED
 
 _INDENT = "  "

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s.api.manifests.codec import to_dict
+from h9s.api.objects import key_name
 from h9s.cli.history.revisions import format_time
-from h9s.cli.printers.objects import as_shown, key_name
+from h9s.cli.printers.objects import as_shown
 from h9s.errors import ForbiddenError
 from h9s.presentation.field_changes import VALUES_HIDDEN, FieldChange, field_changes, hide_secrets
 

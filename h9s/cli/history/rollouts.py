@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from h9s._pb import apps_pb2, core_pb2
 from h9s.api.objects import is_controlled_by
 from h9s.api.workloads.pod_templates import own_replica_sets, template_of_revision
-from h9s.cli.errors import CommandError
 from h9s.diagnosis.rollouts import RolledOut
+from h9s.errors import CommandError
 
 CHANGE_CAUSE = "kubernetes.io/change-cause"
 RESTARTED_AT = "kubectl.kubernetes.io/restartedAt"

@@ -15,11 +15,11 @@ import click
 from aiohttp import web
 
 from h9s.api.access.oidc import SCOPE_ADVICE
-from h9s.cli.errors import CommandError
 from h9s.cli.login.gateways import Gateways
-from h9s.cli.printers.tables import printable
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
+from h9s.errors import CommandError
+from h9s.syntax.control_characters import printable
 
 #: The ports for the redirect. kubelogin uses the same, so one client at the provider works for both programs.
 PORTS = (8000, 18000)

@@ -12,9 +12,8 @@ from contextlib import closing
 from typing import Any
 
 from h9s.api.access.oidc import PROVIDER_PATH
-from h9s.cli.errors import CommandError
 from h9s.client.access.kubeconfig import GATEWAY_NAME
-from h9s.errors import UnauthenticatedError, UsageError
+from h9s.errors import CommandError, UnauthenticatedError, UsageError
 
 _CONNECT_SECONDS = 3.0
 _ANSWER_SECONDS = 40.0

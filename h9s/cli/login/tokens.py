@@ -11,10 +11,9 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from h9s.cli.errors import CommandError
 from h9s.clock import Clock
 from h9s.config import ClientConfig
-from h9s.errors import UnauthenticatedError
+from h9s.errors import CommandError, UnauthenticatedError
 from h9s.files.durable import write_private
 
 #: A token is replaced this long before it expires, but not before three quarters of its lifetime are over.

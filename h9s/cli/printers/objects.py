@@ -7,17 +7,11 @@ from collections.abc import Sequence
 
 import click
 
-from h9s._pb import api_pb2
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_name as object_name
 from h9s.cli.session import Session
 
 DRY_RUN_REMARKS = {"none": "", "client": " (dry run)", "server": " (server dry run)"}
-
-
-def key_name(key: api_pb2.ObjectKey) -> str:
-    """Return the name of the object with this key, in the form that `object_name` gives."""
-    return f"{key.kind.lower()}{'.' if key.group else ''}{key.group}/{key.name}"
 
 
 def print_document(document: object, output: str, *, indent: int = 4) -> None:

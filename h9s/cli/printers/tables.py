@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Sequence
 
+from h9s.syntax.control_characters import printable
+
 _GAP = 3
-_CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 class ColumnWidths:
@@ -34,12 +34,6 @@ class ColumnWidths:
 
 def _one_line(cell: str) -> str:
     return cell if cell.isprintable() else printable(cell.replace("\n", " "))
-
-
-def printable(text: str) -> str:
-    """Return the text with its control characters escaped, so that a terminal does not obey them. Newlines
-    and tabs are kept."""
-    return _CONTROL.sub(lambda found: f"\\x{ord(found[0]):02x}", text)
 
 
 def align(rows: Iterable[Sequence[str]]) -> str:

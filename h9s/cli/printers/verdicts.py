@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from h9s.cli.printers.tables import printable
 from h9s.diagnosis.verdict import Verdict, one_line, sentence
+from h9s.syntax.control_characters import printable
 
 
 def verdict_text(title: str, verdict: Verdict, *, brief: bool = False, log: Sequence[str] = ()) -> str:

@@ -23,17 +23,19 @@ from h9s.api.kinds import ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.managed_fields import ApplyConflictError
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document, was_applied
 from h9s.api.managed_fields.steps import Action, Step, step_towards
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.printers.objects import object_name
-from h9s.cli.resources.commits import commit_in_batches
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.manifests import Manifest
 from h9s.cli.resources.write import has_changed, written
 from h9s.client import operations
+from h9s.client.objects.commits import commit_in_batches
 from h9s.client.objects.served_objects import find_object
 from h9s.client.objects.updates import given_revision, read_merge_write, write_operation
 from h9s.client.operations import creation_order
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import (
+    CommandError,
     ForbiddenError,
     H9sError,
     InvalidError,
@@ -153,7 +155,7 @@ async def read_apply_steps(
     if prune is not None:
         steps += [Step(Action.PRUNE, message, before=message) for message in await prune(client)]
     if if_revision is not None:
-        from h9s.cli.plans import require_unchanged
+        from h9s.client.objects.unchanged import require_unchanged
 
         await require_unchanged(
             client, [each for each in steps if identity_of(each.message) not in written], if_revision
@@ -176,7 +178,7 @@ async def _commit_steps(
     if not work:
         return
     sent = [_operation(step) for step in work]
-    async for part in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
+    async for part in commit_in_batches(client, sent, TerminalReporter(), dry_run=dry_run, strict=strict):
         for step, stored in zip(work[part.start :], part.objects, strict=False):
             kind = kinds.get(identity_of(step.message)) or kind_of(step.message)
             result = _result(step, await written(client, kind, stored, step.message))

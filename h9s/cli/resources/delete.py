@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import from_object
-from h9s.cli.resources.commits import commit_in_batches
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query, ReadResult, read_argument_or_error, split_fields, watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.client import operations
+from h9s.client.objects.commits import commit_in_batches
 from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.bounded import MAX_WATCHES, gather_bounded
 from h9s.errors import ForbiddenError, NotFoundError
@@ -56,7 +57,9 @@ async def delete_objects(
             operations.delete(each, grace_period_seconds=grace, propagation_policy=policy)
             for each in found.objects
         ]
-        async for _ in commit_in_batches(client, sent, dry_run=deletion.dry_run, quiet=True):
+        async for _ in commit_in_batches(
+            client, sent, TerminalReporter(quiet=True), dry_run=deletion.dry_run
+        ):
             pass
         return found
 

@@ -7,8 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from h9s.api.manifests import text_encoding
-from h9s.cli.errors import CommandError
-from h9s.errors import InvalidError
+from h9s.errors import CommandError, InvalidError
 
 _EXTENSIONS = (".yaml", ".yml", ".json")
 _STDIN = "-"

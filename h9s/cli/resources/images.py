@@ -9,9 +9,8 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb.images_pb2 import LoadedImage
-from h9s.cli.errors import CommandError
-from h9s.cli.printers.tables import printable
-from h9s.errors import InvalidError
+from h9s.errors import CommandError, InvalidError
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import MutableMapping, Sequence
 from dataclasses import dataclass
 
-from h9s.cli.errors import CommandError
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 
 @dataclass(frozen=True)

@@ -12,12 +12,12 @@ from h9s._pb import core_pb2
 from h9s._pb.saved_logs_pb2 import FindSavedLogsRequest, SavedLog
 from h9s.api.workloads import pods
 from h9s.api.workloads.saved_logs import gaps, owners_of
-from h9s.cli.errors import CommandError, print_warning
-from h9s.cli.printers.tables import printable
+from h9s.cli.errors import print_warning
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.pods import NoPodsError, choose_container, find_pods, pod_selector
 from h9s.cli.resources.read import Query, read_argument
-from h9s.errors import ForbiddenError, NotFoundError
+from h9s.errors import CommandError, ForbiddenError, NotFoundError
+from h9s.syntax.control_characters import printable
 from h9s.syntax.durations import human_duration
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ from h9s._pb.extensions_pb2 import CustomResourceDefinition
 from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
 from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_zeros
 from h9s.api.stacks.syncs import SOPS_MARK
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.resources.files import read_manifest_files, source_name
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query
 from h9s.cli.session import Session
-from h9s.errors import InvalidError
+from h9s.errors import CommandError, InvalidError
 
 _REVIEW_GROUPS = ("authentication.k8s.io", "authorization.k8s.io")
 #: Questions that gateways answer. They are never stored.

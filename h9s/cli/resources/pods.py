@@ -10,10 +10,9 @@ from h9s._pb import apps_pb2, batch_pb2, core_pb2, services_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.labels import Selector
 from h9s.api.workloads.pods import container_names, default_container, is_active
-from h9s.cli.errors import CommandError
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query, read_argument
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

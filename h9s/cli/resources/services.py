@@ -9,9 +9,8 @@ from typing import Any
 from h9s._pb import apps_pb2, core_pb2, meta_pb2, services_pb2
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.labels import Operator, Selector
-from h9s.cli.errors import CommandError
 from h9s.cli.resources.pods import pod_spec_of
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 from h9s.syntax import int_or_string
 
 _MAX_PORT = 65535

@@ -10,15 +10,16 @@ from h9s._pb.core_pb2 import Node
 from h9s.api.manifests import yaml_text
 from h9s.api.objects import from_any
 from h9s.cli.errors import print_warning
-from h9s.cli.printers.tables import printable
-from h9s.cli.resources.commits import commit
+from h9s.cli.reporter import TerminalReporter
 from h9s.client.client import Client
 from h9s.client.cluster.settings import read_settings, writes_between
+from h9s.client.objects.commits import commit
 from h9s.client.objects.updates import read_merge_write
 from h9s.errors import FieldError, InvalidError, RefusedError
 from h9s.settings.changes import Changes, path_in_document, refusal
 from h9s.settings.document import InForce
 from h9s.settings.table import MachineDefaults, Oidc
+from h9s.syntax.control_characters import printable
 
 #: The longest document, in characters. It has room for a CA certificate for each of several hundred machines.
 _MAX_LENGTH = 2 << 20
@@ -43,7 +44,7 @@ async def apply_settings(client: Client, text: str, *, source: str = "", dry_run
         writes = list(writes_between(found.objects, changes.objects))
         try:
             if writes:
-                await commit(client, writes, dry_run=dry_run)
+                await commit(client, writes, TerminalReporter(), dry_run=dry_run)
         except InvalidError as error:
             if error.operation is None or not error.field_errors:
                 raise

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, TypeVar
 
 from h9s._pb.coordination_pb2 import Lease
 from h9s.api.stacks.syncs import NAMESPACE
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.concurrency.time_limit import time_limit
+from h9s.errors import CommandError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

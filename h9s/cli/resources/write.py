@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any
 from h9s.api.kinds import ApiObject, Kind, M
 from h9s.api.objects import from_object
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.commits import commit, commit_in_batches
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.session import Session
 from h9s.client import operations
+from h9s.client.objects.commits import commit, commit_in_batches
 from h9s.client.objects.served_objects import as_served, get_object
 from h9s.client.objects.updates import STATUS_SUBRESOURCES, given_revision, read_merge_write, write_operation
 from h9s.concurrency.bounded import gather_bounded
@@ -48,7 +49,7 @@ async def create_objects(
     ordered = sorted(range(len(messages)), key=lambda index: operations.creation_order(messages[index]))
     created = {}
     sent = [operations.create(messages[index]) for index in ordered]
-    async for batch in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
+    async for batch in commit_in_batches(client, sent, TerminalReporter(), dry_run=dry_run, strict=strict):
         # `batch.start` is the position in `sent` of the batch's first operation.
         for index, stored in zip(ordered[batch.start :], batch.objects, strict=False):
             created[index] = await written(client, session.kinds.of(messages[index]), stored, messages[index])
@@ -106,7 +107,9 @@ async def replace_objects(
 
     async def write(pairs: list[_Replacement]) -> None:
         sent = [write_operation(_replacement(*pair, session), patch=patch) for pair in pairs]
-        async for batch in commit_in_batches(client, sent, dry_run=dry_run, strict=strict):
+        async for batch in commit_in_batches(
+            client, sent, TerminalReporter(), dry_run=dry_run, strict=strict
+        ):
             for (message, _), stored in zip(pairs[batch.start :], batch.objects, strict=False):
                 replaced.append(await written(client, session.kinds.of(message), stored, message))
 
@@ -179,7 +182,7 @@ async def update_objects(
             wanted, current, session, subresource if subresource in (*STATUS_SUBRESOURCES, "resize") else ""
         )
         operation = write_operation(wanted, patch=True, subresource=subresource)
-        response = await commit(client, [operation], dry_run=dry_run == "server")
+        response = await commit(client, [operation], TerminalReporter(), dry_run=dry_run == "server")
         updated = await written(client, kind, response.objects[0], wanted)
         return updated, has_changed(current, wanted, updated)
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from h9s.cli.errors import CommandError
+from h9s.errors import CommandError
 from h9s.programs.runner import running
 from h9s.stacks.images import image_prefix
 from h9s.stacks.members import Stack, plain_name

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 import click
 
 from h9s.cli.printers.objects import print_document
-from h9s.cli.printers.tables import printable
 from h9s.compose.files import shown
 from h9s.stacks.installation.check import LOSES, REFUSED, RUNS, Checked
+from h9s.syntax.control_characters import printable
 
 _WORDS = {RUNS: "runs", LOSES: "loses a function", REFUSED: "refused"}
 

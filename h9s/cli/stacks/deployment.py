@@ -24,15 +24,17 @@ from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Step
 from h9s.api.objects import from_object, object_name
 from h9s.cli.errors import print_warning
-from h9s.cli.plans import require_unchanged
-from h9s.cli.resources.commits import commit_in_batches
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.stacks import images
 from h9s.cli.stacks.building import BuiltImage, build_image
-from h9s.cli.stacks.volumes import StackVolumes
+from h9s.client.objects.commits import commit_in_batches
+from h9s.client.objects.unchanged import require_unchanged
+from h9s.client.reporter import Reporter
 from h9s.compose import Build, Conversion, Project, convert
 from h9s.errors import H9sError
 from h9s.stacks.deploy_plan import DeployPlan
 from h9s.stacks.deployed import deployed_of
+from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.images import built_images, image_prefix, remove_unused_images
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
 from h9s.stacks.writing import StackWriter
@@ -198,7 +200,8 @@ class StackDeployment:
         )
 
     async def _commit(self, operations: Sequence[api_pb2.Operation], dry_run: bool) -> list[ApiObject]:
-        batches = commit_in_batches(self.client, operations, dry_run=dry_run, quiet=dry_run, warn=not dry_run)
+        reporter = Reporter() if dry_run else TerminalReporter()
+        batches = commit_in_batches(self.client, operations, reporter, dry_run=dry_run)
         return [
             from_object(each) async for batch in batches for each in batch.objects if each.HasField("value")
         ]

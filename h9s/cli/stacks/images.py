@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 from h9s._pb.cluster_pb2 import ResourceAccess
 from h9s._pb.core_pb2 import Node
 from h9s.api.images.loaded_images import holders, ready_nodes
-from h9s.cli.errors import CommandError
 from h9s.cli.resources.images import load_and_wait
 from h9s.cli.stacks.building import BuiltImage, saved_image
+from h9s.errors import CommandError
 from h9s.stacks.images import built_images
 from h9s.stacks.members import Stack
 

@@ -12,10 +12,11 @@ from h9s.api.kinds import Kind
 from h9s.api.workloads.pods import is_on_lost_node, is_terminal
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.objects import object_name
-from h9s.cli.resources.commits import commit_in_batches
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.delete import wait_until_deleted
 from h9s.cli.resources.read import watch_selected
 from h9s.cli.resources.waiting import waiting_for
+from h9s.client.objects.commits import commit_in_batches
 from h9s.stacks import removal
 from h9s.stacks.members import Stack, service_of
 
@@ -29,7 +30,7 @@ async def remove_stack(
     """Do what `h9s.stacks.removal.remove_stack` describes, and print its warnings."""
 
     async def commit(operations: Sequence[api_pb2.Operation]) -> None:
-        async for _ in commit_in_batches(client, operations):
+        async for _ in commit_in_batches(client, operations, TerminalReporter()):
             pass
 
     return await removal.remove_stack(

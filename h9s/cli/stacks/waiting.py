@@ -13,15 +13,15 @@ import click
 from h9s._pb.core_pb2 import Event
 from h9s._pb.services_pb2 import Service
 from h9s.api.stacks.stack_labels import ROLLBACK
-from h9s.cli.errors import CommandError, print_warning
-from h9s.cli.printers.tables import printable
+from h9s.cli.errors import print_warning
 from h9s.cli.resources.last_lines import last_lines
 from h9s.client.retry import is_retriable
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import ServiceState, service_state
 from h9s.diagnosis.verdict import State, one_line
-from h9s.errors import ForbiddenError, H9sError
+from h9s.errors import CommandError, ForbiddenError, H9sError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -20,7 +20,6 @@ from h9s.apiserver.rpc.join_token_file import format_tokens, load_tokens
 from h9s.backups import records
 from h9s.backups.new_cluster import choose_backup, without_machines
 from h9s.backups.state import CA, CA_KEY, JOIN_TOKENS, SECRET_KEYS, read_state
-from h9s.cli.printers.tables import printable
 from h9s.client.machines.join_tokens import JoinTokens, require_valid_pair
 from h9s.clock import Clock, wall_ms
 from h9s.machine.backups.restored_settings import write_restored_server
@@ -33,6 +32,7 @@ from h9s.pki import Credential
 from h9s.restic.credentials import access_to
 from h9s.restic.process import in_memory
 from h9s.restic.repository import Repository
+from h9s.syntax.control_characters import printable
 
 _TIMEOUT_SECONDS = 120
 #: How many of the things that a backup does not cover are printed.

@@ -28,7 +28,6 @@ from h9s.api.network.virtual_ips import LEASE_PREFIX, held_addresses
 from h9s.api.stacks.stack_labels import SERVER_LABEL
 from h9s.apiserver.commit.object_metadata import new_uid
 from h9s.backups.new_cluster import with_objects
-from h9s.cli.printers.tables import printable
 from h9s.client.election import NAMESPACE
 from h9s.clock import Clock
 from h9s.machine.checks.preflight import vip_error
@@ -42,6 +41,7 @@ from h9s.machine_parts.settings import MachineSettings
 from h9s.store.keyspace import KeyspaceView
 from h9s.store.snapshot import StateSnapshot
 from h9s.syntax.addresses import is_ip
+from h9s.syntax.control_characters import printable
 
 #: These describe the lost machine. The new one sets them itself.
 _AUTOMATIC_LABELS = frozenset(

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator
 
 import click
 
-from h9s.cli.printers.tables import printable
 from h9s.clock import SystemClock
 from h9s.errors import UsageError
 from h9s.machine import environment
@@ -16,6 +15,7 @@ from h9s.machine.checks.examination import examine
 from h9s.machine.checks.finding import Check, has_fault
 from h9s.machine.checks.machine_files import read_machine_files
 from h9s.machine_parts.layout import Layout
+from h9s.syntax.control_characters import printable
 
 #: The widths of the first two columns of the output.
 _STATE_WIDTH = 9

@@ -60,7 +60,7 @@ def test_an_invalid_object_keeps_its_definition_from_being_written(howbectl: How
 def test_a_dry_run_of_several_transactions_keeps_the_definition(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("h9s.cli.resources.commits._MAX_OPERATIONS", 1)
+    monkeypatch.setattr("h9s.client.objects.commits._MAX_OPERATIONS", 1)
     assert (
         run("create --dry-run=server -f -", stdin=renamed(DEFINITION + widget(), "w")).count("created") == 2
     )

@@ -9,7 +9,7 @@ import yaml
 
 from h9s.api.manifests.codec import to_yaml
 from h9s.cli.resources import settings
-from h9s.cli.resources.commits import commit
+from h9s.client.objects.commits import commit
 from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.settings.table import GROUPS, Rebalancing
 from tests.integration.cli.support import make_user
@@ -113,9 +113,9 @@ def test_an_older_document_does_not_undo_another_command(howbectl, run):
 def test_a_change_between_reading_and_writing_is_not_overwritten(howbectl, run, monkeypatch):
     run(APPLY, stdin="rebalancing: {after: 7m}")
 
-    async def commit_second(client, writes, **options):
+    async def commit_second(client, writes, reporter, **options):
         await client.update(Rebalancing(after=540).as_object())
-        await commit(client, writes, **options)
+        await commit(client, writes, reporter, **options)
 
     monkeypatch.setattr(settings, "commit", commit_second)
     assert "have changed since" in howbectl(APPLY, stdin=run(SHOW).replace("after: 7m", "after: 8m")).stderr

@@ -22,7 +22,6 @@ from h9s._pb.config_pb2 import ConfigMap, Secret
 from h9s.api.access.oidc import NAMESPACE, PROVIDER_PATH, SECRET_NAME
 from h9s.apiserver.oidc import http
 from h9s.apiserver.rpc.providers import MAX_STEPS_OF_A_NETWORK
-from h9s.cli.errors import CommandError
 from h9s.cli.login.gateways import Gateways
 from h9s.cli.resources.settings import apply_settings
 from h9s.cli.root import howbectl
@@ -30,7 +29,7 @@ from h9s.cli.session import Session
 from h9s.client import Client
 from h9s.client.cluster.settings import read_settings
 from h9s.config import ClientConfig
-from h9s.errors import ForbiddenError, InvalidError, RefusedError, UnauthenticatedError
+from h9s.errors import CommandError, ForbiddenError, InvalidError, RefusedError, UnauthenticatedError
 from h9s.gateway.tls import _server_context
 from h9s.settings.document import as_yaml
 from h9s.settings.table import Oidc

@@ -20,12 +20,11 @@ from h9s._pb import core_pb2
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images.loaded_images import object_name
 from h9s.apiserver.nodes.node_monitor import NodeMonitor
-from h9s.cli.errors import CommandError
 from h9s.cli.resources.images import load_and_wait
 from h9s.client import Client
 from h9s.client import images as client_images
 from h9s.config import ClientConfig
-from h9s.errors import ForbiddenError, OverloadedError, RefusedError
+from h9s.errors import CommandError, ForbiddenError, OverloadedError, RefusedError
 from h9s.kubelet.images import fetch
 from h9s.kubelet.images.loaded_images import LoadedImages
 from h9s.kubelet.images.store import RESERVE_BYTES, ArchiveStore

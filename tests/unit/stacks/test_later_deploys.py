@@ -11,12 +11,12 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Container, Pod
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.stacks import stack_labels, stack_volumes
-from h9s.cli.errors import CommandError
-from h9s.cli.stacks.volumes import StackVolumes
-from h9s.errors import ForbiddenError, RefusedError
+from h9s.cli.reporter import TerminalReporter
+from h9s.errors import CommandError, ForbiddenError, RefusedError
 from h9s.kubelet.volumes.stack_volume_mounts import NeedsClaimError, with_image_volumes
 from h9s.stacks.data import maybe_hidden
 from h9s.stacks.deploy_plan import Present, plan_deploy
+from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.new_images import with_new_images
 from tests.unit.compose.conversions import SHOP, Cluster, bound, objects
 from tests.unit.compose.projects import web
@@ -57,7 +57,7 @@ async def test_losing_one_unnamed_volume_takes_consent_and_costs_no_other(change
     cluster: Any = Cluster(objects(web(top="  db: {image: a}")))
     for each in cluster.workloads:
         del each.metadata.annotations[stack_volumes.IMAGE_VOLUMES]
-    volumes = StackVolumes(cluster, SHOP, {}, cluster.workloads, 0, quiet=True)
+    volumes = StackVolumes(cluster, SHOP, {}, cluster.workloads, 0, TerminalReporter(quiet=True))
     wanted = objects(web(top=f"  db: {{image: a, {change}}}"))
     with pytest.raises(CommandError, match="db would lose its unnamed volume at /kept"):
         await volumes.to_carry(wanted, may_lose=False)

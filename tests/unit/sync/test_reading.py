@@ -13,13 +13,13 @@ import pytest
 
 import h9s
 from h9s.cli.errors import WARNINGS, print_warning
-from h9s.cli.resources.leftovers import ClaimListing
 from h9s.compose import convert, default_files, files, read_project
 from h9s.errors import InvalidError
 from h9s.programs.forked_job import run_forked
 from h9s.sync import landlock
 from h9s.sync.budget import Budget
 from h9s.sync.checkout import Checkout, FolderSource
+from h9s.transfers.leftovers import ClaimListing
 from tests.landlock import has_landlock
 from tests.unit.compose.projects import web, write
 

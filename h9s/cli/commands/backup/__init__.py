@@ -20,14 +20,13 @@ from h9s.cli.commands.backup import views
 from h9s.cli.commands.backup.restore import restore_command
 from h9s.cli.commands.backup.target import keys_of, target_command
 from h9s.cli.commands.backup.waiting import until
-from h9s.cli.errors import CommandError
 from h9s.cli.options import group, pass_session
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.objects.updates import read_merge_write
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 from h9s.restic.credentials import access_to
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

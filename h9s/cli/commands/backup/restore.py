@@ -19,13 +19,12 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupRestoreSpec, Cluste
 from h9s.api.backups import backups, restore_steps
 from h9s.cli.commands.backup.waiting import until
 from h9s.cli.completion import complete_nodes
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.client.cluster.releases import require_supported_server
-from h9s.errors import NotFoundError, UsageError
+from h9s.errors import CommandError, NotFoundError, UsageError
 from h9s.stacks.members import plain_name
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

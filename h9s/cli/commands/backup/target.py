@@ -14,19 +14,20 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s.api.backups import backups
 from h9s.cli.commands.backup import views
 from h9s.cli.commands.backup.waiting import until
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import group, pass_session
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.cli.setting_options import setting_option
 from h9s.client import operations
 from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.diagnosis.snapshot import Snapshot
 from h9s.diagnosis.volumes import of_target
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 from h9s.programs.command_line import combined
 from h9s.restic.credentials import ask_for_missing, credential_options, read_files
 from h9s.settings.table import BackupTargets
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -12,11 +12,11 @@ import click
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s.api.backups import backups
 from h9s.api.objects import object_name
-from h9s.cli.printers.tables import printable
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import warn_of_silence
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.errors import NotFoundError
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

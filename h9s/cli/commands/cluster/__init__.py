@@ -25,15 +25,15 @@ from h9s.cli.cluster_status import (
     usage_rows,
 )
 from h9s.cli.commands.cluster import members, reboot, settings
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, group, output_option, pass_session
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import ForbiddenError, H9sError
+from h9s.errors import CommandError, ForbiddenError, H9sError
 from h9s.files.durable import replacing
 from h9s.files.state_snapshot import MAGIC, StateSnapshotCheck, StateSnapshotSummary, encode_frame
 from h9s.presentation import backup_status
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

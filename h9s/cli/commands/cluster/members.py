@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s._pb import cluster_pb2
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session, timeout_option
 from h9s.cli.session import Session
 from h9s.concurrency.time_limit import time_limit
-from h9s.errors import NotFoundError
+from h9s.errors import CommandError, NotFoundError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -7,10 +7,10 @@ import json
 
 import click
 
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import group, output_option, pass_session
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 _dry_run = click.option(
     "--dry-run", is_flag=True, help="Only check the document, and show what would change."

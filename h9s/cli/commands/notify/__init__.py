@@ -10,11 +10,11 @@ from click.core import ParameterSource
 from h9s._pb import core_pb2
 from h9s.cli.errors import print_warning
 from h9s.cli.options import command, pass_session
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.cli.setting_options import setting_option
 from h9s.errors import ForbiddenError, UsageError
 from h9s.settings.table import Notifications
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

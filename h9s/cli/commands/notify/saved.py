@@ -11,13 +11,13 @@ from h9s._pb.coordination_pb2 import Lease
 from h9s.api.cluster.components import COMPONENT_LABEL
 from h9s.api.cluster.notifications import NAME, NAMESPACE, NOTIFIER
 from h9s.cli.cluster_status import is_renewed
-from h9s.cli.errors import CommandError, print_warning
-from h9s.cli.printers.tables import printable
+from h9s.cli.errors import print_warning
 from h9s.client import election
 from h9s.client.client import Client
-from h9s.errors import NotFoundError
+from h9s.errors import CommandError, NotFoundError
 from h9s.notifier.webhook import Webhook
 from h9s.settings.table import Notifications
+from h9s.syntax.control_characters import printable
 from h9s.syntax.durations import human_duration
 
 #: How many times to check whether all servers use a new setting.

@@ -22,7 +22,6 @@ from h9s.cli.commands.port_forward.forwarder import (
     parse_ports,
 )
 from h9s.cli.completion import complete_pods
-from h9s.cli.errors import CommandError
 from h9s.cli.options import command, pass_session, running_timeout_option
 from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.resources.pods import pod_selector
@@ -30,7 +29,7 @@ from h9s.cli.resources.read import Query, read_argument, watch_object, watch_sel
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.errors import TimeoutExpiredError, UnavailableError
+from h9s.errors import CommandError, TimeoutExpiredError, UnavailableError
 from h9s.presentation.columns.pods import pod_status
 
 if TYPE_CHECKING:

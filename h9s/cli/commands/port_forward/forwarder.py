@@ -18,10 +18,9 @@ from typing import TYPE_CHECKING, NamedTuple
 import click
 
 from h9s._pb import api_pb2, core_pb2, services_pb2
-from h9s.cli.errors import CommandError
 from h9s.cli.resources.services import port_number
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.errors import H9sError, UnavailableError, UsageError
+from h9s.errors import CommandError, H9sError, UnavailableError, UsageError
 from h9s.syntax.addresses import format_address
 
 if TYPE_CHECKING:

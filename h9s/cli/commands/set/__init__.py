@@ -7,7 +7,6 @@ from functools import partial
 from h9s.api.kinds import ApiObject
 from h9s.cli.commands.set import env, resources
 from h9s.cli.commands.set.common import change_and_report, parse_workload_arguments
-from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     dry_run_option,
     group,
@@ -18,7 +17,7 @@ from h9s.cli.options import (
 )
 from h9s.cli.resources.pods import pod_spec_of
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 _ALL = "*"
 

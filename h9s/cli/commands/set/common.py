@@ -7,14 +7,13 @@ from collections.abc import Callable, Sequence
 
 from h9s._pb import core_pb2
 from h9s.api.kinds import ApiObject
-from h9s.cli.errors import CommandError
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.resources.pods import pod_spec_of
 from h9s.cli.resources.read import Query, check_query, read_objects
 from h9s.cli.resources.write import update_objects
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 
 Change = Callable[[ApiObject], None]
 

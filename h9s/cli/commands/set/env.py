@@ -16,7 +16,6 @@ from h9s.cli.commands.set.common import (
     parse_workload_arguments,
     read_existing,
 )
-from h9s.cli.errors import CommandError
 from h9s.cli.options import (
     command,
     dry_run_option,
@@ -25,11 +24,11 @@ from h9s.cli.options import (
     pass_session,
     selector_option,
 )
-from h9s.cli.printers.tables import printable
 from h9s.cli.resources.labels import is_change, parse_changes
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
+from h9s.syntax.control_characters import printable
 
 
 @command("env")

@@ -16,7 +16,7 @@ from h9s.cli.commands.stack.arguments import existing_stack
 from h9s.cli.errors import print_warning
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.objects import print_document
-from h9s.cli.printers.tables import align, printable
+from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.cli.stacks import tables
 from h9s.diagnosis.reading import Reader
@@ -33,6 +33,7 @@ from h9s.stacks.members import (
     service_of,
     was_deployed,
 )
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

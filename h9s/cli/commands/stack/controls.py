@@ -13,19 +13,20 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.volumes import host_folders
 from h9s.cli.commands.stack.arguments import existing_stack, waiting_options
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.cli.stacks.waiting import wait_for_services
 from h9s.diagnosis.workloads import rolled_back
+from h9s.errors import CommandError
 from h9s.programs.command_line import combined, goes_on_despite
 from h9s.stacks.members import (
     Stack,
     no_such_stack,
     read_members,
 )
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

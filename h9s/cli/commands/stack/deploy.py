@@ -17,7 +17,6 @@ from h9s.cli.errors import print_warning
 from h9s.cli.options import command, if_revision_option, pass_session
 from h9s.cli.plans import Question
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.cli.stacks.waiting import wait_for_services
 from h9s.errors import UsageError
@@ -25,6 +24,7 @@ from h9s.stacks.members import (
     Workload,
     service_of,
 )
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s._pb.docker_view_pb2 import StackOptions
@@ -163,10 +163,11 @@ def deploy_command(
     """
     from h9s import compose
     from h9s._pb.docker_view_pb2 import StackOptions
+    from h9s.cli.reporter import TerminalReporter
     from h9s.cli.stacks.deployment import StackDeployment
-    from h9s.cli.stacks.volumes import StackVolumes
     from h9s.stacks.deploy_plan import verb_of
     from h9s.stacks.deployed import read_externals
+    from h9s.stacks.deploying.volumes import StackVolumes
     from h9s.stacks.proxies import read_surroundings
 
     needs_cluster = plan or if_revision or pull
@@ -188,7 +189,7 @@ def deploy_command(
         return
 
     async def work(client: Client) -> int:
-        volumes = await StackVolumes.read(client, stack, timeout=timeout, quiet=quiet)
+        volumes = await StackVolumes.read(client, stack, timeout=timeout, reporter=TerminalReporter(quiet))
         surroundings = await read_surroundings(client, stack, options)
         deployment = StackDeployment(
             client,

@@ -23,10 +23,9 @@ from h9s.api import defaults, validation
 from h9s.api.objects import from_object
 from h9s.api.stacks import syncs
 from h9s.cli.commands.sync import access, views
-from h9s.cli.errors import CommandError, confirm, print_warning
+from h9s.cli.errors import confirm, print_warning
 from h9s.cli.options import DURATION, group, output_option, pass_session, timeout_option
 from h9s.cli.printers.objects import print_document
-from h9s.cli.printers.tables import printable
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for, warn_of_silence
 from h9s.cli.session import Session
@@ -34,8 +33,9 @@ from h9s.client import operations
 from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.concurrency.tasks import cancel_and_wait
 from h9s.diagnosis.verdict import listed
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 from h9s.programs.command_line import combined
+from h9s.syntax.control_characters import printable
 from h9s.syntax.suggestions import suggestion
 
 if TYPE_CHECKING:

@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from h9s.cli.errors import CommandError
 from h9s.client.access.kubeconfig import kubeconfig_text
 from h9s.config import ClientConfig
+from h9s.errors import CommandError
 from h9s.files.durable import write_private
 
 

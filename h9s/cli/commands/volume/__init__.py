@@ -24,14 +24,14 @@ from h9s.api.workloads import pods
 from h9s.cli.commands import delete, get
 from h9s.cli.commands.volume.snapshot_requests import carry_out
 from h9s.cli.completion import complete_nodes
-from h9s.cli.errors import CommandError, print_warning
+from h9s.cli.errors import print_warning
 from h9s.cli.options import group, pass_session, timeout_option
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.client.objects.served_objects import get_object
 from h9s.clock import now_timestamp
-from h9s.errors import ForbiddenError
+from h9s.errors import CommandError, ForbiddenError
 from h9s.presentation.columns.snapshots import size_of
+from h9s.syntax.control_characters import printable
 from h9s.syntax.suggestions import suggestion
 
 if TYPE_CHECKING:
@@ -187,8 +187,9 @@ def push(
     If the claim does not exist, it is created, and a stack with a volume of that name uses it. This is how
     you migrate existing data to h9s. If the claim holds a single file, FOLDER is that file.
     """
-    from h9s.cli.resources.transfers import Transfer
-    from h9s.cli.stacks.volumes import on_node
+    from h9s.cli.reporter import TerminalReporter
+    from h9s.stacks.deploying.volumes import on_node
+    from h9s.transfers.transfer import Transfer
 
     name = _claim_name(claim)
     namespace = session.namespace
@@ -218,7 +219,8 @@ def push(
             pushed = [n for n, each in claims.items() if stack_volumes.CONTENT in each.metadata.annotations]
             if pushed and not node:
                 placement.volumes.add().persistent_volume_claim.claim_name = pushed[0]
-        await Transfer(client, namespace, name, timeout, quiet, placement).push(folder, replace=replace)
+        transfer = Transfer(client, namespace, name, timeout, TerminalReporter(quiet), placement)
+        await transfer.push(folder, replace=replace)
 
     session.run(work)
 
@@ -239,8 +241,9 @@ def pull(session: Session, claim: str, folder: Path, overwrite: bool, timeout: f
 
     Owners are preserved if you run the command as root.
     """
-    from h9s.cli.resources.transfers import Transfer
+    from h9s.cli.reporter import TerminalReporter
     from h9s.compose.files import is_empty
+    from h9s.transfers.transfer import Transfer
 
     name, namespace = _claim_name(claim), session.namespace
     if not (overwrite or is_empty(folder)):
@@ -254,7 +257,7 @@ def pull(session: Session, claim: str, folder: Path, overwrite: bool, timeout: f
         if using_pods := [each.metadata.name for each in running if name in storage.claim_names(each)]:
             advice = "for the files of a database, pull a `howbectl volume copy`"
             print_warning(f"{', '.join(using_pods)} may change files while they are read: {advice}")
-        transfer = Transfer(client, namespace, name, timeout, quiet)
+        transfer = Transfer(client, namespace, name, timeout, TerminalReporter(quiet))
         await transfer.pull(folder, is_file=stack_volumes.IS_FILE in stored_claim.metadata.annotations)
 
     session.run(work)

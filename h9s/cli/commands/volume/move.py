@@ -11,9 +11,9 @@ from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreSpec
 from h9s.api.volumes import host_folders, snapshots
 from h9s.cli.commands.volume.snapshot_requests import carry_out
 from h9s.cli.errors import print_warning
-from h9s.cli.printers.tables import printable
 from h9s.cli.session import Session
 from h9s.errors import NotFoundError
+from h9s.syntax.control_characters import printable
 
 _STEPS = {
     snapshots.MEASURING: "measuring its files",

@@ -17,17 +17,18 @@ from h9s.api.volumes.last_copies import ready_names
 from h9s.api.volumes.replication import is_proven
 from h9s.cli.commands.volume.replication_changes import RecordChange, RecordChanges, promotions
 from h9s.cli.commands.volume.views import bound_volume
-from h9s.cli.errors import CommandError
-from h9s.cli.printers.tables import printable
-from h9s.cli.resources.commits import commit
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
 from h9s.cli.session import Session
 from h9s.client import operations
+from h9s.client.objects.commits import commit
 from h9s.client.objects.served_objects import get_object
 from h9s.client.objects.updates import read_merge_write
 from h9s.clock import now_timestamp
+from h9s.errors import CommandError
 from h9s.presentation.volume_copies import claim_of
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -94,7 +95,9 @@ def change_all(
             raise CommandError("the volume has changed meanwhile, so nothing was done: run the command again")
         resized = (each for each in changes.records if each.spec != state[0][each.metadata.name].spec)
         await commit(
-            client, [*map(operations.update, resized), *map(operations.update_status, changes.records)]
+            client,
+            [*map(operations.update, resized), *map(operations.update_status, changes.records)],
+            TerminalReporter(),
         )
         return changes
 

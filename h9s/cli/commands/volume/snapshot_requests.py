@@ -7,9 +7,8 @@ from contextlib import aclosing, suppress
 from typing import TYPE_CHECKING
 
 from h9s.api.volumes import snapshots
-from h9s.cli.errors import CommandError
-from h9s.cli.printers.tables import printable
-from h9s.errors import AlreadyExistsError, CompactedError, NotFoundError
+from h9s.errors import AlreadyExistsError, CommandError, CompactedError, NotFoundError
+from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client

@@ -15,11 +15,11 @@ from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.volumes import replication, storage
 from h9s.api.workloads import pods
-from h9s.cli.errors import CommandError
-from h9s.cli.resources.transfers import Transfer
-from h9s.errors import ForbiddenError, UnsupportedError
+from h9s.client.reporter import Reporter
+from h9s.errors import CommandError, ForbiddenError, UnsupportedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.volume_snapshots import archives
+from h9s.transfers.transfer import Transfer
 from tests.integration.controllers.replicating_machines import Machines
 from tests.integration.kubelet.snapshots.two_nodes import POD, Claim, Gate, TwoNodes
 from tests.integration.kubelet.snapshots.two_nodes import world as world
@@ -111,7 +111,7 @@ async def test_a_volume_that_no_node_can_replicate_is_measured_and_stays_in_use(
 
 
 async def test_a_push_waits_for_room_or_is_refused_before_it_writes(world: TwoNodes):
-    transfer = Transfer(world.client, "default", "data", 0)
+    transfer = Transfer(world.client, "default", "data", 0, Reporter())
     await transfer._make_room(2 << 30, 1)
     claim = await world.client.get(Claim, "data", "default")
     claim.status.conditions.add(type=replication.CONDITION, status="True")

@@ -16,14 +16,14 @@ from h9s._pb.api_pb2 import ExecRequest
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stack_volumes import CONTENT, PARTIAL
 from h9s.api.volumes import replication, storage
-from h9s.cli.archives import RemoteContainer
-from h9s.cli.errors import CommandError
-from h9s.cli.resources.transfers import Transfer
+from h9s.client.reporter import Reporter
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.errors import DiskFullError, RefusedError
+from h9s.errors import CommandError, DiskFullError, RefusedError
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.server.streaming import whole_input
 from h9s.kubelet.volume_snapshots import archives
+from h9s.transfers.archives import RemoteContainer
+from h9s.transfers.transfer import Transfer
 from tests.integration.kubelet.snapshots.two_nodes import TwoNodes
 from tests.integration.kubelet.snapshots.two_nodes import world as world
 
@@ -60,7 +60,7 @@ async def requests(archive: bytes, *, is_whole: bool = True) -> AsyncIterator[Ex
 
 
 async def push(world: TwoNodes, folder: Path) -> None:
-    await Transfer(world.client, *DATA, 0).push(folder, replace=True)
+    await Transfer(world.client, *DATA, 0, Reporter()).push(folder, replace=True)
 
 
 async def test_the_whole_content_is_replaced_and_the_pods_start_again(world: TwoNodes, folder: Path):
@@ -98,7 +98,7 @@ async def test_a_plain_push_marks_the_claim_until_it_has_ended(
         marks.append(claim.metadata.annotations[CONTENT])
 
     monkeypatch.setattr(RemoteContainer, "send", note_mark)
-    await Transfer(world.client, *DATA, 0).push(folder)
+    await Transfer(world.client, *DATA, 0, Reporter()).push(folder)
     await note_mark()
     assert [each == PARTIAL for each in marks] == [True, False]
 

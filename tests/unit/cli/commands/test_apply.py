@@ -272,7 +272,7 @@ def test_too_many_objects_are_applied_in_several_transactions(
 def test_a_binding_sees_its_role_also_in_another_transaction(
     cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch, options: str
 ) -> None:
-    monkeypatch.setattr("h9s.cli.resources.commits._MAX_OPERATIONS", 1)
+    monkeypatch.setattr("h9s.client.objects.commits._MAX_OPERATIONS", 1)
     commit, sent = cluster.commit, []
 
     def recorded(server: str, request: api_pb2.CommitRequest) -> api_pb2.CommitResponse:

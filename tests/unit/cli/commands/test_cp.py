@@ -14,9 +14,9 @@ import pytest
 
 from cluster.slowness import scaled
 from h9s._pb import api_pb2
-from h9s.cli.archives import _extract, _SkippedError, _wait_for_both
 from h9s.cli.commands.cp import FileSpec, parse_file_spec
 from h9s.errors import UnavailableError, UsageError
+from h9s.transfers.archives import _extract, _SkippedError, _wait_for_both
 from tests.builders.pods import reported_pod
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster

@@ -11,13 +11,12 @@ import pytest
 import yaml
 
 from h9s import pki
-from h9s.cli.errors import CommandError
 from h9s.cli.login.gateways import Gateways
 from h9s.cli.login.tokens import TokenFile
 from h9s.cli.root import howbectl
 from h9s.cli.session import Session
 from h9s.config import ClientConfig, Context
-from h9s.errors import H9sError, UnauthenticatedError
+from h9s.errors import CommandError, H9sError, UnauthenticatedError
 
 CA = pki.create_ca("test")
 

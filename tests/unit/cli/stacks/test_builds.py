@@ -13,9 +13,9 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images.loaded_images import object_name
-from h9s.cli.errors import CommandError
 from h9s.cli.stacks import images
 from h9s.client.client import Client
+from h9s.errors import CommandError
 from tests.builders.nodes import node
 from tests.unit.cli.conftest import Howbectl
 from tests.unit.cli.fake_cluster import FakeCluster

@@ -13,14 +13,15 @@ import pytest
 
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks import stack_volumes
-from h9s.cli.resources import transfers
-from h9s.cli.stacks.volumes import StackVolumes
+from h9s.client.reporter import Reporter
 from h9s.compose import convert
 from h9s.compose.project import Places
 from h9s.compose.reading.pasted import rewrite_pasted
 from h9s.errors import InvalidError
 from h9s.stacks.deployed import deployed_of
+from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.members import Workload
+from h9s.transfers import transfer
 from tests.unit.compose.conversions import SHOP, Cluster, mounts, objects
 from tests.unit.compose.projects import Converted, read, refusal, web, write
 
@@ -50,12 +51,12 @@ async def test_only_a_new_claim_gets_the_empty_file(name, mode, monkeypatch):
 
     async def push(_, path, holes):
         with tarfile.open(fileobj=sent, mode="w") as archive:
-            transfers._add(archive, path, holes)
+            transfer._add(archive, path, holes, Reporter())
 
-    monkeypatch.setattr(transfers.Transfer, "push", push)
+    monkeypatch.setattr(transfer.Transfer, "push", push)
     conversion = convert(read(web(f"volumes: [./{name}:/{name}]")), stack="shop", namespace="shop")
     client: Any = AsyncMock(clock=Cluster.clock)
-    volumes = StackVolumes(client, SHOP, {}, [], 0, quiet=True)
+    volumes = StackVolumes(client, SHOP, {}, [], 0, Reporter())
     await volumes.push(conversion, {})
     with tarfile.open(fileobj=io.BytesIO(sent.getvalue())) as archive:
         (file,) = archive

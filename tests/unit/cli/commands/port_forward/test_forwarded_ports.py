@@ -8,8 +8,7 @@ from hypothesis import strategies as st
 
 from h9s._pb import core_pb2, services_pb2
 from h9s.cli.commands.port_forward.forwarder import ForwardedPort, parse_ports
-from h9s.cli.errors import CommandError
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 from h9s.syntax import int_or_string
 from tests.builders.pods import reported_pod
 

@@ -10,8 +10,7 @@ import pytest
 from h9s._pb import services_pb2
 from h9s.cli.commands.port_forward import forwarder as port_forwarding
 from h9s.cli.commands.port_forward.forwarder import ForwardedPort, describe_listener, listen
-from h9s.cli.errors import CommandError
-from h9s.errors import UsageError
+from h9s.errors import CommandError, UsageError
 from tests.builders.pods import reported_pod
 from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl

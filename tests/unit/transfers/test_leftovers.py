@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from h9s.api.stacks.stack_volumes import UNPACK
-from h9s.cli.resources.leftovers import ClaimListing, not_written
 from h9s.kubelet.docker import archive_command
 from h9s.kubelet.process import images
+from h9s.transfers.leftovers import ClaimListing, not_written
 
 
 def make(folder: Path, *names: str) -> Path:

@@ -20,12 +20,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-import click
-
 from h9s._pb import api_pb2
-from h9s.cli.errors import CommandError
+from h9s.client.reporter import Reporter
 from h9s.concurrency.tasks import cancel_and_wait
-from h9s.errors import H9sError
+from h9s.errors import CommandError, H9sError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -104,14 +102,15 @@ class RemoteContainer:
         finally:
             call.cancel()
 
-    async def download(self, source: str, destination: Path) -> None:
+    async def download(self, source: str, destination: Path, reporter: Reporter) -> None:
         """Copy a file or directory from the container. Raises CommandError."""
         folder, name = posixpath.split(_normalize_path(source))
         name = name or "."
         if await asyncio.to_thread(destination.is_dir):
             destination = destination / name
         command = "tar", "-cf", "-", "-C", folder or ".", f"./{name}"
-        await self.receive(command, partial(extract_member, name=name, destination=destination))
+        extract = partial(extract_member, name=name, destination=destination, reporter=reporter)
+        await self.receive(command, extract)
 
     async def receive(
         self, command: Sequence[str], extract: Extract, count: Callable[[int], None] = lambda _: None
@@ -315,7 +314,7 @@ def _unpack(source: _CallReader, extract: Extract) -> None:
 
 
 def extract_member(
-    archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, destination: Path
+    archive: tarfile.TarFile, member: tarfile.TarInfo, name: str, destination: Path, reporter: Reporter
 ) -> Path | None:
     """Extract a member below `name` to its place below `destination`, and return that place. A member that
     would be written elsewhere is skipped with a warning."""
@@ -336,7 +335,7 @@ def extract_member(
     try:
         _extract(archive, member, destination / relative, name, destination)
     except _SkippedError as error:
-        click.echo(f"warning: skipped {member.name}: {error}", err=True)
+        reporter.warn_of_skipped_file(member.name, str(error))
         return None
     return destination / relative
 

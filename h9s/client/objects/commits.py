@@ -1,4 +1,4 @@
-"""Commits operations, in one transaction if that is possible, and prints the cluster's warnings."""
+"""Commits operations, in one transaction if that is possible, and reports the cluster's warnings."""
 
 from __future__ import annotations
 
@@ -6,16 +6,13 @@ from collections import deque
 from collections.abc import AsyncGenerator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-import click
-
 from h9s._pb import api_pb2
 from h9s._pb.rbac_pb2 import ClusterRoleBinding, RoleBinding
 from h9s.api.manifests.unsupported_fields import WHOLE_KIND
-from h9s.api.objects import from_any, kind_of_any
+from h9s.api.objects import from_any, key_name, kind_of_any, object_name
 from h9s.api.volumes import storage
-from h9s.cli.errors import print_warning
-from h9s.cli.printers.objects import key_name, object_name
 from h9s.client.cluster.releases import require_supported_server
+from h9s.client.reporter import Reporter
 from h9s.errors import H9sError, TimeoutExpiredError, TooLargeError
 
 if TYPE_CHECKING:
@@ -40,12 +37,12 @@ class Batch(NamedTuple):
 async def commit(
     client: Client,
     operations: Sequence[api_pb2.Operation],
+    reporter: Reporter,
     *,
     dry_run: bool = False,
     strict: bool = False,
-    warn: bool = True,
 ) -> api_pb2.CommitResponse:
-    """Commit one atomic transaction and, if `warn`, print its warnings. After a timeout, the error says
+    """Commit one atomic transaction and report its warnings. After a timeout, the error says
     that the change may have been made."""
     written = (from_any(each.object) for each in operations if each.HasField("object"))
     if any(storage.mentions(each, "csi") for each in written):
@@ -57,8 +54,6 @@ async def commit(
         raise TimeoutExpiredError(
             f"{error.message}; the change may have been made: check before you try again"
         ).with_details(**error.details) from error
-    if not warn:
-        return response
     for warning in response.warnings:
         operation = operations[warning.operation]
         about = (
@@ -69,40 +64,39 @@ async def commit(
         # `path` is the field that has no effect. WHOLE_KIND stands for an object that has none at all, and
         # other warnings have no path.
         if not warning.path:
-            print_warning(f"{about}: {warning.message}")
+            reporter.warn(f"{about}: {warning.message}")
         elif warning.path == WHOLE_KIND:
-            print_warning(f"{about} {warning.message}")
+            reporter.warn(f"{about} {warning.message}")
         else:
-            print_warning(f"{about}: {warning.path} has no effect: {warning.message}")
+            reporter.warn(f"{about}: {warning.path} has no effect: {warning.message}")
     return response
 
 
 async def commit_in_batches(
     client: Client,
     operations: Sequence[api_pb2.Operation],
+    reporter: Reporter,
     *,
     dry_run: bool = False,
     strict: bool = False,
-    quiet: bool = False,
-    warn: bool = True,
 ) -> AsyncGenerator[Batch, None]:
     """Commit all operations in order, in as few transactions as possible; yield each result at once.
 
-    Tells the user if there are several transactions, unless `quiet`. If one fails, the earlier ones stay, and
+    Tells the user if there are several transactions. If one fails, the earlier ones stay, and
     the error's message says how many operations they had.
     """
     waiting = deque(_split_into_batches(operations) if operations else ())
     done = 0
+    has_told = False
     while waiting:
         part = waiting.popleft()
-        if len(part) < len(operations) and not quiet:
-            count = len(operations)
-            click.echo(f"{count} objects are too many for one transaction: using several", err=True)
-            quiet = True
+        if len(part) < len(operations) and not has_told:
+            reporter.tell(f"{len(operations)} objects are too many for one transaction: using several")
+            has_told = True
         # A dry run stores nothing, so later batches need some of the earlier operations again.
         needed = _prerequisites(operations[:done], part) if dry_run and done else []
         try:
-            response = await commit(client, [*needed, *part], dry_run=dry_run, strict=strict, warn=warn)
+            response = await commit(client, [*needed, *part], reporter, dry_run=dry_run, strict=strict)
         except TooLargeError:
             # The apiserver finds the batch too large after all. Try its two halves instead.
             half = len(part) // 2
@@ -116,6 +110,12 @@ async def commit_in_batches(
             raise
         yield Batch(done, response.objects[len(needed) :])
         done += len(part)
+
+
+def fits_one_transaction(operations: Sequence[api_pb2.Operation]) -> bool:
+    """Return whether `commit_in_batches` tries all operations in one transaction. The apiserver can still
+    find that one too large."""
+    return len(_split_into_batches(operations)) == 1
 
 
 def _prerequisites(

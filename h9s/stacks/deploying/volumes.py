@@ -13,8 +13,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-import click
-
 from h9s._pb import api_pb2, meta_pb2
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
@@ -25,22 +23,29 @@ from h9s.api.stacks import stack_volumes
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stack_volumes import ARCHIVE, CONTENT, IMAGE_VOLUMES, PENDING
 from h9s.api.volumes import storage
-from h9s.cli.archives import NoProgramError, RemoteContainer
-from h9s.cli.errors import CommandError, print_warning
-from h9s.cli.printers.tables import printable
-from h9s.cli.resources.leftovers import ClaimListing
-from h9s.cli.resources.transfers import PARENT, Transfer, wait_for_pod
 from h9s.client.objects.updates import read_merge_write, write_operation
+from h9s.client.reporter import Reporter
 from h9s.compose import Conversion, Folder, files
-from h9s.errors import AlreadyExistsError, ConflictError, ForbiddenError, InvalidError, NotFoundError
+from h9s.errors import (
+    AlreadyExistsError,
+    CommandError,
+    ConflictError,
+    ForbiddenError,
+    InvalidError,
+    NotFoundError,
+)
 from h9s.stacks import data
 from h9s.stacks.deployed import read_deployed
 from h9s.stacks.members import Stack, Workload, read_members, service_of
 from h9s.stacks.writing import namespace_of
+from h9s.syntax.control_characters import printable
+from h9s.transfers.archives import NoProgramError, RemoteContainer
+from h9s.transfers.leftovers import ClaimListing
+from h9s.transfers.transfer import PARENT, Transfer, wait_for_pod
 
 if TYPE_CHECKING:
-    from h9s.cli.archives import Call
     from h9s.client.client import Client
+    from h9s.transfers.archives import Call
 
 
 @dataclass(frozen=True)
@@ -63,12 +68,12 @@ class StackVolumes:
     claims: dict[str, PersistentVolumeClaim]
     workloads: Sequence[Workload]
     timeout: float
-    quiet: bool
+    reporter: Reporter
 
     @classmethod
-    async def read(cls, client: Client, stack: Stack, *, timeout: float, quiet: bool) -> StackVolumes:
+    async def read(cls, client: Client, stack: Stack, *, timeout: float, reporter: Reporter) -> StackVolumes:
         """Read the stack's claims and workloads from the cluster."""
-        return cls(client, stack, *await read_deployed(client, stack), timeout, quiet)
+        return cls(client, stack, *await read_deployed(client, stack), timeout, reporter)
 
     def to_push(self, conversion: Conversion) -> list[Folder]:
         """Return the folders whose claims still need their first content."""
@@ -100,12 +105,12 @@ class StackVolumes:
             yield folder, f"{fact}, and services do not see that"
 
     def warn_of_changes(self, conversion: Conversion) -> None:
-        """Print a warning for each of the `changed_folders`."""
+        """Warn of each of the `changed_folders`."""
         for folder, fact in self.changed_folders(conversion):
             command = (
                 f"howbectl volume push -n {self.stack.namespace} {folder.claim} {files.shown(folder.path)}"
             )
-            print_warning(f"{fact}: `{command}` sends it")
+            self.reporter.warn(f"{fact}: `{command}` sends it")
 
     async def push(self, conversion: Conversion, nodes: Mapping[str, str]) -> None:
         """Create and fill the claims of `to_push`. If a push fails, the next deploy repeats it.
@@ -140,7 +145,7 @@ class StackVolumes:
         def lose(text: str) -> None:
             if not may_lose:
                 raise CommandError(f"{text}; {data.ADVICE}, and that data ends with the pod")
-            print_warning(f"{text}: that data ends with the pod")
+            self.reporter.warn(f"{text}: that data ends with the pod")
 
         # A workload with this annotation already keeps its unnamed volumes in a claim.
         if all(IMAGE_VOLUMES in each.metadata.annotations for each in self.workloads):
@@ -207,9 +212,8 @@ class StackVolumes:
                 await new.send((ARCHIVE, stack_volumes.UNPACK, PARENT), feed, listing.take)
             if had := str(listing.leftovers):
                 fact = f"{container}: the volume {carry.claim} had files for {path} already ({had})"
-                print_warning(printable(f"{fact}, and those that the pod did not have stay"))
-            if not self.quiet:
-                click.echo(f"{container}: its data in {path} is now in the volume {carry.claim}", err=True)
+                self.reporter.warn(printable(f"{fact}, and those that the pod did not have stay"))
+            self.reporter.tell(f"{container}: its data in {path} is now in the volume {carry.claim}")
 
     async def release(self, carry: Carry) -> None:
         """Delete the stopped pod, once its successor will get the claim."""
@@ -229,11 +233,13 @@ class StackVolumes:
                 try:
                     await read_merge_write(self.client, read, mark)
                 except (ForbiddenError, NotFoundError) as error:
-                    print_warning(f"cannot mark the claim {name} as replaced by its share: {error.message}")
+                    self.reporter.warn(
+                        f"cannot mark the claim {name} as replaced by its share: {error.message}"
+                    )
 
     async def tell_of_unnamed(self) -> None:
         """Name the claims that the cluster has made for images' VOLUMEs since the deploy began."""
-        if self.quiet:
+        if not self.reporter.is_watched:
             return
         for claim in await read_members(self.client, self.stack, [PersistentVolumeClaim]):
             if claim.metadata.name in self.claims:
@@ -241,7 +247,7 @@ class StackVolumes:
             for folder in claim.metadata.annotations.get(stack_volumes.UNNAMED, "").splitlines():
                 path = stack_volumes.path_in_container(folder)
                 text = f"{posixpath.dirname(folder)}: its image keeps data in {path}"
-                click.echo(printable(f"{text}, which is the volume {claim.metadata.name}"), err=True)
+                self.reporter.tell(f"{text}, which is the volume {claim.metadata.name}")
 
     async def _unnamed_volumes(self, pod: Pod) -> list[tuple[str, str]]:
         """Return the container and path of each volume whose data would end with the pod: writable emptyDir
@@ -291,7 +297,7 @@ class StackVolumes:
         )
 
     def _transfer(self, claim: str, placement: PodSpec) -> Transfer:
-        return Transfer(self.client, self.stack.namespace, claim, self.timeout, self.quiet, placement)
+        return Transfer(self.client, self.stack.namespace, claim, self.timeout, self.reporter, placement)
 
     def _placement(
         self, claim: str, objects: Sequence[ApiObject], manifests: dict[str, PersistentVolumeClaim]

@@ -4,6 +4,8 @@ A transfer creates a helper pod that does nothing but mount the claim, streams a
 and deletes the pod. Using a pod has three benefits: the scheduler finds a node for a new claim, any kind of
 volume works, and the user only needs the permission to run a pod with that claim.
 
+A push reads its files only through `files.disk()`, so they may also be in a sync's checkout or in memory.
+
 An archive is unpacked inside a container's root, or into a new directory: never among the machine's files.
 """
 
@@ -23,8 +25,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import click
-
 from h9s._pb.core_pb2 import Pod, PodSpec
 from h9s._pb.meta_pb2 import Condition
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
@@ -33,18 +33,18 @@ from h9s.api.stacks import stack_volumes
 from h9s.api.stacks.stack_volumes import ARCHIVE, PACK, REPLACE, UNPACK
 from h9s.api.volumes import replication, storage
 from h9s.api.workloads import pods
-from h9s.cli.archives import NoProgramError, RemoteContainer, extract_member, packing
-from h9s.cli.errors import CommandError, print_warning
-from h9s.cli.printers.tables import printable
-from h9s.cli.resources.leftovers import ClaimListing, not_written
 from h9s.client.objects.updates import read_merge_write
+from h9s.client.reporter import Reporter
 from h9s.compose import files
-from h9s.errors import ForbiddenError, NotFoundError, RefusedError, UnavailableError
+from h9s.errors import CommandError, ForbiddenError, NotFoundError, RefusedError, UnavailableError
+from h9s.syntax.control_characters import printable
 from h9s.syntax.quantity import byte_count, format_bytes
+from h9s.transfers.archives import NoProgramError, RemoteContainer, extract_member, packing
+from h9s.transfers.leftovers import ClaimListing, not_written
 
 if TYPE_CHECKING:
-    from h9s.cli.archives import Call, Feed
     from h9s.client.client import Client
+    from h9s.transfers.archives import Call, Feed
 
 #: The claim is mounted at a subfolder of this folder. So an archive has an entry for the claim's own folder,
 #: with its owner and mode.
@@ -54,12 +54,8 @@ _NAME = stack_volumes.TOP
 #: The uid of the user `nobody`.
 _NOBODY = 65534
 _POLL_SECONDS = 0.1
-#: When a helper pod ends by itself, in case howbectl was killed and could not delete it.
+#: When a helper pod ends by itself, in case its creator was killed and could not delete it.
 _DEADLINE_SECONDS = 7 * 24 * 3600
-#: How often progress is shown on a terminal.
-_SHOW_SECONDS = 0.2
-#: How often progress is shown if stderr is not a terminal.
-_LOG_SECONDS = 10.0
 
 
 @dataclass(frozen=True)
@@ -71,7 +67,7 @@ class Transfer:
     claim: str
     #: For how long to wait for the pod; 0: no limit.
     timeout: float
-    quiet: bool = False
+    reporter: Reporter
     #: The helper pod's spec starts as a copy of this. A new claim gets its volume where that pod runs, so
     #: this has whatever else limits the choice of a node: further claims, an affinity, a container's needs.
     placement: PodSpec = field(default_factory=PodSpec)
@@ -89,21 +85,25 @@ class Transfer:
         async with self.pod() as remote:
             await self._make_room(total, entries)
             with self._progress(f"pushing {shown} to {self.claim}", total) as count:
-                feed = packing(lambda archive: _add(archive, path, holes), count)
+                feed = packing(lambda archive: _add(archive, path, holes, self.reporter), count)
                 if replace:
                     await self._replace(remote, feed)
                 else:
                     # The mark stays if the push is interrupted, so that `howbectl why` can warn of it.
                     await self._record(stack_volumes.PARTIAL)
-                    with _warn_if_incomplete(f"claim {self.claim}", f"push again, or run {cure}"):
+                    with _warn_if_incomplete(
+                        f"claim {self.claim}", f"push again, or run {cure}", self.reporter
+                    ):
                         await remote.send((ARCHIVE, UNPACK, PARENT), feed, listing.take)
         if not replace and await asyncio.to_thread(files.disk().is_folder, path):
             if stay := str(listing.leftovers):
                 fact = f"claim {self.claim} still contains files that {shown} does not have: {stay}"
-                print_warning(printable(f"{fact}. Old files can corrupt a database; {cure} removes them"))
+                self.reporter.warn(
+                    printable(f"{fact}. Old files can corrupt a database; {cure} removes them")
+                )
             elif not listing.is_complete:
                 fact = f"claim {self.claim} may still contain files that {shown} does not have"
-                print_warning(printable(f"{fact}: its node cannot list them"))
+                self.reporter.warn(printable(f"{fact}: its node cannot list them"))
         await self._record(fingerprint)
 
     async def _replace(self, remote: RemoteContainer, feed: Feed) -> None:
@@ -132,19 +132,21 @@ class Transfer:
         pulled: set[Path] = set()
 
         def extract(archive: tarfile.TarFile, member: tarfile.TarInfo) -> None:
-            if written := extract_member(archive, member, name, path):
+            if written := extract_member(archive, member, name, path, self.reporter):
                 _restore_attributes(written, member)
                 pulled.update(() if was_empty else [written])
 
         async with self.pod() as remote:
             with (
-                _warn_if_incomplete(shown, "pull again, into an empty folder"),
+                _warn_if_incomplete(shown, "pull again, into an empty folder", self.reporter),
                 self._progress(f"pulling {self.claim} to {shown}", 0) as count,
             ):
                 await remote.receive((ARCHIVE, PACK, source), extract, count)
         if pulled and (stay := str(await asyncio.to_thread(not_written, path, pulled))):
             fact = f"{shown} still contains files that did not come from claim {self.claim}: {stay}"
-            print_warning(printable(f"{fact}. Old files can corrupt a database: pull into an empty folder"))
+            self.reporter.warn(
+                printable(f"{fact}. Old files can corrupt a database: pull into an empty folder")
+            )
         await self._record(await asyncio.to_thread(files.fingerprint, path), is_pulled=True)
 
     @asynccontextmanager
@@ -152,7 +154,7 @@ class Transfer:
         """Yield a container that has the claim, or a folder of it, as `name` in `PARENT`. Its pod is deleted
         after the block."""
         for other in await helpers_of(self.client, self.namespace, [self.claim]):
-            print_warning(f"an earlier transfer of {self.claim} is being stopped")
+            self.reporter.warn(f"an earlier transfer of {self.claim} is being stopped")
             await self._delete(other)
         pod = await self.client.create(self._manifest(name, sub_path))
         try:
@@ -271,30 +273,27 @@ class Transfer:
     def _progress(self, words: str, total: int) -> Iterator[Callable[[int], None]]:
         """Yield a function that takes the size of each transferred piece, and shows the progress. `total` is
         in bytes, and 0 if it is unknown."""
-        clock, is_terminal = self.client.clock, sys.stderr.isatty()
+        clock = self.client.clock
         done, shown_at = 0, clock.monotonic()
 
-        def show(ending: str) -> None:
-            amount = (
-                f"{min(done, total) / 2**20:.1f} of {total / 2**20:.1f}" if total else f"{done / 2**20:.1f}"
-            )
-            if not self.quiet:
-                start = "\r" if is_terminal else ""
-                click.echo(start + printable(f"{words}: {amount} MiB") + ending, nl=False, err=True)
+        def line() -> str:
+            if total:
+                return f"{words}: {min(done, total) / 2**20:.1f} of {total / 2**20:.1f} MiB"
+            return f"{words}: {done / 2**20:.1f} MiB"
 
         def count(size: int) -> None:
             nonlocal done, shown_at
             done += size
-            if clock.monotonic() - shown_at >= (_SHOW_SECONDS if is_terminal else _LOG_SECONDS):
+            if clock.monotonic() - shown_at >= self.reporter.progress_seconds:
                 shown_at = clock.monotonic()
-                show("" if is_terminal else "\n")
+                self.reporter.show_progress(line())
 
         yield count
-        show(", done\n")
+        self.reporter.end_progress(f"{line()}, done")
 
 
 @contextmanager
-def _warn_if_incomplete(place: str, cure: str) -> Iterator[None]:
+def _warn_if_incomplete(place: str, cure: str, reporter: Reporter) -> Iterator[None]:
     """Warn if the block, which writes files one by one, fails or is interrupted."""
     try:
         yield
@@ -302,12 +301,12 @@ def _warn_if_incomplete(place: str, cure: str) -> Iterator[None]:
         # These errors occur before the first file is written, so nothing is incomplete.
         raise
     except BaseException:
-        print_warning(printable(f"{place} may now have only a part of the new files: {cure}"))
+        reporter.warn(printable(f"{place} may now have only a part of the new files: {cure}"))
         raise
 
 
 async def helpers_of(client: Client, namespace: str, claims: Collection[str]) -> list[Pod]:
-    """Return the pods of transfers of these claims: running, or left by a howbectl that was killed."""
+    """Return the pods of transfers of these claims: running, or left by a process that was killed."""
     found = filter(stack_volumes.is_helper, (await client.list(Pod, namespace)).items)
     return [pod for pod in found if next(storage.claim_names(pod), "") in claims]
 
@@ -339,27 +338,38 @@ def _survey(root: Path, holes: Collection[Path]) -> tuple[int, int, str]:
         entries += 1
         if stat.S_ISREG(status.st_mode):
             total += status.st_size
-            if not os.access(path, os.R_OK):
-                raise CommandError(f"cannot read {files.shown(path)}: run this as its owner, or as root")
+            try:
+                files.disk().open(path).close()
+            except PermissionError:
+                raise CommandError(
+                    f"cannot read {files.shown(path)}: run this as its owner, or as root"
+                ) from None
+            except OSError as error:
+                raise CommandError(f"cannot read {files.shown(path)}: {error.strerror}") from error
     return total, entries, files.fingerprint(root, holes)
 
 
-def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
+def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path], reporter: Reporter) -> None:
     """Add a folder or a single file to the archive, with an empty mount point for each of the `holes`."""
     top = posixpath.join(_NAME, stack_volumes.FILE) if files.disk().is_file(root) else _NAME
+    # For each file with several hard links, by device and inode: the member that has its content.
+    first_names: dict[tuple[int, int], str] = {}
     for name, path, status in files.walk(root, holes):
-        if stat.S_IFMT(status.st_mode) in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
-            inside = posixpath.join(top, name).rstrip("/")
-            member = _with_numeric_owner(archive.gettarinfo(path if name else path.resolve(), inside))
-            if member.isreg():
-                with files.disk().open(path) as content:
-                    archive.addfile(member, content)
-            else:
-                archive.addfile(member)
-            # tarfile keeps every member in memory, which is too much for a large folder.
-            archive.members.clear()  # type: ignore[attr-defined]
+        if stat.S_IFMT(status.st_mode) not in (stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK):
+            reporter.warn(printable(f"{files.shown(path)} is skipped: it is a socket, a pipe or a device"))
+            continue
+        member = _member(posixpath.join(top, name).rstrip("/"), path, status)
+        if member.isreg() and status.st_nlink > 1 and status.st_ino:
+            first_name = first_names.setdefault((status.st_dev, status.st_ino), member.name)
+            if first_name != member.name:
+                member.type, member.linkname, member.size = tarfile.LNKTYPE, first_name, 0
+        if member.isreg():
+            with files.disk().open(path) as content:
+                archive.addfile(member, content)
         else:
-            print_warning(printable(f"{files.shown(path)} is skipped: it is a socket, a pipe or a device"))
+            archive.addfile(member)
+        # tarfile keeps every member in memory, which is too much for a large folder.
+        archive.members.clear()  # type: ignore[attr-defined]
     for hole in holes:
         point = tarfile.TarInfo(posixpath.join(top, hole.relative_to(root)))
         point.type = tarfile.REGTYPE if files.disk().is_file(hole) else tarfile.DIRTYPE
@@ -367,11 +377,18 @@ def _add(archive: tarfile.TarFile, root: Path, holes: Collection[Path]) -> None:
         archive.addfile(point)
 
 
-def _with_numeric_owner(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    """Return the member with numeric owner ids only. That matches a bind mount, which does not map user names
-    either."""
-    member.uname = member.gname = ""
-    member.uid, member.gid = files.SOURCE.get().owner or (member.uid, member.gid)
+def _member(name: str, path: Path, status: os.stat_result) -> tarfile.TarInfo:
+    """Return the archive's entry for a file, a folder or a symbolic link. Its owner has only numeric ids.
+    That matches a bind mount, which does not map user names either."""
+    member = tarfile.TarInfo(name)
+    member.mode, member.mtime = stat.S_IMODE(status.st_mode), status.st_mtime
+    member.uid, member.gid = files.SOURCE.get().owner or (status.st_uid, status.st_gid)
+    if stat.S_ISDIR(status.st_mode):
+        member.type = tarfile.DIRTYPE
+    elif stat.S_ISLNK(status.st_mode):
+        member.type, member.linkname = tarfile.SYMTYPE, files.disk().link_target(path)
+    else:
+        member.size = status.st_size
     return member
 
 
