@@ -9,7 +9,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from contextvars import ContextVar
 
 import click
 
@@ -45,10 +44,6 @@ _FROM_SERVER = (
 )
 
 
-#: If it is set, warnings are added to this list instead of being printed.
-WARNINGS: ContextVar[list[str] | None] = ContextVar("warnings", default=None)
-
-
 @contextmanager
 def naming_duration_option() -> Iterator[None]:
     """Name the option --duration instead of the field, if the cluster refuses the lifetime of a credential in
@@ -64,10 +59,7 @@ def naming_duration_option() -> Iterator[None]:
 
 def print_warning(text: str) -> None:
     """Print a warning on stderr, as kubectl does."""
-    if (collected := WARNINGS.get()) is not None:
-        collected.append(text)
-    else:
-        click.echo(f"Warning: {printable(text)}", err=True)
+    click.echo(f"Warning: {printable(text)}", err=True)
 
 
 def confirm(question: str) -> bool:

@@ -15,16 +15,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
+from h9s.client.short_lived import explaining_connection_errors, open_client
 from h9s.clock import Clock, SystemClock, system_random
-from h9s.errors import CommandError, TimeoutExpiredError, UnavailableError, UsageError
+from h9s.errors import UsageError
 from h9s.syntax.caches import cached_property
 
 if TYPE_CHECKING:
     from asyncio import Runner
 
     from h9s.cli.login.tokens import TokenFile
-    from h9s.cli.resources.discovery import Discovery
     from h9s.client.client import Client
+    from h9s.client.objects.discovery import Discovery
     from h9s.config import ClientConfig
 
 T = TypeVar("T")
@@ -35,11 +36,6 @@ DEFAULT_CONFIG = "~/.h9s/howbectl.yaml"
 SERVER_CONFIG = "/etc/h9s/howbectl.yaml"
 #: How long to retry requests, in seconds: long enough for several failovers.
 DEFAULT_REQUEST_TIMEOUT = 10.0
-#: If a command takes longer than this many seconds, howbectl checks whether any server accepts connections.
-#: If all servers refuse in every check, the cluster is taken to be stopped, and the command fails early. An
-#: election does not look like that, because the remaining servers accept connections.
-_REACHABILITY_CHECK_INTERVAL = 1.0
-_REACHABILITY_CHECKS = 2
 
 
 class ClientOpener(Protocol):
@@ -50,21 +46,6 @@ class ClientOpener(Protocol):
     ) -> AbstractAsyncContextManager[Client]:
         """Return the client. It connects when it is first used."""
         ...
-
-
-def open_client(
-    config: ClientConfig, *, clock: Clock, rng: random.Random, deadline: float
-) -> AbstractAsyncContextManager[Client]:
-    """Open a client that speaks gRPC."""
-    # howbectl prints its own one-line errors. gRPC must not print others beside them.
-    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
-    from h9s.client.client import Client
-    from h9s.client.connection.transport import CallObserver
-    from h9s.client.retry import DEFAULT_POLICY
-
-    # If a server refuses the certificate and the rest cannot be reached, a command does not wait for those.
-    policy = replace(DEFAULT_POLICY, deadline=deadline, waits_despite_refusal=False)
-    return Client(config, clock=clock, rng=rng, retry=policy, name="howbectl", observer=CallObserver())
 
 
 class Session:
@@ -124,9 +105,10 @@ class Session:
     @cached_property
     def kinds(self) -> Discovery:
         """The kinds of the cluster."""
-        from h9s.cli.resources.discovery import Discovery
+        from h9s.cli.reporter import TerminalReporter
+        from h9s.client.objects.discovery import Discovery
 
-        return Discovery(self.run if self.has_config else None)
+        return Discovery(self.run if self.has_config else None, TerminalReporter())
 
     @property
     def impersonates(self) -> bool:
@@ -200,16 +182,7 @@ class Session:
             config.id_token()
         deadline = self.request_timeout or math.inf
         async with self._open_client(config, clock=self.clock, rng=self.rng, deadline=deadline) as client:
-            try:
-                # The client may know newer addresses than the configuration.
-                servers = (*client.servers, *config.servers)
-                return await _fail_early_if_unreachable(work(self._impersonating(client)), servers)
-            except (UnavailableError, TimeoutExpiredError) as error:
-                from h9s.cli.connection_errors import explain
-
-                raise CommandError(
-                    explain(error, client.servers, config.certificate, now=self.now)
-                ) from error
+            return await explaining_connection_errors(work(self._impersonating(client)), client)
 
     def _impersonating(self, client: Client) -> Client:
         if not self.impersonates:
@@ -220,21 +193,3 @@ class Session:
 
         user = UserInfo(username=self.as_user, groups=self.as_groups, uid=self.as_uid)
         return client.delegated(Delegation(impersonate=user))
-
-
-async def _fail_early_if_unreachable(work: Coroutine[Any, Any, T], servers: tuple[str, ...]) -> T:
-    """Run `work`, but raise UnavailableError early if no server accepts connections."""
-    import asyncio
-
-    from h9s.cli.reachability import any_may_be_reachable
-
-    task = asyncio.create_task(work)
-    try:
-        for _ in range(_REACHABILITY_CHECKS):
-            await asyncio.wait([task], timeout=_REACHABILITY_CHECK_INTERVAL)
-            if task.done() or await any_may_be_reachable(servers, timeout=_REACHABILITY_CHECK_INTERVAL):
-                return await task
-        raise UnavailableError("connection refused; is it running?")
-    finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)

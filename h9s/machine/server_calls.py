@@ -9,8 +9,8 @@ from pathlib import Path
 
 from h9s._pb import cluster_pb2
 from h9s.api.details import Fault
-from h9s.cli.cluster_status import ClusterView
 from h9s.client.client import Client
+from h9s.client.cluster.cluster_view import ClusterView
 from h9s.client.cluster.control_plane import load_members
 from h9s.client.connection.grpc_transport import UNHURRIED_OPTIONS, GrpcTransport
 from h9s.client.daemons.configuration import with_generation

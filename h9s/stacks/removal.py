@@ -19,6 +19,8 @@ from h9s.api.stacks.stack_volumes import is_helper
 from h9s.api.volumes import storage
 from h9s.api.workloads.pods import is_on_lost_node
 from h9s.client import operations
+from h9s.client.objects.commits import commit_in_batches
+from h9s.client.reporter import Reporter
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError
 from h9s.stacks.data import forgetful_services
@@ -52,6 +54,32 @@ class Removal:
     checksum: str
     #: The services whose unnamed volumes are deleted with their pods, even if the claims stay.
     forgetful: Sequence[str]
+
+
+async def remove_stack_in_batches(
+    client: Client,
+    stack: Stack,
+    reporter: Reporter,
+    *,
+    volumes: bool,
+    custom_kinds: Sequence[Kind],
+    is_pruning: bool = False,
+) -> Removal:
+    """Do what `remove_stack` describes, in as few transactions as possible."""
+
+    async def commit(deletions: Sequence[api_pb2.Operation]) -> None:
+        async for _ in commit_in_batches(client, deletions, reporter):
+            pass
+
+    return await remove_stack(
+        client,
+        stack,
+        commit,
+        reporter.warn,
+        volumes=volumes,
+        custom_kinds=custom_kinds,
+        is_pruning=is_pruning,
+    )
 
 
 async def remove_stack(

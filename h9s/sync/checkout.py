@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from h9s.api.stacks.syncs import SOPS_MARK
-from h9s.cli.errors import WARNINGS, print_warning
+from h9s.client.reporter import CollectingReporter
 from h9s.compose import files
 from h9s.errors import H9sError, InvalidError
 from h9s.sync import sops
@@ -118,6 +118,8 @@ class FolderSource(files.Source):
     def __init__(self, checkout: Checkout, owner: tuple[int, int] = (0, 0)) -> None:
         self.checkout, self.disk, self.owner = checkout, checkout.disk, owner
         self.found = Findings()
+        #: Takes the warnings for the folder's status.
+        self.reporter = CollectingReporter()
         self._prefix = checkout.prefix
         self._placeholder = re.compile(rf"{self._prefix}(\d+)x".encode(), re.IGNORECASE)
 
@@ -127,8 +129,7 @@ class FolderSource(files.Source):
         decrypted = self.checkout.decrypted
 
         def job() -> tuple[R | H9sError, Findings, list[str], dict[bytes, bytes]]:
-            warnings: list[str] = []
-            WARNINGS.set(warnings)
+            warned_before = len(self.reporter.warnings)
             known = set(decrypted)
             outcome: R | H9sError
             try:
@@ -136,12 +137,12 @@ class FolderSource(files.Source):
             except H9sError as error:
                 # Its message may have placeholders, and a change of the inputs may repair it.
                 outcome = error
+            warnings = self.reporter.warnings[warned_before:]
             return outcome, self.found, warnings, {it: decrypted[it] for it in decrypted.keys() - known}
 
         outcome, self.found, warnings, newly_decrypted = self.checkout.budget.run(job, size=size)
         decrypted.update(newly_decrypted)
-        for warning in warnings:
-            print_warning(warning)
+        self.reporter.warnings += warnings
         if isinstance(outcome, H9sError):
             raise outcome
         return outcome

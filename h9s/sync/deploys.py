@@ -1,4 +1,4 @@
-"""Reads one folder, and hands it to howbectl's `stack deploy` or `apply`. Everything here raises H9sError."""
+"""Reads one folder, and deploys its stack or applies its manifests. Everything here raises H9sError."""
 
 from __future__ import annotations
 
@@ -17,14 +17,12 @@ from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.manifests.text_encoding import decode
 from h9s.api.objects import object_name
 from h9s.api.stacks import syncs
-from h9s.cli.errors import print_warning
-from h9s.cli.reporter import TerminalReporter
-from h9s.cli.resources.apply import apply_manifests
-from h9s.cli.resources.manifests import parse_manifests
-from h9s.cli.resources.synced import digest_of, entry_of
-from h9s.cli.session import Session
+from h9s.applying.apply import apply_manifests
+from h9s.applying.manifests import parse_manifests
 from h9s.cli.stacks.deployment import StackDeployment
 from h9s.client.client import Client
+from h9s.client.objects.discovery import Discovery
+from h9s.client.reporter import Reporter
 from h9s.compose import files
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
@@ -35,8 +33,10 @@ from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.installation.search import data_folders
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, plain_name, service_of
 from h9s.stacks.proxies import read_surroundings
+from h9s.stacks.synced_objects import digest_of, entry_of
 from h9s.sync import encrypted, sops
 from h9s.sync.checkout import FolderSource
+from h9s.sync.cluster_access import ClusterAccess
 from h9s.sync.encrypted_manifests import checked_manifests
 from h9s.sync.folders import Folder, rough_text
 from h9s.sync.owned_data import OwnedData
@@ -81,7 +81,7 @@ class StackFolder:
         """Return what `deploy` would do."""
         deployment, overwritten = await self._prepare(client, prune=prune)
         for each in overwritten:
-            print_warning(
+            self._source.reporter.warn(
                 f"{each.path} overwrites the files of volume {each.claim}, whose services are restarted for "
                 "this"
             )
@@ -92,7 +92,7 @@ class StackFolder:
         deployment, overwritten = await self._prepare(client, prune=prune)
         done = await deployment.run()
         for note in done.ties.notes:
-            print_warning(note)
+            self._source.reporter.warn(note)
         stored = {object_name(each): each for each in done.stored}
         objects = [
             stored.get(object_name(it.message), it.message)
@@ -103,7 +103,7 @@ class StackFolder:
             *map(service_of, objects)
         }
         return Deployed(
-            [_recorded(each) for each in objects],
+            [_recorded(each, self._source.reporter) for each in objects],
             done.orphans,
             [f"service {it} of stack {self.stack.name}" for it in sorted(gone)],
             overwritten,
@@ -113,7 +113,7 @@ class StackFolder:
         """Write their files to their volumes. That stops the services that use these."""
         for each in mounts:
             transfer = Transfer(
-                client, self.stack.namespace, each.claim, _TRANSFER_SECONDS, TerminalReporter(quiet=True)
+                client, self.stack.namespace, each.claim, _TRANSFER_SECONDS, self._source.reporter
             )
             try:
                 await transfer.push(each.path)
@@ -140,7 +140,7 @@ class StackFolder:
             harmless_middlewares=harmless,
         )
         volumes = await StackVolumes.read(
-            client, stack, timeout=_TRANSFER_SECONDS, reporter=TerminalReporter(quiet=True)
+            client, stack, timeout=_TRANSFER_SECONDS, reporter=self._source.reporter
         )
         surroundings = await read_surroundings(client, stack, given)
         if self.expects_proxy and not any(each.runs for each in surroundings.proxies):
@@ -179,7 +179,7 @@ class StackFolder:
             *self._unused_files(),
             *conversion.notes,
         ):
-            print_warning(warning)
+            self._source.reporter.warn(warning)
         return replace(deployment, converted=conversion), [each for each, _ in changed if each.path in chosen]
 
     def _checked(self, conversion: compose.Conversion) -> compose.Conversion:
@@ -216,18 +216,25 @@ class StackFolder:
                 )
 
 
+@dataclass(frozen=True)
+class _Destination:
+    """Where a folder's manifests go. They may name any namespace."""
+
+    kinds: Discovery
+    namespace: str
+    explicit_namespace = None
+
+
 class ManifestFolder:
     """A folder with manifests. `origin` marks its workloads."""
 
-    def __init__(self, folder: Folder, source: FolderSource, origin: str, session: Session) -> None:
+    def __init__(self, folder: Folder, source: FolderSource, origin: str, cluster: ClusterAccess) -> None:
         source.found.inputs.update(map(source.checkout.name, folder.manifests))
         compute = partial(source.compute, size=sum(map(source.checkout.size, folder.manifests)))
         texts = compute(partial(_named_texts, folder, source))
-        try:
-            self._manifests = parse_manifests(texts, session, compute=compute)
-        except CommandError as error:
-            # The message may advise an option of howbectl, which a sync does not have.
-            raise CommandError(error.details.get("text", error.message)) from error
+        self._reporter = source.reporter
+        destination = _Destination(cluster.kinds(self._reporter), folder.options.namespace or "default")
+        self._manifests = parse_manifests(texts, destination, self._reporter, compute=compute)
         for each in self._manifests:
             if not each.message.metadata.name:
                 raise InvalidError(
@@ -239,16 +246,22 @@ class ManifestFolder:
 
     async def preview(self, client: Client, **_: bool) -> list[Step]:
         """Return what `deploy` would do."""
-        return await apply_manifests(client, self._manifests, ApplyOptions(client.clock.wall()), dry_run=True)
+        return await apply_manifests(
+            client, self._manifests, ApplyOptions(client.clock.wall()), self._reporter, dry_run=True
+        )
 
     async def deploy(self, client: Client, **_: bool) -> Deployed:
         """Apply the manifests. Pruning comes after all folders, since an object may have moved to another."""
-        steps = await apply_manifests(client, self._manifests, ApplyOptions(client.clock.wall()))
+        steps = await apply_manifests(
+            client, self._manifests, ApplyOptions(client.clock.wall()), self._reporter
+        )
         specs = (each.document.get("spec") for each in self._manifests)
         # An autoscaler may own the replicas that a manifest leaves out.
         return Deployed(
             [
-                _recorded(step.message, with_replicas=isinstance(spec, dict) and "replicas" in spec)
+                _recorded(
+                    step.message, self._reporter, with_replicas=isinstance(spec, dict) and "replicas" in spec
+                )
                 for step, spec in zip(steps, specs, strict=True)
             ]
         )
@@ -287,7 +300,7 @@ def _read_stack(folder: Folder, source: FolderSource) -> tuple[compose.Project, 
                 "a sync does not build images: give the service an `image` from a registry",
             )
         if "build" in service:
-            print_warning(f"a sync does not build images: service {name} runs its `image` as it is")
+            source.reporter.warn(f"a sync does not build images: service {name} runs its `image` as it is")
     has_proxy = options.docker_socket and find_proxy(project, has_routers=False, is_assumed=True).names
     return project, bool(has_proxy)
 
@@ -317,10 +330,10 @@ def _is_kept_empty(folder: Path) -> bool:
     )
 
 
-def _recorded(obj: ApiObject, *, with_replicas: bool = True) -> SyncObject:
+def _recorded(obj: ApiObject, reporter: Reporter, *, with_replicas: bool = True) -> SyncObject:
     """As after any apply, a field that the files do not mention stays, and now counts as deployed."""
     managers = {each.manager for each in obj.metadata.managed_fields if each.operation == "Update"}
     edits = sorted(it for it in managers if it.partition("-")[2].startswith(("edit", "patch", "set")))
     if edits:
-        print_warning(f"{object_name(obj)} keeps fields that the files do not have, from {', '.join(edits)}")
+        reporter.warn(f"{object_name(obj)} keeps fields that the files do not have, from {', '.join(edits)}")
     return entry_of(obj, digest_of(obj, with_replicas=with_replicas))

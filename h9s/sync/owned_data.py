@@ -19,7 +19,6 @@ from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, Kind, find_kind, kind_of, kinds_named
 from h9s.api.objects import object_name
 from h9s.api.volumes.storage import ephemeral_claim_name
-from h9s.cli.resources.discovery import discover
 from h9s.client.client import Client
 from h9s.errors import ForbiddenError, H9sError
 from h9s.stacks.members import Stack, read_members, service_of
@@ -94,7 +93,7 @@ class OwnedData:
             return f"{KEEPS_DATA}, and it cannot check what they own: {error.message}"
 
     async def _read_owners(self, namespace: str) -> _Owners:
-        self._custom = CustomKinds(await discover(self._client))
+        self._custom = CustomKinds(await self._client.access.discover())
         owners = _Owners()
         for holder in await self._holders(namespace):
             waiting = [holder]

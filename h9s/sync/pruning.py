@@ -11,13 +11,14 @@ from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
 from h9s.api.stacks import syncs
 from h9s.api.stacks.syncs import identity
-from h9s.cli.resources.synced import entry_of, has_changed, read_entries
-from h9s.cli.stacks.removal import remove_stack
 from h9s.client import operations
 from h9s.client.client import Client
+from h9s.client.reporter import Reporter
 from h9s.diagnosis.verdict import listed
 from h9s.errors import H9sError
 from h9s.stacks.members import Stack, Workload, read_members, service_of
+from h9s.stacks.removal import remove_stack_in_batches
+from h9s.stacks.synced_objects import entry_of, has_changed, read_entries
 from h9s.sync.ledger import Ledger
 from h9s.sync.owned_data import OwnedData
 from h9s.sync.work import keep_orphans
@@ -124,7 +125,9 @@ async def _remove(
                 )
             if why := await data.obstacle(it for it in members if not isinstance(it, PersistentVolumeClaim)):
                 return why
-            await remove_stack(client, stack, volumes=False, custom_kinds=(), is_pruning=True)
+            await remove_stack_in_batches(
+                client, stack, Reporter(), volumes=False, custom_kinds=(), is_pruning=True
+            )
             ledger.note_pruned(syncs.title(entry, with_namespace=True))
         return (
             f"only its volumes are left, which `howbectl stack rm --volumes {stack.arguments}` deletes"

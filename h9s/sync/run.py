@@ -6,7 +6,6 @@ import asyncio
 import hashlib
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -14,16 +13,16 @@ from typing import Any
 from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncStatus
 from h9s.api.managed_fields.steps import Action
 from h9s.api.stacks import syncs
-from h9s.cli.resources.synced import entry_of
-from h9s.cli.session import Session
 from h9s.client.client import Client
 from h9s.clock import system_random
 from h9s.config import ClientConfig
 from h9s.errors import InvalidError, RefusedError
+from h9s.stacks.synced_objects import entry_of
 from h9s.sync import landlock, safety_checks, sops
 from h9s.sync.budget import Budget
 from h9s.sync.checkout import Checkout
 from h9s.sync.choice import choose
+from h9s.sync.cluster_access import ClusterAccess
 from h9s.sync.deploys import StackFolder
 from h9s.sync.folders import Folder, Search
 from h9s.sync.git import Repository
@@ -36,8 +35,6 @@ _PATIENCE_SECONDS = 5.0
 _REPORT_SECONDS = 3.0
 #: The CPU time for finding the folders, which looks at all YAML files of a commit.
 _SEARCH_SECONDS = 60
-#: Long enough for the election of a leader on busy machines.
-_REQUEST_SECONDS = 30.0
 
 
 def run(
@@ -67,13 +64,10 @@ def run(
     # Messages name files relative to the current folder.
     os.chdir(checkout.root)
 
-    def session(namespace: str) -> Session:
-        opened = Session(config=replace(config, namespace=namespace or "default"))
-        opened.request_timeout = _REQUEST_SECONDS
-        return opened
-
     Run(
-        Ledger(sync, others, checkout), session, lambda status: report(status.SerializeToString().hex())
+        Ledger(sync, others, checkout),
+        ClusterAccess(config),
+        lambda status: report(status.SerializeToString().hex()),
     ).finish()
 
 
@@ -93,12 +87,12 @@ def _doubt(repository: Repository, status: SyncStatus, source: str) -> str:
 
 
 class Run:
-    """`session` gives one whose default is this namespace."""
+    """One run. `report` returns when a status is stored."""
 
     def __init__(
-        self, ledger: Ledger, session: Callable[[str], Session], report: Callable[[SyncStatus], object]
+        self, ledger: Ledger, cluster: ClusterAccess, report: Callable[[SyncStatus], object]
     ) -> None:
-        self._ledger, self._session, self._send = ledger, session, report
+        self._ledger, self._cluster, self._send = ledger, cluster, report
         self._spec, self._status = ledger.spec, ledger.status
         self._reported_at = 0.0
 
@@ -107,11 +101,11 @@ class Run:
         ledger, status = self._ledger, self._status
         folders = self._find_folders()
         with asyncio.Runner() as runner:
-            to_prune = self._session("").run(partial(stacks_to_prune, ledger), runner)
+            to_prune = self._cluster.run(partial(stacks_to_prune, ledger), runner)
             due = choose(ledger, folders, to_prune, self._read)
             self._report()
             # A folder may need what another one creates or gives up, so there are rounds while any gets on.
-            while self._session("").run(partial(self._round, due), runner) and not self._spec.plan_only:
+            while self._cluster.run(partial(self._round, due), runner) and not self._spec.plan_only:
                 due = [each for each in due if each.is_worth_another_round]
                 if not due:
                     break
@@ -142,9 +136,7 @@ class Run:
         return folders
 
     def _read(self, work: Work) -> None:
-        work.read(
-            syncs.origin(self._ledger.sync, self._status.commit), self._session(work.folder.options.namespace)
-        )
+        work.read(syncs.origin(self._ledger.sync, self._status.commit), self._cluster)
 
     async def _round(self, due: Sequence[Work], client: Client) -> bool:
         """Return whether anything was deployed or pruned."""

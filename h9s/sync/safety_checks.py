@@ -8,7 +8,6 @@ from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 
-from h9s._pb.sync_pb2 import SyncFolder
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Step
@@ -16,7 +15,6 @@ from h9s.api.stacks import syncs
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stack_names import object_name
 from h9s.api.stacks.syncs import identity
-from h9s.cli.errors import print_warning
 from h9s.client.client import Client
 from h9s.diagnosis.verdict import listed
 from h9s.errors import ForbiddenError, RefusedError
@@ -43,7 +41,7 @@ async def check(ledger: Ledger, work: Work, client: Client) -> None:
         )
     if entry.stack != content.wanted[0]:
         await _require_no_twin(ledger, work, content, client)
-    _warn_of_included_stacks(ledger, content, entry)
+    _warn_of_included_stacks(ledger, work, content)
     # They may have been in a .env that has left the repository, or was never in it.
     if (lost := sorted(content.project.unset - {*entry.unset_variables})) and entry.objects:
         raise RefusedError(
@@ -94,7 +92,7 @@ def check_takeover(ledger: Ledger, work: Work, steps: Sequence[Step], *, is_depl
         )
         if is_deployed:
             raise RefusedError(text)
-        print_warning(text)
+        work.reporter.warn(text)
 
 
 def _mounted_files(workload: Workload) -> dict[tuple[str, str], set[str]]:
@@ -128,7 +126,7 @@ async def _require_no_twin(ledger: Ledger, work: Work, content: StackFolder, cli
         if await _is_known_to_exist(own, client):
             return
         place = f"namespace {options.namespace}" if options.namespace else "all namespaces"
-        print_warning(
+        work.reporter.warn(
             f"the sync's account may not list workloads and claims in {place}, so the sync cannot check"
             " whether this stack already runs under another name or in another namespace. If it does, this"
             f" one starts with empty volumes: set the folder's `name` and `namespace` in {syncs.OPTIONS_FILE}"
@@ -163,7 +161,7 @@ async def _require_no_twin(ledger: Ledger, work: Work, content: StackFolder, cli
                 f" empty volumes, give it `name: {own.name}`"
             )
     if old := work.entry.stack.name and Stack(work.entry.stack.name, work.entry.stack.namespace).arguments:
-        print_warning(
+        work.reporter.warn(
             "this is a new stack, with new volumes. If it needs the ports of the old one, run"
             f" `howbectl stack rm {old}`"
         )
@@ -182,14 +180,15 @@ def _repository(image: str | None) -> str:
     return parse_reference(image or "")[1]
 
 
-def _warn_of_included_stacks(ledger: Ledger, content: StackFolder, entry: SyncFolder) -> None:
+def _warn_of_included_stacks(ledger: Ledger, work: Work, content: StackFolder) -> None:
+    entry = work.entry
     others = [
         it for it in (*ledger.entries.values(), *ledger.foreign.values()) if it is not entry and it.stack.name
     ]
     included = {os.path.dirname(each) for each in content.project.included} - {content.project.directory}
     for other in others if included else ():
         if str(ledger.checkout.root / ledger.spec.path / other.path) in included:
-            print_warning(
+            work.reporter.warn(
                 f"it includes a file of {other.path}, which also runs as the stack {other.stack.name}"
             )
 

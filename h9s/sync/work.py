@@ -14,8 +14,6 @@ from h9s.api.objects import object_name
 from h9s.api.stacks import syncs
 from h9s.api.workloads.config_changes import Workload, follows_changes
 from h9s.api.workloads.pods import references_in
-from h9s.cli.errors import WARNINGS
-from h9s.cli.session import Session
 from h9s.compose.files import SOURCE
 from h9s.diagnosis.rules import WORKLOAD_KINDS
 from h9s.diagnosis.verdict import listed
@@ -26,6 +24,7 @@ from h9s.programs.worker_processes import WorkerLimitError
 from h9s.stacks.deploy_plan import verb_of
 from h9s.stacks.members import Stack
 from h9s.sync.checkout import Checkout, FolderSource
+from h9s.sync.cluster_access import ClusterAccess
 from h9s.sync.deploys import ManifestFolder, StackFolder
 from h9s.sync.folders import Folder, rough_text
 from h9s.syntax.caches import cached_property
@@ -43,7 +42,8 @@ class Work:
         self._is_over_budget = False
         #: The running stack that it seems to be under another name. That one is not pruned.
         self.twin: Stack | None = None
-        self._warnings: list[str] = []
+        #: Takes the warnings for its status.
+        self.reporter = self._source.reporter
         #: None if the folder cannot be read.
         self.content: StackFolder | ManifestFolder | None = None
 
@@ -57,9 +57,10 @@ class Work:
         """Whether it has failed, and another attempt in this run would not take long."""
         return syncs.is_retried(self.entry) and not (self.is_slow or self._is_over_budget)
 
-    def read(self, origin: str, session: Session) -> None:
+    def read(self, origin: str, cluster: ClusterAccess) -> None:
         """Set `content`. This may ask the cluster for custom kinds, so it runs outside of an event loop."""
-        self.content, self.twin, self._warnings = None, None, []
+        self.content, self.twin = None, None
+        self.reporter.warnings.clear()
         with self.attempt():
             if self.folder.problem:
                 raise InvalidError(self.folder.problem)
@@ -67,7 +68,7 @@ class Work:
                 self.content = StackFolder(self.folder, self._source, origin)
                 self.entry.parts[:] = self.content.parts
             else:
-                self.content = ManifestFolder(self.folder, self._source, origin, session)
+                self.content = ManifestFolder(self.folder, self._source, origin, cluster)
                 del self.entry.parts[:]
 
     @cached_property
@@ -92,8 +93,8 @@ class Work:
 
     @contextmanager
     def attempt(self) -> Iterator[None]:
-        """Confine reading to the checkout, collect warnings, and turn any error into the state Failed."""
-        source, warnings = SOURCE.set(self._source), WARNINGS.set(self._warnings)
+        """Confine reading to the checkout, and turn any error into the state Failed."""
+        source = SOURCE.set(self._source)
         try:
             yield
         except H9sError as error:
@@ -103,13 +104,12 @@ class Work:
             self.end(syncs.FAILED, internal_error(error).message)
         finally:
             SOURCE.reset(source)
-            WARNINGS.reset(warnings)
 
     def end(self, state: str, message: str = "", steps: Sequence[Step] = ()) -> None:
         """Record the outcome. `steps`: of a deploy that was not made."""
         entry = self.entry
         entry.state, entry.message = state, self._source.readable(message)[: min(self._room, 2000)]
-        entry.warnings[:] = self._fitting(self._warnings)
+        entry.warnings[:] = self._fitting(self.reporter.warnings)
         entry.changes[:] = self._fitting(filter(None, map(_change_of, steps)))
         entry.inputs[:] = sorted(map(self._source.readable, self.inputs))
         entry.fingerprint = self.folder.fingerprint(self._source.checkout, entry.inputs)

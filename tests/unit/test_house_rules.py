@@ -101,6 +101,39 @@ def test_the_product_does_not_know_its_tools():
         assert not tops & {"cluster", "benchmarks", "tests"}, path
 
 
+#: The command lines. No daemon runs their code.
+COMMAND_LINES = ("cli/", "machine/commands/")
+#: The imports of howbectl that other modules still have.
+OWN_IMPORTS_OF_HOWBECTL = {("sync/deploys.py", "h9s.cli.stacks.deployment.StackDeployment")}
+
+
+def imports_of_command_lines(tree: ast.AST) -> Iterator[str]:
+    """The full names of what is imported from a command line, also inside functions."""
+    packages = tuple(f"h9s.{folder.replace('/', '.')}" for folder in COMMAND_LINES)
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            prefix = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
+            names = (prefix + alias.name for alias in node.names)
+            yield from (name for name in names if f"{name}.".startswith(packages))
+
+
+def test_only_command_lines_import_howbectl():
+    """Its code prints, asks questions and names options. Importing another command line would load it too."""
+    found = set()
+    for path in MODULES:
+        module = str(path.relative_to(ROOT / "h9s"))
+        if not module.startswith(COMMAND_LINES):
+            found |= {(module, name) for name in imports_of_command_lines(tree_of(path))}
+    assert found - OWN_IMPORTS_OF_HOWBECTL == set(), "move the code out of h9s.cli, and give it a Reporter"
+
+
+def test_the_rule_for_howbectl_finds_what_it_forbids():
+    source = "import h9s.cli.root, h9s.client\nfrom h9s import cli, clock\n"
+    source += "def f(): from h9s.cli.errors import confirm"
+    found = list(imports_of_command_lines(ast.parse(source)))
+    assert found == ["h9s.cli.root", "h9s.cli", "h9s.cli.errors.confirm"]
+
+
 def test_no_regular_expression_repeats_a_group_possessively():
     """Python before 3.11.5 (Debian 12) lets `(?:ab?c)*+` match all of "aca". Use `h9s.syntax.patterns`."""
     possessive = re.compile(r"(?<![\\(])\)(?:[*+?]|\{[\d,]+\}\}?)\+")

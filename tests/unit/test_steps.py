@@ -112,7 +112,7 @@ def test_a_change_touches_only_its_areas(path, expected):
         ("api/images/image_pins.py", "images"),
         ("client/machines/maintenance_plans.py", "maintenance"),
         # Only the imports say so.
-        ("cli/resources/apply.py", "sync"),
+        ("client/objects/discovery.py", "sync"),
         ("api/ingress/auth_urls.py", "ingress"),
     ],
 )

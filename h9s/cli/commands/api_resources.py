@@ -7,8 +7,8 @@ import click
 from h9s.api.kinds import KINDS, Kind
 from h9s.cli.options import command, no_headers_option, output_option, pass_session
 from h9s.cli.printers.tables import align
-from h9s.cli.resources.discovery import categories_of
 from h9s.cli.session import Session
+from h9s.client.objects.discovery import categories_of
 
 
 @command("api-resources")

@@ -12,6 +12,8 @@ import click
 from h9s.api.labels import Selector
 from h9s.api.managed_fields.ownership import ApplyOptions
 from h9s.api.managed_fields.steps import Step
+from h9s.applying.apply import apply_manifests, find_prunable, read_apply_steps
+from h9s.applying.manifests import ComposeFileError, kind_and_name
 from h9s.cli.options import (
     apply_options,
     command,
@@ -25,8 +27,8 @@ from h9s.cli.options import (
     strict_option,
 )
 from h9s.cli.printers.objects import print_reports
-from h9s.cli.resources.apply import apply_manifests, find_prunable, read_apply_steps
-from h9s.cli.resources.manifests import ComposeFileError, kind_and_name, read_manifests
+from h9s.cli.reporter import TerminalReporter
+from h9s.cli.resources.manifests import read_manifests
 from h9s.cli.session import Session
 from h9s.errors import CommandError, UsageError
 
@@ -131,6 +133,7 @@ def read_application(
     prunable = partial(
         find_prunable,
         manifests=manifests,
+        reporter=TerminalReporter(),
         namespace=session.namespace,
         selector=selector,
         manager=field_manager,
@@ -145,6 +148,7 @@ def read_application(
             client,
             manifests,
             options,
+            TerminalReporter(),
             dry_run=dry_run == "server",
             strict=strict,
             prune=pruning,

@@ -10,6 +10,7 @@ import click
 
 from h9s._pb import api_pb2, history_pb2
 from h9s.api.managed_fields.ownership import ApplyOptions
+from h9s.applying.apply import apply_manifests
 from h9s.cli.errors import format_error
 from h9s.cli.history.changes import (
     changed_fields,
@@ -28,7 +29,7 @@ from h9s.cli.options import (
     pass_session,
 )
 from h9s.cli.printers.diffs import unified_diff
-from h9s.cli.resources.apply import apply_manifests
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.manifests import read_manifests
 from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.session import Session
@@ -152,7 +153,9 @@ def _diff_manifests(session: Session, filenames: Sequence[str], options: ApplyOp
     """Print what applying the manifests would change; return the exit code of diff."""
     try:
         manifests = read_manifests(filenames, session)
-        steps = session.run(lambda client: apply_manifests(client, manifests, options, dry_run=True))
+        steps = session.run(
+            lambda client: apply_manifests(client, manifests, options, TerminalReporter(), dry_run=True)
+        )
         texts = [unified_diff(step.before, step.message) for step in steps]
     except H9sError as error:
         click.echo(format_error(error), err=True)

@@ -6,10 +6,10 @@ from functools import partial
 
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests.codec import load_manifests, to_yaml
+from h9s.applying.apply import identity_of
 from h9s.cli.editor import edit_until_accepted, without_comments
 from h9s.cli.options import command, objects_argument, pass_session, show_managed_fields_option
 from h9s.cli.printers.objects import as_shown, object_name, print_reports
-from h9s.cli.resources.apply import identity_of
 from h9s.cli.resources.object_arguments import parse_named_arguments
 from h9s.cli.resources.write import replace_objects
 from h9s.cli.session import Session

@@ -83,8 +83,8 @@ def plan_command(
     context = click.get_current_context()
     if not filenames:
         context.exit(session.run(question.answer))
+    from h9s.applying.manifests import ComposeFileError
     from h9s.cli.commands.apply import deploy_compose_files, read_application
-    from h9s.cli.resources.manifests import ComposeFileError
 
     try:
         application = read_application(session, filenames, **options)

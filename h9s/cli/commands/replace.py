@@ -10,10 +10,11 @@ import click
 from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject, Kind, kind_of
+from h9s.applying.manifests import kind_and_name
 from h9s.cli.options import command, creation_options, filename_option, pass_session, timeout_option
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.resources.delete import DeleteOptions, delete_objects, wait_until_deleted
-from h9s.cli.resources.manifests import kind_and_name, read_manifests
+from h9s.cli.resources.manifests import read_manifests
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query
 from h9s.cli.resources.write import create_objects, replace_objects

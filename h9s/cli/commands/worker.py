@@ -11,8 +11,8 @@ import click
 from h9s._pb import core_pb2
 from h9s.cli.options import DURATION, group, pass_session
 from h9s.cli.printers.tables import align
-from h9s.cli.reachability import first_reachable
 from h9s.cli.session import Session
+from h9s.client.connection.reachability import first_reachable
 from h9s.presentation.columns.nodes import worker_rows
 
 if TYPE_CHECKING:

@@ -1,202 +1,48 @@
-"""Parses the manifests of `-f` and checks them before anything is sent."""
+"""Reads the manifests of `-f`."""
 
 from __future__ import annotations
 
-import copy
-import operator
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from functools import partial
-from typing import Any
+from collections.abc import Sequence
 
-from h9s._pb.extensions_pb2 import CustomResourceDefinition
-from h9s.api.kinds import ApiObject, Kind, is_custom_group, kind_of
-from h9s.api.manifests.codec import UnknownKind, load, to_dict, with_explicit_zeros
-from h9s.api.stacks.syncs import SOPS_MARK
-from h9s.cli.errors import print_warning
+from h9s.applying.manifests import (
+    ComposeFileError,
+    Manifest,
+    UnknownKindsError,
+    kind_and_name,
+    parse_manifests,
+)
+from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.files import read_manifest_files, source_name
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.resources.read import Query
 from h9s.cli.session import Session
-from h9s.errors import CommandError, InvalidError
-
-_REVIEW_GROUPS = ("authentication.k8s.io", "authorization.k8s.io")
-#: Questions that gateways answer. They are never stored.
-_REVIEWS = (
-    *("TokenReview", "SelfSubjectReview", "SelfSubjectRulesReview"),
-    *("SubjectAccessReview", "SelfSubjectAccessReview", "LocalSubjectAccessReview"),
-)
-#: Calls a pure function and returns its result. Large files make these functions slow, so a caller can choose
-#: to run them elsewhere.
-Compute = Callable[[Callable[[], Any]], Any]
-
-
-class ComposeFileError(CommandError):
-    """These `sources` are Compose files, not manifests."""
-
-    def __init__(self, sources: Sequence[str]) -> None:
-        file = "-" if sources[0] == source_name("-") else sources[0]
-        super().__init__(f"{sources[0]} is a Compose file: run it with `howbectl stack deploy -c {file}`")
-        self.sources = tuple(sources)
-
-
-@dataclass(frozen=True)
-class Manifest:
-    """One object and the file that it is from.
-
-    The object is here twice: as a protobuf `message`, and as a dict in `document`. `apply` needs the dict,
-    because the message looks the same whether the manifest has `paused: false` or does not mention the field.
-    """
-
-    message: ApiObject
-    source: str
-    document: dict[str, Any]
-    #: Warnings about values that were not read as they are written.
-    warnings: tuple[str, ...] = ()
-    #: The kind of a custom object, with its definition.
-    custom_kind: Kind | None = None
-
-    @property
-    def kind(self) -> Kind:
-        """The kind of the object, in the version of the manifest."""
-        return self.custom_kind or kind_of(self.message)
+from h9s.errors import CommandError
 
 
 def read_manifests(
     paths: Sequence[str], session: Session, *, strict: bool = False, offline: bool = False
 ) -> list[Manifest]:
-    """Read all objects of all files, in order, and set their namespaces. Prints warnings.
-
-    Raises CommandError or InvalidError with the name of the file: if it has no objects, cannot be read or
-    parsed, if an object is given twice or is not in the namespace of -n; if `strict`, also instead of a
-    warning. With `offline`, the command also works if the cluster does not answer.
-    """
+    """Return what `parse_manifests` makes of the files, and print its warnings. Raises what that raises, and
+    CommandError if a file cannot be read or the files have no objects."""
     files = list(read_manifest_files(paths, recursive=session.recursive))
-    if not (manifests := parse_manifests(files, session, strict=strict, offline=offline)):
+    try:
+        manifests = parse_manifests(
+            files,
+            session,
+            TerminalReporter(),
+            skip_unknown=session.skip_unknown,
+            strict=strict,
+            offline=offline,
+        )
+    except UnknownKindsError as error:
+        raise CommandError(f"{error.message}; --skip-unknown skips such objects") from error
+    except ComposeFileError as error:
+        if error.sources[0] == source_name("-"):
+            raise ComposeFileError(error.sources, path="-") from error
+        raise
+    if not manifests:
         raise CommandError(f"there are no objects in {', '.join(map(source_name, paths))}")
     return manifests
-
-
-def parse_manifests(
-    files: Sequence[tuple[str, str]],
-    session: Session,
-    *,
-    strict: bool = False,
-    offline: bool = False,
-    compute: Compute = operator.call,
-) -> list[Manifest]:
-    """Do what `read_manifests` does, given the names and texts of the files. A file need not have any
-    object."""
-    # Imported here because it loads YAML, which most commands never need.
-    from h9s.api.manifests.pasted_text import is_compose_file
-
-    if composed := [source for source, text in files if is_compose_file(text)]:
-        raise ComposeFileError(composed)
-    manifests: list[Manifest]
-    manifests, unknown = compute(partial(_load, files, ()))
-    # The first pass knows only built-in kinds. If custom kinds occur, find their definitions and parse again.
-    if any(is_custom_group(_group(each)) for each in unknown):
-        if offline:
-            session.kinds.try_cluster()
-        if custom := _find_custom_kinds(unknown, manifests, session, compute):
-            manifests, unknown = compute(partial(_load, files, custom))
-    if unknown:
-        _report_unknown(unknown, skip=session.skip_unknown)
-    for manifest in manifests:
-        _set_namespace(manifest, session)
-    _reject_duplicates(manifests)
-    warnings = [warning for manifest in manifests for warning in manifest.warnings]
-    if strict and warnings:
-        raise CommandError("\n".join(warnings))
-    for warning in warnings:
-        print_warning(warning)
-    return manifests
-
-
-def _report_unknown(unknown: Sequence[UnknownKind], *, skip: bool) -> None:
-    """Warn of unknown kinds, each once. Raises CommandError unless they are to be skipped."""
-    kinds = ", ".join(dict.fromkeys(each.title for each in unknown))
-    reviews = [each for each in unknown if _group(each) in _REVIEW_GROUPS and each.kind in _REVIEWS]
-    if reviews and not skip:
-        raise CommandError(
-            f"{reviews[0].place}howbectl cannot send a {reviews[0].kind}, which only the Kubernetes API"
-            " answers: send it with `kubectl create -o yaml -f FILE`"
-        )
-    if not skip:
-        cause = f"{unknown[0].place}h9s has no kind {kinds}"
-        # A sync reports the detail `text`, which lacks the hint about the option.
-        raise CommandError(f"{cause}; --skip-unknown skips such objects").with_details(text=cause)
-    objects = "1 object" if len(unknown) == 1 else f"{len(unknown)} objects"
-    print_warning(f"skipped {objects} of kinds that h9s does not have: {kinds}")
-
-
-def _load(
-    files: Sequence[tuple[str, str]], custom: Sequence[Kind]
-) -> tuple[list[Manifest], list[UnknownKind]]:
-    manifests: list[Manifest] = []
-    unknown: list[UnknownKind] = []
-    by_name = {(kind.api_version, kind.kind): kind for kind in custom}
-    for source, text in files:
-        try:
-            loaded = load(text, source=source, unknown=unknown, custom=custom)
-        except InvalidError as error:
-            if SOPS_MARK in text and any(each.path.endswith("sops") for each in error.field_errors):
-                raise CommandError(
-                    f"{source} is encrypted with sops: decrypt it first, or deploy it with `howbectl sync`"
-                ) from error
-            raise
-        for each in loaded:
-            document = with_explicit_zeros(to_dict(each.message), each.written)
-            kind = by_name.get((document["apiVersion"], document["kind"]))
-            manifests.append(Manifest(each.message, source, document, each.warnings, kind))
-    return manifests, unknown
-
-
-def _group(unknown: UnknownKind) -> str:
-    return unknown.api_version.rpartition("/")[0]
-
-
-def _find_custom_kinds(
-    unknown: Sequence[UnknownKind], manifests: Sequence[Manifest], session: Session, compute: Compute
-) -> list[Kind]:
-    """Return the kinds that the manifests or the cluster define for these objects."""
-    # A manifest of the kind WidgetList needs the definition of Widget.
-    named = {(_group(each), name) for each in unknown for name in (each.kind, each.kind.removesuffix("List"))}
-    defining = [
-        (each.message, each.source)
-        for each in manifests
-        if isinstance(each.message, CustomResourceDefinition)
-        and (each.message.spec.group, each.message.spec.names.kind) in named
-    ]
-    session.kinds.add(compute(lambda: [_valid_definition(*each) for each in defining]))
-    kinds: list[Kind] = []
-    # Take each kind once, with the place where it first occurs: in the reversed list, that entry wins.
-    for each in {each.title: each for each in reversed(unknown)}.values():
-        versions = session.kinds.versions_of(_group(each), each.kind) or session.kinds.versions_of(
-            _group(each), each.kind.removesuffix("List")
-        )
-        served = [kind for kind in versions if kind.api_version == each.api_version]
-        if versions and not served and not session.skip_unknown:
-            choices = " or ".join(repr(kind.api_version) for kind in versions)
-            raise CommandError(f"{each.place}{each.api_version!r} has no kind {each.kind}: use {choices}")
-        kinds += served
-    return session.kinds.use(kinds)
-
-
-def _valid_definition(given: CustomResourceDefinition, source: str) -> CustomResourceDefinition:
-    """Return a definition with its defaults. Raises InvalidError if it is invalid, because its objects could
-    not be read with it."""
-    from h9s.api.custom_resources import definitions
-    from h9s.api.custom_resources.schema_validation import schema_errors
-    from h9s.api.rules.definitions import spec_errors
-
-    definition = copy.deepcopy(given)
-    definitions.set_defaults(definition)
-    problems = list(spec_errors(definition)) or schema_errors(definition.SerializeToString())
-    if problems:
-        listed = "; ".join(map(str, problems))
-        raise InvalidError(f"{source}: {kind_and_name(given)} is invalid: {listed}", field_errors=problems)
-    return definition
 
 
 def arguments_of_manifests(paths: Sequence[str], session: Session) -> list[tuple[ObjectArgument, Query]]:
@@ -209,37 +55,3 @@ def arguments_of_manifests(paths: Sequence[str], session: Session) -> list[tuple
             raise CommandError(f"{manifest.source}: {kind_and_name(manifest.message)} has no metadata.name")
         wanted.append((ObjectArgument(manifest.kind, metadata.name), Query(metadata.namespace)))
     return wanted
-
-
-def _set_namespace(manifest: Manifest, session: Session) -> None:
-    metadata = manifest.message.metadata
-    if not manifest.kind.namespaced:
-        if manifest.custom_kind is not None:
-            metadata.namespace = ""
-            manifest.document.get("metadata", {}).pop("namespace", None)
-        return
-    if not metadata.namespace:
-        metadata.namespace = session.namespace
-        manifest.document.setdefault("metadata", {})["namespace"] = session.namespace
-    elif session.explicit_namespace not in (None, metadata.namespace):
-        raise CommandError(
-            f"{manifest.source}: {kind_and_name(manifest.message)} is in namespace {metadata.namespace!r}, "
-            f"but the command line specifies {session.explicit_namespace!r}"
-        )
-
-
-def kind_and_name(message: ApiObject) -> str:
-    """Return `Deployment "web"`, or `Pod "web-*"` if the name will be generated."""
-    metadata = message.metadata
-    return f'{kind_of(message).kind} "{metadata.name or metadata.generate_name + "*"}"'
-
-
-def _reject_duplicates(manifests: Sequence[Manifest]) -> None:
-    seen: dict[tuple[str, str, str], Manifest] = {}
-    for manifest in manifests:
-        metadata = manifest.message.metadata
-        key = (kind_of(manifest.message).resource, metadata.namespace, metadata.name)
-        if metadata.name and key in seen:
-            where = " and in ".join(dict.fromkeys((seen[key].source, manifest.source)))
-            raise CommandError(f"{kind_and_name(manifest.message)} is given twice, in {where}")
-        seen[key] = manifest

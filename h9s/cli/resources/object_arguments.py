@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from h9s.api.kinds import Kind
-from h9s.cli.resources.discovery import Discovery
+from h9s.client.objects.discovery import Discovery
 from h9s.errors import UsageError
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from h9s.cli.resources.discovery import Discovery
+from h9s.client.objects.discovery import Discovery
 
 URL_VERBS = ("*", "get", "post", "put", "delete", "patch", "head", "options")
 #: The API group of each resource that roles can name, but that has no stored objects.

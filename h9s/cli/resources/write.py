@@ -11,15 +11,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from h9s.api.kinds import ApiObject, Kind, M
-from h9s.api.objects import from_object
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.object_arguments import ObjectArgument
 from h9s.cli.session import Session
 from h9s.client import operations
 from h9s.client.objects.commits import commit, commit_in_batches
-from h9s.client.objects.served_objects import as_served, get_object
+from h9s.client.objects.served_objects import get_object
 from h9s.client.objects.updates import STATUS_SUBRESOURCES, given_revision, read_merge_write, write_operation
+from h9s.client.objects.write_results import has_changed, written
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import (
     ConflictError,
@@ -27,7 +27,6 @@ from h9s.errors import (
 )
 
 if TYPE_CHECKING:
-    from h9s._pb import api_pb2
     from h9s.client.client import Client
 
 
@@ -54,14 +53,6 @@ async def create_objects(
         for index, stored in zip(ordered[batch.start :], batch.objects, strict=False):
             created[index] = await written(client, session.kinds.of(messages[index]), stored, messages[index])
     return [created[index] for index in range(len(messages))]
-
-
-async def written(client: Client, kind: Kind, stored: api_pb2.Object, sent: ApiObject) -> ApiObject:
-    """Return the object in the answer to a write, in the API version that was sent. If the answer has no
-    object, return `sent`."""
-    if not stored.HasField("value"):
-        return sent
-    return (await as_served(client, kind, [from_object(stored)]))[0]
 
 
 def create_and_report(
@@ -197,18 +188,3 @@ async def update_objects(
         verb = unchanged if unchanged and not changed else done
         reports.append((updated, verb))
     return reports
-
-
-def has_changed(before: ApiObject, sent: ApiObject, answered: ApiObject) -> bool:
-    """Return whether an update has changed an object, or a dry run would."""
-    # An update that removes the last finalizer ends the object, and is answered with its state before that.
-    if (
-        before.metadata.HasField("deletion_timestamp")
-        and sent.metadata.finalizers != before.metadata.finalizers
-    ):
-        return True
-    before = copy.deepcopy(before)
-    answered = copy.deepcopy(answered)
-    # Ignore the resourceVersion, because the one in the answer to a dry run belongs to no stored object.
-    before.metadata.resource_version = answered.metadata.resource_version = ""
-    return before != answered

@@ -23,8 +23,6 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Step
 from h9s.api.objects import from_object, object_name
-from h9s.cli.errors import print_warning
-from h9s.cli.reporter import TerminalReporter
 from h9s.cli.stacks import images
 from h9s.cli.stacks.building import BuiltImage, build_image
 from h9s.client.objects.commits import commit_in_batches
@@ -94,7 +92,7 @@ class StackDeployment:
         built = [BuiltImage(each.service, "", in_use.get(each.service, each.image)) for each in self.builds]
         if built:
             names = ", ".join(each.service for each in built)
-            print_warning(
+            self.volumes.reporter.warn(
                 f"a plan builds nothing: if their sources have changed, these get new pods: {names}"
             )
         checked = await self.check(self._images_of_services(built))
@@ -165,7 +163,7 @@ class StackDeployment:
         if await built_images(self.client, self.stack):
             members = await read_members(self.client, self.stack, WORKLOAD_KINDS)
             await remove_unused_images(
-                self.client, self.stack, await self._writer.pods_in_use(members), print_warning
+                self.client, self.stack, await self._writer.pods_in_use(members), self.volumes.reporter.warn
             )
 
     def conversion(self, built: Mapping[str, str]) -> Conversion:
@@ -190,7 +188,7 @@ class StackDeployment:
             self.client,
             self.stack,
             self._commit,
-            print_warning,
+            self.volumes.reporter.warn,
             self.project.inactive,
             prune=self.prune,
             unmounts=self.unmounts,
@@ -200,7 +198,7 @@ class StackDeployment:
         )
 
     async def _commit(self, operations: Sequence[api_pb2.Operation], dry_run: bool) -> list[ApiObject]:
-        reporter = Reporter() if dry_run else TerminalReporter()
+        reporter = Reporter() if dry_run else self.volumes.reporter
         batches = commit_in_batches(self.client, operations, reporter, dry_run=dry_run)
         return [
             from_object(each) async for batch in batches for each in batch.objects if each.HasField("value")

@@ -1,4 +1,4 @@
-"""Removes a stack for howbectl and for syncs, and waits until the pods of services are gone."""
+"""Waits until a removed stack, or the pods of its services, are gone."""
 
 from __future__ import annotations
 
@@ -6,42 +6,18 @@ from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING
 
-from h9s._pb import api_pb2
 from h9s._pb.core_pb2 import Pod
-from h9s.api.kinds import Kind
 from h9s.api.workloads.pods import is_on_lost_node, is_terminal
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.objects import object_name
-from h9s.cli.reporter import TerminalReporter
 from h9s.cli.resources.delete import wait_until_deleted
 from h9s.cli.resources.read import watch_selected
 from h9s.cli.resources.waiting import waiting_for
-from h9s.client.objects.commits import commit_in_batches
 from h9s.stacks import removal
 from h9s.stacks.members import Stack, service_of
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-
-
-async def remove_stack(
-    client: Client, stack: Stack, *, volumes: bool, custom_kinds: Sequence[Kind], is_pruning: bool = False
-) -> removal.Removal:
-    """Do what `h9s.stacks.removal.remove_stack` describes, and print its warnings."""
-
-    async def commit(operations: Sequence[api_pb2.Operation]) -> None:
-        async for _ in commit_in_batches(client, operations, TerminalReporter()):
-            pass
-
-    return await removal.remove_stack(
-        client,
-        stack,
-        commit,
-        print_warning,
-        volumes=volumes,
-        custom_kinds=custom_kinds,
-        is_pruning=is_pruning,
-    )
 
 
 async def wait_until_removed(client: Client, stack: Stack, done: removal.Removal, *, timeout: float) -> None:

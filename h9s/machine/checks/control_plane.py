@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from h9s.cli.cluster_status import ClusterView
+from h9s.client.cluster.cluster_view import ClusterView
 from h9s.diagnosis.servers import LOST_FOR_GOOD, of_servers
 from h9s.diagnosis.verdict import Verdict, fault, warning
 from h9s.machine.checks.clocks import clock_findings

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from h9s.cli.cluster_status import ClusterView
+from h9s.client.cluster.cluster_view import ClusterView
 from h9s.machine.identity import SERVER, WORKER
 from h9s.syntax.durations import human_duration
 

@@ -14,9 +14,9 @@ from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
 from h9s.api.manifests.codec import from_dict
 from h9s.api.stacks import syncs
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
-from h9s.cli.resources.synced import entry_of
 from h9s.errors import UnavailableError
 from h9s.stacks.members import Stack
+from h9s.stacks.synced_objects import entry_of
 from h9s.sync.owned_data import OwnedData
 from h9s.sync.pruning import prune, stacks_to_prune
 from tests.builders.access import granted, rule

@@ -7,9 +7,9 @@ import pytest
 from cluster.slowness import scaled
 from h9s import pki
 from h9s._pb import api_pb2, core_pb2
-from h9s.cli.session import open_client
 from h9s.client import BatchingClient, Client, RetryPolicy, operations
 from h9s.client.connection.transport import ClientClosedError, RefusedCertificateError, UntrustedServerError
+from h9s.client.short_lived import open_client
 from h9s.clock import SystemClock
 from h9s.errors import (
     AlreadyExistsError,

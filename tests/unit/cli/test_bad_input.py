@@ -9,7 +9,7 @@ import pytest
 from h9s import pki
 from h9s._pb import api_pb2
 from h9s.api.details import Fault
-from h9s.cli.connection_errors import explain
+from h9s.client.connection.explanations import explain
 from h9s.client.connection.grpc_errors import to_error
 from h9s.client.connection.transport import RefusedCertificateError
 from tests.builders.pods import reported_pod

@@ -5,7 +5,8 @@ from __future__ import annotations
 import yaml
 
 from h9s._pb import cluster_pb2, coordination_pb2, core_pb2
-from h9s.cli.cluster_status import ClusterView, component_rows, components_of
+from h9s.cli.cluster_status import component_rows, components_of
+from h9s.client.cluster.cluster_view import ClusterView
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.snapshot import Snapshot
 from tests.builders.metadata import START

@@ -122,12 +122,12 @@ def test_no_answer_is_one_message_with_the_addresses(cluster: FakeCluster, howbe
 
 
 def test_howbectl_fails_early_if_no_server_listens(monkeypatch: pytest.MonkeyPatch) -> None:
-    from h9s.cli import reachability, session
+    from h9s.client.connection import reachability
 
     async def nobody(_servers: object, *, timeout: float) -> bool:
         return False
 
-    monkeypatch.setattr(session, "_REACHABILITY_CHECK_INTERVAL", 0.01)
+    monkeypatch.setattr(reachability, "_CHECK_INTERVAL", 0.01)
     monkeypatch.setattr(reachability, "any_may_be_reachable", nobody)
     asked = asyncio.Event()
 
@@ -137,7 +137,7 @@ def test_howbectl_fails_early_if_no_server_listens(monkeypatch: pytest.MonkeyPat
 
     async def main() -> None:
         with pytest.raises(UnavailableError, match="connection refused; is it running"):
-            await session._fail_early_if_unreachable(forever(), ("127.0.0.1:1",))
+            await reachability.fail_early_if_unreachable(forever(), ("127.0.0.1:1",))
         assert asked.is_set()
 
     asyncio.run(main())
@@ -146,12 +146,12 @@ def test_howbectl_fails_early_if_no_server_listens(monkeypatch: pytest.MonkeyPat
 def test_a_long_command_continues_with_other_apiservers(
     cluster: FakeCluster, howbectl: Howbectl, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from h9s.cli import reachability, session
+    from h9s.client.connection import reachability
 
     async def only_the_new_one(servers: Sequence[str], *, timeout: float) -> bool:
         return "d:1" in servers
 
-    monkeypatch.setattr(session, "_REACHABILITY_CHECK_INTERVAL", 0.01)
+    monkeypatch.setattr(reachability, "_CHECK_INTERVAL", 0.01)
     monkeypatch.setattr(reachability, "any_may_be_reachable", only_the_new_one)
     remember_members(tmp_path / "howbectl.yaml", ("d:1",))
     result = howbectl(f"wait --for=create pod/web --timeout={scaled(200):.0f}ms")

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 import h9s
-from h9s.cli.errors import WARNINGS, print_warning
 from h9s.compose import convert, default_files, files, read_project
 from h9s.errors import InvalidError
 from h9s.programs.forked_job import run_forked
@@ -197,16 +196,12 @@ def test_after_three_overruns_the_other_folders_get_little_time():
 
 def test_what_was_learned_in_the_other_process_comes_back_also_with_an_error(source):
     def work():
-        print_warning("careful")
+        source.reporter.warn("careful")
         source.admit(Path.cwd() / "missing.env")
         raise InvalidError(source.hide("${A}", b"secret"))
 
-    warnings: list[str] = []
-    before = WARNINGS.set(warnings)
-    try:
-        with pytest.raises(InvalidError) as raised:
-            source.compute(work)
-    finally:
-        WARNINGS.reset(before)
+    source.reporter.warn("earlier")
+    with pytest.raises(InvalidError) as raised:
+        source.compute(work)
     assert source.readable(raised.value.message) == "${A} (encrypted)"
-    assert (warnings, source.found.inputs) == (["careful"], {"shop/missing.env"})
+    assert (source.reporter.warnings, source.found.inputs) == (["earlier", "careful"], {"shop/missing.env"})

@@ -15,7 +15,6 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s.api.cluster.gateways import API_NAMESPACE, API_SERVICE, gateways_in
 from h9s.api.network.services import SERVICE_NAME_LABEL
 from h9s.cli.cluster_status import (
-    ClusterView,
     Component,
     component_rows,
     components_of,
@@ -28,6 +27,7 @@ from h9s.cli.commands.cluster import members, reboot, settings
 from h9s.cli.options import command, group, output_option, pass_session
 from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
+from h9s.client.cluster.cluster_view import ClusterView
 from h9s.concurrency.time_limit import time_limit
 from h9s.errors import CommandError, ForbiddenError, H9sError
 from h9s.files.durable import replacing

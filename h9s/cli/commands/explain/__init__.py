@@ -14,8 +14,8 @@ from h9s.cli.commands.explain.messages import explain_message
 from h9s.cli.commands.explain.schemas import explain_schema
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.tables import ColumnWidths, align
-from h9s.cli.resources.discovery import Discovery, built_in_kind
 from h9s.cli.session import Session
+from h9s.client.objects.discovery import Discovery, built_in_kind
 from h9s.errors import InvalidError, UsageError
 from h9s.syntax.control_characters import printable
 

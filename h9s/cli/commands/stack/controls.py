@@ -155,8 +155,10 @@ def remove_command(
     several replicas or with Swarm's `deploy` keys, and of a job that other services wait for. These are
     always deleted with their pods.
     """
-    from h9s.cli.stacks.removal import remove_stack, wait_until_removed
+    from h9s.cli.reporter import TerminalReporter
+    from h9s.cli.stacks.removal import wait_until_removed
     from h9s.stacks.data import forgetful_services, unnamed_volumes_warning
+    from h9s.stacks.removal import remove_stack_in_batches
 
     custom_kinds = session.kinds.custom_kinds()
 
@@ -174,7 +176,9 @@ def remove_command(
     async def work(stacks: Sequence[Stack], client: Client) -> None:
         removals = []
         for stack in stacks:
-            removal = await remove_stack(client, stack, volumes=volumes, custom_kinds=custom_kinds)
+            removal = await remove_stack_in_batches(
+                client, stack, TerminalReporter(), volumes=volumes, custom_kinds=custom_kinds
+            )
             removals.append((stack, removal))
             print_reports([(each, "deleted") for each in removal.deleted])
             for claim in (each for each in removal.deleted if isinstance(each, PersistentVolumeClaim)):

@@ -18,13 +18,13 @@ from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncObject
 from h9s.api.stacks import syncs
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.tables import align
-from h9s.cli.resources.synced import has_changed, read_entries
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.rules import WORKLOAD_KINDS
 from h9s.diagnosis.syncs import of_sync, problems_of
 from h9s.diagnosis.verdict import Verdict, count, listed, worst
 from h9s.errors import CompactedError, ForbiddenError, H9sError, InvalidError
 from h9s.stacks.members import Stack, read_members
+from h9s.stacks.synced_objects import has_changed, read_entries
 from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:

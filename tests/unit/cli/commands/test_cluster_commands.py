@@ -11,8 +11,8 @@ from google.protobuf.message import Message
 from cluster.slowness import scaled
 from h9s._pb import cluster_pb2, core_pb2
 from h9s.api.kinds import KINDS
-from h9s.cli.cluster_status import ClusterView
 from h9s.cli.commands import cluster as cluster_commands
+from h9s.client.cluster.cluster_view import ClusterView
 from h9s.client.connection import transport as methods
 from h9s.errors import UnavailableError
 from tests.builders.events import event

@@ -10,8 +10,8 @@ from h9s._pb.cluster_backups_pb2 import BackupTarget
 from h9s._pb.cluster_pb2 import ClusterStatusRequest, ClusterStatusResponse, Replica
 from h9s._pb.cluster_settings_pb2 import ClusterSettings
 from h9s._pb.core_pb2 import Node
-from h9s.cli.cluster_status import ClusterView
 from h9s.client.client import Client
+from h9s.client.cluster.cluster_view import ClusterView
 from h9s.diagnosis import rules
 from h9s.diagnosis.servers import of_servers
 from h9s.diagnosis.verdict import Subject

@@ -16,7 +16,6 @@ from h9s.api.stacks import syncs
 from h9s.api.stacks.stack_labels import NEW_IMAGE, ROLLBACK, ROLLBACK_LOG
 from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
 from h9s.api.workloads.pod_templates import REVISION_ANNOTATION
-from h9s.cli.resources.discovery import discover
 from h9s.client.objects.served_objects import find_object
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, H9sError
@@ -83,7 +82,8 @@ def has_changed(entry: SyncObject, obj: ApiObject | None) -> bool:
 
 async def read_entries(client: Client, entries: Sequence[SyncObject]) -> list[ApiObject | H9sError | None]:
     """Return each object as it is now, None if it does not exist, or the refusal to show it."""
-    custom = CustomKinds(await discover(client) if any(is_custom_group(it.group) for it in entries) else ())
+    has_custom = any(is_custom_group(it.group) for it in entries)
+    custom = CustomKinds(await client.access.discover() if has_custom else ())
 
     async def read(entry: SyncObject) -> ApiObject | H9sError | None:
         kind = (custom.by_name if is_custom_group(entry.group) else kind_by)(entry.group, entry.kind)

@@ -23,16 +23,15 @@ from h9s.api.kinds import ApiObject, Kind, is_unknown_kind, kind_of
 from h9s.api.managed_fields import ApplyConflictError
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document, was_applied
 from h9s.api.managed_fields.steps import Action, Step, step_towards
-from h9s.cli.errors import print_warning
-from h9s.cli.printers.objects import object_name
-from h9s.cli.reporter import TerminalReporter
-from h9s.cli.resources.manifests import Manifest
-from h9s.cli.resources.write import has_changed, written
+from h9s.api.objects import object_name
+from h9s.applying.manifests import Manifest
 from h9s.client import operations
 from h9s.client.objects.commits import commit_in_batches
 from h9s.client.objects.served_objects import find_object
 from h9s.client.objects.updates import given_revision, read_merge_write, write_operation
+from h9s.client.objects.write_results import has_changed, written
 from h9s.client.operations import creation_order
+from h9s.client.reporter import Reporter
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import (
     CommandError,
@@ -98,6 +97,7 @@ async def apply_manifests(
     client: Client,
     manifests: Sequence[Manifest],
     options: ApplyOptions,
+    reporter: Reporter,
     *,
     dry_run: bool = False,
     strict: bool = False,
@@ -118,7 +118,7 @@ async def apply_manifests(
     done: dict[_Identity, Step] = {}
 
     async def write(steps: list[Step]) -> list[Step]:
-        await _commit_steps(client, steps, kinds, done, dry_run=dry_run, strict=strict)
+        await _commit_steps(client, steps, kinds, done, reporter, dry_run=dry_run, strict=strict)
         return list(({identity_of(step.message): step for step in steps} | done).values())
 
     read = partial(
@@ -168,6 +168,7 @@ async def _commit_steps(
     steps: Sequence[Step],
     kinds: Mapping[_Identity, Kind],
     done: dict[_Identity, Step],
+    reporter: Reporter,
     *,
     dry_run: bool,
     strict: bool,
@@ -178,7 +179,7 @@ async def _commit_steps(
     if not work:
         return
     sent = [_operation(step) for step in work]
-    async for part in commit_in_batches(client, sent, TerminalReporter(), dry_run=dry_run, strict=strict):
+    async for part in commit_in_batches(client, sent, reporter, dry_run=dry_run, strict=strict):
         for step, stored in zip(work[part.start :], part.objects, strict=False):
             kind = kinds.get(identity_of(step.message)) or kind_of(step.message)
             result = _result(step, await written(client, kind, stored, step.message))
@@ -214,6 +215,7 @@ def identity_of(message: ApiObject) -> _Identity:
 async def find_prunable(
     client: Client,
     manifests: Sequence[Manifest],
+    reporter: Reporter,
     *,
     namespace: str,
     selector: str,
@@ -250,7 +252,7 @@ async def find_prunable(
 
     listings = await gather_bounded((read(kind, place) for kind, place in places))
     if forbidden:
-        print_warning(f"not pruned, since you are not allowed to list them: {', '.join(sorted(forbidden))}")
+        reporter.warn(f"not pruned, since you are not allowed to list them: {', '.join(sorted(forbidden))}")
     return [
         message
         for listing in listings

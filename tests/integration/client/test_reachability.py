@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.slowness import scaled
-from h9s.cli.reachability import any_may_be_reachable, first_reachable
+from h9s.client.connection.reachability import any_may_be_reachable, first_reachable
 from tests.integration.ports import free_ports
 
 

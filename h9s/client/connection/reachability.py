@@ -3,9 +3,33 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Coroutine, Sequence
+from typing import Any, TypeVar
 
 from h9s.concurrency.time_limit import time_limit
+from h9s.errors import UnavailableError
+
+T = TypeVar("T")
+
+#: If work takes longer than this many seconds, `fail_early_if_unreachable` checks whether any server accepts
+#: connections. If all servers refuse in every check, the cluster is taken to be stopped. An election does not
+#: look like that, because the remaining servers accept connections.
+_CHECK_INTERVAL = 1.0
+_CHECKS = 2
+
+
+async def fail_early_if_unreachable(work: Coroutine[Any, Any, T], servers: Sequence[str]) -> T:
+    """Run `work`, but raise UnavailableError early if no server accepts connections."""
+    task = asyncio.create_task(work)
+    try:
+        for _ in range(_CHECKS):
+            await asyncio.wait([task], timeout=_CHECK_INTERVAL)
+            if task.done() or await any_may_be_reachable(servers, timeout=_CHECK_INTERVAL):
+                return await task
+        raise UnavailableError("connection refused; is it running?")
+    finally:
+        task.cancel()
+        await asyncio.gather(task, return_exceptions=True)
 
 
 async def any_may_be_reachable(servers: Sequence[str], *, timeout: float) -> bool:

@@ -1,4 +1,4 @@
-"""Finds the kinds that a command line names, built-in and custom ones.
+"""Finds the kinds that a command line or a manifest names, built-in and custom ones.
 
 The cluster is asked for its definitions (CustomResourceDefinitions) only when a name is not built in.
 """
@@ -19,7 +19,7 @@ from h9s.api.kinds import (
     unknown_kind_error,
 )
 from h9s.api.kinds.absent import absence_of
-from h9s.cli.errors import print_warning
+from h9s.client.reporter import Reporter
 from h9s.errors import ForbiddenError, H9sError, InvalidError
 from h9s.syntax.suggestions import suggestion
 
@@ -42,11 +42,6 @@ CATEGORIES = {
 }
 
 
-async def discover(client: Client, with_schemas: Iterable[str] = ()) -> Sequence[CustomResourceDefinition]:
-    """Return all definitions; only those named in `with_schemas` have their schemas."""
-    return await client.access.discover(with_schemas)
-
-
 async def _readable_api_services(client: Client) -> Sequence[APIService]:
     try:
         return (await client.list(APIService)).items
@@ -55,13 +50,17 @@ async def _readable_api_services(client: Client) -> Sequence[APIService]:
 
 
 class Discovery:
-    """The kinds of a cluster. `run` is `Session.run`; without it, only the built-in kinds are known.
+    """The kinds of a cluster. `run` runs an async function with a client, and returns its result. Without
+    it, only the built-in kinds are known.
 
-    All methods except `of` may call the cluster through `run`, so they cannot be used inside `Session.run`.
+    All methods except `of` may call the cluster through `run`, so they cannot be used in an event loop.
     """
 
-    def __init__(self, run: Callable[[Callable[[Client], Any]], Any] | None = None) -> None:
+    def __init__(
+        self, run: Callable[[Callable[[Client], Any]], Any] | None = None, reporter: Reporter | None = None
+    ) -> None:
         self._run = run
+        self._reporter = reporter or Reporter()
         # The cluster's definitions without their schemas, or None until they are read.
         self._listed: list[CustomResourceDefinition] | None = None
         #: The definitions that have their schemas, by name.
@@ -123,7 +122,7 @@ class Discovery:
         try:
             self._definitions()
         except H9sError as error:
-            print_warning(f"the cluster's custom kinds are not known: {error.message}")
+            self._reporter.warn(f"the cluster's custom kinds are not known: {error.message}")
             self._listed = []
 
     def add(self, definitions: Iterable[CustomResourceDefinition]) -> None:
@@ -153,7 +152,7 @@ class Discovery:
                 raise InvalidError(f"{kind.api_version} {kind.kind} is no longer served")
             self._in_use[key] = found[0]
             if warning := deprecation_warning(definition, kind.api_version):
-                print_warning(warning)
+                self._reporter.warn(warning)
         return self._in_use[key]
 
     def _custom_kind(self, name: str) -> Kind | None:
@@ -183,7 +182,7 @@ class Discovery:
         return list(({each.metadata.name: each for each in self._listed} | self._complete).values())
 
     def _ask(self, with_schemas: Iterable[str]) -> Sequence[CustomResourceDefinition]:
-        return self._run(lambda client: discover(client, with_schemas)) if self._run else ()
+        return self._run(lambda client: client.access.discover(with_schemas)) if self._run else ()
 
 
 def built_in_kind(name: str) -> Kind | None:
