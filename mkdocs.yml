@@ -58,6 +58,7 @@ nav:
       - stacks/updates.md
       - stacks/data.md
       - stacks/host-folders.md
+      - stacks/hosts.md
       - stacks/networks.md
       - stacks/traefik.md
       - stacks/git.md

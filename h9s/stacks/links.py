@@ -16,9 +16,10 @@ from urllib.parse import quote
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
+from h9s.api.backups.backups import COPY_OF
 from h9s.api.ingress.ingress_ports import PORTS_ANNOTATION, WEB_PORTS
 from h9s.api.kinds import ApiObject
-from h9s.api.stacks.stack_labels import ROUTING_LABEL
+from h9s.api.stacks.stack_labels import PROXIED_URLS, ROUTING_LABEL
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of, named
 from h9s.compose.conversion.traefik.middlewares import items
 from h9s.compose.conversion.traefik.proxy import Proxy, has_tls
@@ -47,6 +48,7 @@ def links_of(members: Sequence[ApiObject], pods: Sequence[Pod], nodes: Sequence[
         if isinstance(each, Ingress):
             hosts += _of_ingress(each, nodes)
         elif isinstance(each, Service):
+            hosts += _of_proxied_urls(each)
             ports += _of_service(each, machine)
         elif isinstance(each, Workload):
             hosts += _of_labels(each)
@@ -97,6 +99,18 @@ def _of_labels(workload: Workload) -> Iterator[Link]:
             for match in (each for each in parse_rule(options.get("rule", "")) if each.host):
                 url = _url(match.host, WEB_PORTS[is_secure], match.path, is_secure=is_secure)
                 yield Link(service_of(workload), match.host + match.path.rstrip("/"), url)
+
+
+def _of_proxied_urls(service: Service) -> Iterator[Link]:
+    """The hosts of `x-h9s-host` that Traefik serves. It sends no requests to a restored copy."""
+    annotations = service.metadata.annotations
+    if COPY_OF in annotations:
+        return
+    for text in filter(None, annotations.get(PROXIED_URLS, "").split(",")):
+        scheme, _, location = text.partition("://")
+        host, _, path = location.partition("/")
+        is_secure = scheme == "https"
+        yield Link(service_of(service), location, _url(host, WEB_PORTS[is_secure], path, is_secure=is_secure))
 
 
 def _of_service(service: Service, machine: str) -> Iterator[Link]:

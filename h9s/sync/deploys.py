@@ -24,7 +24,7 @@ from h9s.client.client import Client
 from h9s.client.objects.discovery import Discovery
 from h9s.client.reporter import Reporter
 from h9s.compose import files
-from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
+from h9s.compose.conversion.hosts import has_routes
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
 from h9s.diagnosis.rules import WORKLOAD_KINDS as DIAGNOSED_KINDS
 from h9s.errors import CommandError, H9sError, InvalidError
@@ -73,7 +73,7 @@ class StackFolder:
         #: What no other folder may deploy or prune.
         self.wanted = [syncs.stack_entry(self.stack.namespace, self.stack.name)]
         self.parts = sorted(map(source.checkout.name, {*project.included, *data_folders(project)}))
-        self.has_routes = any(is_enabled(labels_of(each)) for each in project.services.values())
+        self.has_routes = has_routes(project)
         #: For a plan: another folder brings a Traefik that may not run yet.
         self.expects_proxy = False
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from h9s.compose import Project
 from h9s.compose.conversion.context import PASSWORD_LABELS
+from h9s.compose.conversion.hosts import HOST_KEY
 from h9s.compose.project import KeyPath, Model, Reference, refuse
 from h9s.sync.checkout import FolderSource
 
@@ -145,7 +146,7 @@ def _exposed_texts(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
         # The login of an SMB share goes into a Secret, and the others are not used.
         case ("volumes", _, "driver_opts", "o") | ("services", _, "build"):
             return
-        case (_, _, str(key)) if key.startswith("x-"):
+        case (_, _, str(key)) if key.startswith("x-") and key != HOST_KEY:
             return
     if isinstance(value, str):
         yield path, value

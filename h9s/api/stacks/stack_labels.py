@@ -65,6 +65,9 @@ ROLLBACK_LOG = "h9s.io/rollback-log"
 ALL_PORTS = "h9s.io/all-ports"
 #: The name and number of the port that such a Service lists if it knows none, since it must list one.
 PLACEHOLDER_PORT = ("any", 65535)
+#: On a Service: the URLs, separated by commas, at which a running Traefik serves its `x-h9s-host`. They only
+#: give the stack its links.
+PROXIED_URLS = "h9s.io/proxied-urls"
 #: On a published Service: with `keep`, its pods see the address of each client, whichever node it calls.
 CLIENT_ADDRESS, KEEP = "h9s.io/client-address", "keep"
 #: On a Service: further DNS names in its namespace, separated by commas.

@@ -147,11 +147,16 @@ class Service:
     written: set[str] = field(default_factory=set)
     #: The named volumes that it mounts and that are on one machine.
     local_volumes: set[str] = field(default_factory=set)
-    #: The ports that the service's Ingresses name. The value is False if all routes to the port are
-    #: closed.
+    #: The ports that the service's Ingresses or hosts name. The value is False if all routes to the port
+    #: are closed.
     routed_ports: dict[int, bool] = field(default_factory=dict)
     #: Whether the service has labels for a Traefik that runs.
     is_proxied: bool = False
+    #: The labels that give such a Traefik the hosts of `x-h9s-host`, and the URLs of these hosts.
+    host_labels: dict[str, str] = field(default_factory=dict)
+    host_urls: list[str] = field(default_factory=list)
+    #: Whether any service in its pod has such hosts.
+    has_proxied_hosts: bool = False
     #: Whether that Traefik runs in the service's pod.
     has_traefik: bool = False
     #: Whether clients reach a proxy, such as Traefik, at the service's published ports.

@@ -12,6 +12,7 @@ from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.networks import docker_name
 from h9s.compose.conversion.proxies import proxy_networks
+from h9s.compose.conversion.traefik.host_labels import add_host_labels
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy
 
@@ -40,7 +41,7 @@ def add_description(service: Service, host: Service) -> None:
     shares_network = not traefik_networks.isdisjoint(description.networks)
     asks_for_traefik = is_enabled(labels_of({key: keys.peek(key) or {} for key in ("labels", "deploy")}))
     is_cut_off = ("NetworkPolicy", host.object_name) in stack.manifests and not shares_network
-    if service.is_proxied and traefik_networks and is_cut_off:
+    if service.is_proxied and traefik_networks and is_cut_off and not service.host_labels:
         listed = ", ".join(sorted(traefik_networks))
         keys.note("networks", f"Traefik is on none of its networks, only on {listed}")
     # Traefik exposes every container by default. In Docker it reaches only those on its own networks, but
@@ -48,6 +49,10 @@ def add_description(service: Service, host: Service) -> None:
     is_meant_for_traefik = stack.routing.by_proxy and (asks_for_traefik or shares_network)
     if not is_meant_for_traefik:
         docker_view.hide_from_traefik(description)
+    if service.host_labels:
+        # Traefik's provider for Docker reads the first of these, and its provider for Swarm the second.
+        add_host_labels(description.labels, service.host_labels)
+        add_host_labels(description.service_labels, service.host_labels)
     text = docker_view.to_text(description).encode()
     if len(text) > docker_view.MAX_BYTES:
         raise keys.error(

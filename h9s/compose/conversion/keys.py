@@ -218,7 +218,10 @@ class Keys:
             if key in self._taken or value in (None, [], {}):
                 continue
             if key.startswith("x-h9s"):
-                message = "ignored: h9s has only the extension x-h9s-size, on a volume that a service mounts"
+                message = (
+                    "ignored: h9s has only the extension x-h9s-size, on a volume that a service mounts, and "
+                    "x-h9s-host, on a service"
+                )
                 yield Note(self._path_of(key), message, key)
                 continue
             # `bind` is left untaken on a mount that is not a host path. There, `:z` has nothing to relabel.

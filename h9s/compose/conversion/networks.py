@@ -60,8 +60,8 @@ def convert_networking(services: Sequence[Service]) -> None:
             service.pod |= {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
         extras.convert_name_servers(service)
         targets, published = _ports(service, taken)
-        # `routed_ports` has the ports that the service's Ingresses name, each with whether a route to it is
-        # open.
+        # `routed_ports` has the ports that the service's Ingresses or hosts name, each with whether a route
+        # to it is open.
         routed = {number: _port(number, "tcp") for number in service.routed_ports}
         targets = [
             *routed.values(),
@@ -229,6 +229,8 @@ def _name(service: Service, targets: list[Model], links: list[str]) -> None:
         stack_labels.ALL_PORTS: "true",
         stack_labels.ALIASES: ",".join(filter(_ALIAS.fullmatch, aliases)),
     }
+    if service.host_urls:
+        annotations[stack_labels.PROXIED_URLS] = ",".join(service.host_urls)
     name, number = stack_labels.PLACEHOLDER_PORT
     spec: Model = {"ports": targets[:_MAX_LISTED] or [{"name": name, "port": number}]}
     if service.deploy.choice("endpoint_mode", ("vip", "dnsrr")) == "dnsrr":

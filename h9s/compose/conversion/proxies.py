@@ -14,10 +14,11 @@ from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackProxy, StackRecord
 from h9s.api.stacks import docker_view
 from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.host_folder_claims import Deployed
+from h9s.compose.conversion.hosts import has_routes
 from h9s.compose.conversion.networks import docker_name
 from h9s.compose.conversion.routing import RUN_TRAEFIK
 from h9s.compose.conversion.shared_network import host_of
-from h9s.compose.conversion.traefik.labels import is_enabled, labels_of, named
+from h9s.compose.conversion.traefik.labels import labels_of, named
 from h9s.compose.conversion.traefik.routers import entry_point_protections
 from h9s.compose.project import Project
 
@@ -100,7 +101,7 @@ def note_routing(project: Project, stack: Stack, deployed: Deployed) -> None:
     routing, surroundings = stack.routing, deployed.surroundings
     if routing.options.docker_socket == "cluster" and not (routing.readers or routing.proxy_services):
         stack.top.note("", "--docker-socket has no effect: no service of this deploy mounts docker.sock")
-    if not any(is_enabled(labels_of(each)) for each in project.services.values()):
+    if not has_routes(project):
         return
     if routing.by_proxy:
         _note_handover(project, stack, surroundings)

@@ -26,6 +26,7 @@ from h9s.compose.conversion.context import Service, Stack
 from h9s.compose.conversion.descriptions import add_description, outlast_proxies
 from h9s.compose.conversion.docker_view_mounts import add_grant, note_remote_engine
 from h9s.compose.conversion.host_folder_claims import Deployed, Folder, Folders
+from h9s.compose.conversion.hosts import read_hosts
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.mounts import convert_mounts
 from h9s.compose.conversion.networks import convert_networking
@@ -33,6 +34,7 @@ from h9s.compose.conversion.placement import convert_placement
 from h9s.compose.conversion.proxies import add_record, mark_proxies, note_routing
 from h9s.compose.conversion.routing import choose_routing
 from h9s.compose.conversion.shared_network import host_of, join_pods
+from h9s.compose.conversion.traefik.host_labels import route_by_proxy
 from h9s.compose.conversion.traefik.ingresses import add_ingresses
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.routers import read_routers
@@ -96,10 +98,13 @@ def convert(
         for name in entries:
             entries.take(name)
     folders = Folders(project, deployed)
+    hosts = read_hosts(project, context.top)
     # With `by_proxy`, a running Traefik reads the labels. Otherwise their routers become Ingresses.
-    routers = [] if routing.by_proxy else read_routers(project, context)
+    routers = [] if routing.by_proxy else read_routers(project, context, hosts)
     services = _convert_services(project, context, images or {}, folders, deployed)
     add_ingresses(routers, services)
+    if routing.by_proxy:
+        route_by_proxy(hosts, services)
     mark_proxies(services)
     convert_networking(list(services.values()))
     # For each service, the conditions for which other services wait on it.

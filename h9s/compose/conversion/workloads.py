@@ -121,7 +121,7 @@ def _workload_metadata(service: Service, mode: str) -> Model:
     metadata["annotations"][stack_labels.MODE] = mode
     if service.has_traefik:
         metadata["labels"][stack_labels.ROUTING_LABEL] = stack_labels.PROXY
-    elif service.is_proxied:
+    elif service.is_proxied or service.has_proxied_hosts:
         metadata["labels"][stack_labels.ROUTING_LABEL] = stack_labels.PROXIED
     claim = unnamed_claim(service.stack, service.name)
     # A claim would bind a job to the machine of its last run. So a job keeps the volumes of its image in the

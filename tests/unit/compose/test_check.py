@@ -180,3 +180,10 @@ def test_shared_networks_add_up():
     write({"compose.yaml": web("networks: [p, q]", top="networks: {p: , q: }")})
     printed = run("deploy", "--print", "--share-networks=p", "--share-networks=q", "shop").stdout
     assert all(f"shared-network.h9s.io/shop-{each}" in printed for each in "pq")
+
+
+def test_a_host_name_is_checked():
+    code, stacks = check(
+        {"a/compose.yaml": web("x-h9s-host: a.test:80"), "b/compose.yaml": web("x-h9s-host: b")}
+    )
+    assert (code, stacks["a"]["verdict"], stacks["b"]["verdict"]) == (1, "runs", "refused")

@@ -171,14 +171,16 @@ def _winners(routes: Iterator[_Route]) -> list[_Route]:
     winners = [route for kept in hosts.values() for route in kept]
     for router, other in outranked.items():
         if other is not router and any(match.host for match in router.matches):
-            router.note(f"router {other.name} has priority, and receives its requests")
+            router.note(f"{other.title} has priority, and receives its requests")
     return winners
 
 
 def _annotations(route: _Route) -> dict[str, str]:
     effects = route.router.effects
     annotations = dict(_NOBODY if route.closed else effects.annotations)
-    if route.router.has_tls or effects.wants_https:
+    # Without an annotation, an Ingress redirects to HTTPS once its host has a certificate. That suits an
+    # `x-h9s-host`, whereas labels say exactly what happens to HTTP.
+    if effects.wants_https or (route.router.has_tls and not route.router.host):
         annotations |= {"ssl-redirect": "false"} if route.serves_http else {"force-ssl-redirect": "true"}
     if not route.closed and (route.stripped or effects.added):
         annotations["rewrite-target"] = f"{effects.added.rstrip('/')}/$1"
@@ -193,6 +195,8 @@ def _path(route: _Route, *, rewrites: bool) -> tuple[str, str]:
     Traefik's prefix `/admin` also matches `/admin.php`, which takes a regular expression in an Ingress.
     Among regular expressions, the one with the longest text wins. A rewrite adds a group to that text. So
     if any route of the stack `rewrites`, all prefixes get such a group, and their lengths stay comparable.
+
+    The path of an `x-h9s-host` matches only whole segments, as the type `Prefix` does.
     """
     path, is_whole = route.match.path, route.match.is_whole_path
     if "rewrite-target" in _annotations(route):
@@ -208,7 +212,7 @@ def _path(route: _Route, *, rewrites: bool) -> tuple[str, str]:
         return f"{_escaped(start)}{slash}{groups}", "ImplementationSpecific"
     if is_whole and "+" not in path:
         return path, "Exact"
-    if path == "/":
+    if path == "/" or route.router.host:
         return path, "Prefix"
     pattern = _escaped(path)
     if is_whole:

@@ -66,6 +66,9 @@ class Proxy:
     names: list[str] = field(default_factory=list)
     #: Traefik's static options, by names in lower case such as `entrypoints.web.address`.
     options: dict[str, str] = field(default_factory=dict)
+    #: The names of entry points and resolvers as they are written, which is how a router must name them. For
+    #: example, `entrypoints.websecure` may map to `webSecure`.
+    spellings: dict[str, str] = field(default_factory=dict)
     #: Its entry points that are not published, or only at one address.
     private: set[str] = field(default_factory=set)
     on_host_network: bool = False
@@ -175,10 +178,11 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
         if not (has_flag or is_custom_image or _IMAGE.fullmatch(service.get("image") or "")):
             continue
         try:
-            options = _merged({}, _options(service))
-            options = _merged(options, _file_options(service, project.model, options.get("configfile", "")))
+            written = list(_options(service))
+            written += _file_options(service, project.model, _merged({}, written).get("configfile", ""))
         except (InvalidError, tomllib.TOMLDecodeError) as error:
             raise project.places.error(("services", name), f"Traefik's configuration: {error}") from error
+        options = _merged({}, written)
         providers = _providers(options)
         may_read_labels = not providers and (has_socket(service) or is_assumed)
         if providers & {"docker", "swarm"} or may_read_labels or has_routers:
@@ -188,6 +192,7 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
             )
             proxy.names.append(name)
             proxy.options = _merged(proxy.options, options.items())
+            proxy.spellings |= _spellings(key for key, _ in written)
             # A Traefik that runs asks for client certificates itself, so its files matter only for
             # Ingresses.
             if not is_assumed:
@@ -203,17 +208,28 @@ def find_proxy(project: Project, *, has_routers: bool, is_assumed: bool = False)
 
 
 def _merged(options: Mapping[str, str], more: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Merge two sets of options.
+    """Merge two sets of options. The result has their names in lower case.
 
     A later value replaces an earlier one, but lists of middlewares add up, so that none gets lost.
     """
     merged = dict(options)
-    for key, value in more:
+    for written, value in more:
+        key = written.lower()
         if key.endswith(".middlewares"):
             merged[key] = ",".join(dict.fromkeys([*items(merged.get(key, "")), *items(value)]))
         else:
             merged[key] = value
     return merged
+
+
+def _spellings(options: Iterable[str]) -> dict[str, str]:
+    """Return `Proxy.spellings` for options with these names."""
+    found: dict[str, str] = {}
+    for option in options:
+        section, _, rest = option.partition(".")
+        name = rest.partition(".")[0]
+        found.setdefault(f"{section}.{name}".lower(), name)
+    return found
 
 
 def _words(service: Model) -> list[str]:
@@ -249,7 +265,7 @@ def _options(service: Model) -> Iterator[tuple[str, str]]:
             if not equals:
                 # The value is the next word, unless that is another option.
                 value = "true" if following.startswith("-") else following
-            yield name.lower(), value
+            yield name, value
 
 
 def _file_options(service: Model, model: Model, chosen: str) -> Iterator[tuple[str, str]]:
@@ -285,7 +301,7 @@ def _flattened(key: str, value: Any) -> Iterator[tuple[str, str]]:
     """Yield the values of a configuration file by their dotted names. A key without a value means "true"."""
     if isinstance(value, dict) and value:
         for name, item in value.items():
-            yield from _flattened(f"{key}.{name}".lower().removeprefix("."), item)
+            yield from _flattened(f"{key}.{name}".removeprefix("."), item)
     else:
         text = ",".join(map(str, value)) if isinstance(value, list) else str(value)
         yield key, "true" if value in (None, {}) else text

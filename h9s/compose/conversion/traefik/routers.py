@@ -1,4 +1,5 @@
-"""Reads the Traefik routers that the labels of Compose services define.
+"""Reads the Traefik routers that the labels of Compose services define, and makes one for each host of
+`x-h9s-host`.
 
 A router *protects* something if it keeps anybody out, as with a password or an allow-list. If an Ingress
 cannot do the same, the router is *closed*: it lets no request pass, and `effects.closed` says why.
@@ -12,6 +13,7 @@ from dataclasses import dataclass
 
 from h9s._pb.docker_view_pb2 import EntryPointGuard
 from h9s.compose.conversion.context import Stack
+from h9s.compose.conversion.hosts import HOST_KEY, Host
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.routing import RUN_TRAEFIK, Routing
 from h9s.compose.conversion.traefik.labels import Named, below, is_true, labels_of, named, repeated_labels
@@ -44,14 +46,26 @@ class Router:
     has_tls: bool
     serves_http: bool
     routing: Routing
+    #: The entry of `x-h9s-host` that it stands for, if it does not come from labels.
+    host: Host | None = None
 
     def note(self, message: str, *, harmless: bool = False) -> None:
         """Warn about the router."""
-        self.origin.note("labels", message, about=f"router {self.name}", harmless=harmless)
+        self.origin.note(_key_of(self.host), message, about=self.title, harmless=harmless)
 
     def lose(self, message: str) -> None:
         """Warn that the router does less than in Traefik."""
-        self.origin.lose("labels", message + _advice(self.routing), about=f"router {self.name}")
+        self.origin.lose(_key_of(self.host), message + _advice(self.routing), about=self.title)
+
+    @property
+    def title(self) -> str:
+        """What warnings call the router."""
+        return self.name if self.host else f"router {self.name}"
+
+
+def _key_of(host: Host | None) -> str:
+    """Return the key of the Compose service that a router comes from."""
+    return HOST_KEY if host else "labels"
 
 
 def _advice(routing: Routing) -> str:
@@ -60,8 +74,8 @@ def _advice(routing: Routing) -> str:
     return f"; to let Traefik itself route, {RUN_TRAEFIK}"
 
 
-def read_routers(project: Project, stack: Stack) -> list[Router]:
-    """Return all routers, and note the labels that have no effect."""
+def read_routers(project: Project, stack: Stack, hosts: Mapping[str, Sequence[Host]]) -> list[Router]:
+    """Return all routers, and note the labels that have no effect. `hosts` has those of each service."""
     proxy = stack.routing.own
     labels = _enabled_labels(project, proxy)
     middlewares = _middlewares(project, labels)
@@ -97,7 +111,30 @@ def read_routers(project: Project, stack: Stack) -> list[Router]:
     # route at all, because the host's Ingress redirects by itself.
     for router in noops:
         router.effects.closed = router.effects.closed or _NOOP
+    for name, entries in hosts.items():
+        routers += (_host_router(host, name, stack, definitions, middlewares) for host in entries)
     return routers
+
+
+def _host_router(
+    host: Host, owner: str, stack: Stack, definitions: Definitions, middlewares: Named
+) -> Router:
+    """Return the router for a host of the Compose service `owner`.
+
+    It is read like a router whose labels have only a rule, so the default entry points protect it.
+    """
+    keys, options = stack.entry("services", owner), {"rule": host.rule}
+    router = _router(host.location, owner, keys, options, definitions, stack.routing, middlewares, host)
+    router.backend = owner, host.port
+    # An Ingress has a type of path that says all that the rule says.
+    if router.matches:
+        router.matches = [Match(host.name, host.path or "/")]
+    # `http://` asks for plain HTTP, whatever the entry points have.
+    router.has_tls = host.has_tls
+    router.effects.wants_https &= host.has_tls
+    if owner in stack.routing.own.names:
+        router.lose("not served: Ingresses replace this Traefik")
+    return router
 
 
 def _warn_of_unused_labels(keys: Keys, name: str, labels: Mapping[str, str], routing: Routing) -> None:
@@ -232,11 +269,13 @@ def _effects(
     return effects
 
 
-def _add_protections(keys: Keys, effects: Effects, entry_points: Sequence[str], routing: Routing) -> None:
+def _add_protections(
+    keys: Keys, key: str, effects: Effects, entry_points: Sequence[str], routing: Routing
+) -> None:
     """Add to a router's `effects` the allow-lists of the entry points that it uses in other stacks' Traefiks.
 
     Any other protection of such an entry point closes the router. `entry_points` are those that the router
-    names. If it names none, it uses the default ones.
+    names. If it names none, it uses the default ones. Warnings are about `key`.
     """
     # A stack with a Traefik of its own uses that one's entry points.
     if routing.own.names:
@@ -259,7 +298,7 @@ def _add_protections(keys: Keys, effects: Effects, entry_points: Sequence[str], 
                 )
             else:
                 keys.note(
-                    "labels",
+                    key,
                     f"the allow-list of the entry point {entry_point} of stack {proxy.stack} applies to it",
                 )
 
@@ -272,28 +311,29 @@ def _router(
     definitions: Definitions,
     routing: Routing,
     middlewares: Named,
+    host: Host | None = None,
 ) -> Router:
-    """Read one router from its options. `owner` is the Compose service that has its labels."""
+    """Read one router from its options. `owner` is the Compose service that has its labels, or its `host`."""
     proxy, wanted = routing.own, items(options.get("entrypoints", "").lower())
     public_names = [
         each for each in wanted or proxy.default_entry_points if proxy.entry_point(each).is_public
     ]
     public = [proxy.entry_point(each) for each in public_names]
-    is_secure = has_tls(options) or any(each.has_tls for each in public)
+    is_secure = has_tls(options) or any(each.has_tls for each in public) or bool(host and host.has_tls)
     used = [*items(options.get("middlewares", "")), *definitions.service_middlewares(owner, options)]
     # A router's own TLS settings replace those of its entry points.
     tls = [options.get("tls.options", "default"), *(it.tls_options for it in public if not has_tls(options))]
     effects = _effects(public, used, tls, middlewares, routing, is_secure=is_secure)
-    _add_protections(keys, effects, wanted, routing)
+    _add_protections(keys, _key_of(host), effects, wanted, routing)
     effects.wants_https |= bool(public) and all(each.redirects for each in public)
     effects.closed = definitions.doubt(owner, name, options, public_names) or effects.closed
     redirects_to_https = effects.wants_https and not is_secure
     if _is_noop(options) and not redirects_to_https:
         effects.closed = effects.closed or _NOOP
     if is_secure:
-        _note_unseen_files(keys, tls, routing)
+        _note_unseen_files(keys, _key_of(host), tls, routing)
     if effects.protects:
-        _refuse_repeated_options(keys, name, definitions.repeated[owner])
+        _refuse_repeated_options(keys, name, definitions.repeated.get(owner, set()))
     rule = options.get("rule", "")
     priority = options.get("priority", "")
     has_http_entry_point = any(not each.has_tls and not each.redirects for each in public)
@@ -308,6 +348,7 @@ def _router(
         has_tls=is_secure,
         serves_http=has_http_entry_point and not has_tls(options) and not effects.wants_https,
         routing=routing,
+        host=host,
     )
     _read_rule(router, rule, is_public=bool(public))
     return router
@@ -320,12 +361,12 @@ def _refuse_repeated_options(keys: Keys, router: str, repeated: set[str]) -> Non
             raise keys.error("labels", f"router {router} protects something, but has two values for {option}")
 
 
-def _note_unseen_files(keys: Keys, tls_options: Sequence[str], routing: Routing) -> None:
+def _note_unseen_files(keys: Keys, key: str, tls_options: Sequence[str], routing: Routing) -> None:
     """Warn if a router uses the default TLS options, and files outside the project may define them."""
     if "default" in map(local_name, tls_options) and "default@file" not in _harmless(routing):
         for source in routing.own.unseen_files:
             keys.note(
-                "labels",
+                key,
                 f"h9s cannot see Traefik's files in {source}: if their default TLS options ask for client "
                 "certificates, the Ingress does not",
             )
