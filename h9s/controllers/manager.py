@@ -42,6 +42,7 @@ from h9s.controllers.resource_quota import ResourceQuotaController
 from h9s.controllers.root_ca import RootCaPublisher
 from h9s.controllers.service_account import ServiceAccountController
 from h9s.controllers.stacks.depends_on import DependsOnController
+from h9s.controllers.stacks.held_routes import HeldRouteController
 from h9s.controllers.stacks.rollback import RollbackController
 from h9s.controllers.state_metrics.exporter import StateExporter
 from h9s.controllers.stateful_set.controller import StatefulSetController
@@ -124,6 +125,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         ImagePinController(cluster),
         StandbyImageController(cluster),
         RollbackController(cluster),
+        HeldRouteController(cluster),
         MoveController(cluster),
         RebalanceController(cluster),
         GarbageCollector(cluster),

@@ -21,6 +21,7 @@ from h9s.api.ingress.ingress_ports import has_given_up_ports
 from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE
 from h9s.api.network.cluster_network import DEFAULT_DOMAIN
 from h9s.api.objects import key_of
+from h9s.api.stacks.held_routes import HELD_FOR
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import Level, State, Verdict, command, condition, listed, worst
@@ -139,7 +140,9 @@ def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
         )
     if annotations.backend.is_closed:
         yield Verdict("error", "Closed", annotations.closed_because, annotations.way_out or step)
-    if _denies_everybody(annotations.backend):
+    if is_router and HELD_FOR in ingress.metadata.annotations:
+        yield _held(ingress)
+    elif _denies_everybody(annotations.backend):
         why = ingress.metadata.annotations.get(CLOSED_BECAUSE) or "denylist-source-range covers all clients"
         # People close a path such as /metrics on purpose. A path of only "/" and "*" is the whole site.
         paths = [each.path for rule in ingress.spec.rules for each in rule.http.paths]
@@ -153,6 +156,21 @@ def _closed(ingress: Ingress, snapshot: Snapshot) -> Iterator[Verdict]:
         yield from _without_users(ingress, annotations.backend.auth, snapshot)
     for message in _lost_routes(ingress, snapshot, signs_in=annotations.backend.external_auth is not None):
         yield Verdict("warning", "Not routed", message, step)
+
+
+def _held(ingress: Ingress) -> Verdict:
+    """Return the verdict on a stack's Ingress that h9s has closed, because it lacks a protection."""
+    metadata = ingress.metadata
+    protections = metadata.annotations[HELD_FOR]
+    return Verdict(
+        "error",
+        "Closed",
+        "all its requests get status 403, because it lacks the protection of Traefik's entry point "
+        f"{protections}",
+        f"run `howbectl stack redeploy {metadata.labels[STACK_LABEL]} -n {metadata.namespace}`, or `howbectl "
+        "stack deploy` if the stack has no stored files yet. If the protection is not meant for it, deploy "
+        f"with `--harmless-middlewares {protections}`",
+    )
 
 
 def _denies_everybody(options: BackendOptions) -> bool:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, ReplicaSet
@@ -23,6 +23,8 @@ from h9s.api.manifests.codec import to_dict
 from h9s.api.network.services import is_headless
 from h9s.api.objects import object_name
 from h9s.api.stacks import docker_view
+from h9s.api.stacks.entry_points import ENTRY_POINTS
+from h9s.api.stacks.held_routes import released
 from h9s.api.stacks.stack_labels import HEALTH_CHECK, NEW_IMAGE, ROLLBACK, ROLLED_BACK
 from h9s.api.stacks.stack_volumes import CONTENT, FOLDER, IS_COPY, PENDING
 from h9s.api.stacks.stopped_services import started
@@ -200,6 +202,9 @@ def _step(manifest: ApiObject, current: ApiObject | None, options: ApplyOptions)
     is_replaced = current is not None and _needs_replacing(current, manifest)
     # As `docker compose up` does, a deploy starts the services that were stopped.
     live = None if is_replaced or current is None else _without_rollback(started(current))
+    if isinstance(live, Ingress):
+        # The manifest has the protection for which the Ingress was held.
+        live = released(live)
     wanted = apply_document(live, to_dict(manifest), kind_of(manifest), options)
     return Step(Action.CREATE, wanted, before=current) if is_replaced else step_towards(wanted, current)
 
@@ -239,10 +244,25 @@ def _needs_replacing(current: ApiObject, wanted: ApiObject) -> bool:
     return False
 
 
+def with_entry_points(step: Step, entry_points: Mapping[str, str]) -> Step:
+    """Return the step with the annotation `ENTRY_POINTS` on its Ingress. `entry_points` has the values.
+
+    The annotation is no part of the manifest, so that a deploy by 0.4.0 and an apply of `--print` leave it
+    alone. A step that only adds it is still reported as unchanged.
+    """
+    name = step.message.metadata.name
+    if not isinstance(step.message, Ingress) or name not in entry_points:
+        return step
+    noted = copy.deepcopy(step.message)
+    noted.metadata.annotations[ENTRY_POINTS] = entry_points[name]
+    return replace(step, message=noted)
+
+
 def _operations(step: Step) -> list[api_pb2.Operation]:
-    if step.action is Action.UNCHANGED:
+    is_newly_noted = isinstance(step.message, Ingress) and step.message != step.before
+    if step.action is Action.UNCHANGED and not is_newly_noted:
         return []
-    if step.action is Action.UPDATE:
+    if step.action in (Action.UPDATE, Action.UNCHANGED):
         return [write_operation(step.message, patch=True)]
     deletions = (
         [] if step.before is None else [operations.delete(step.before, propagation_policy="Background")]

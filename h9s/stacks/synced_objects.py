@@ -8,11 +8,13 @@ import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.sync_pb2 import SyncObject
 from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, is_custom_group, kind_by, kind_of
 from h9s.api.manifests.codec import to_dict
 from h9s.api.stacks import syncs
+from h9s.api.stacks.held_routes import released
 from h9s.api.stacks.stack_labels import NEW_IMAGE, ROLLBACK, ROLLBACK_LOG
 from h9s.api.workloads.config_changes import CONFIG_CHANGE, CONFIG_VERSIONS
 from h9s.api.workloads.pod_templates import REVISION_ANNOTATION
@@ -47,7 +49,7 @@ def digest_of(obj: ApiObject, *, with_replicas: bool = True) -> str:
 
     `with_replicas=False` leaves out `spec.replicas`. It is for an object whose manifest does not set them.
     """
-    document = to_dict(obj)
+    document = to_dict(released(obj) if isinstance(obj, Ingress) else obj)
     is_filled_by_cluster = (
         "aggregationRule" in document or document.get("type") == "kubernetes.io/service-account-token"
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -23,7 +23,7 @@ from h9s.client.objects.updates import read_merge_write
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
-from h9s.stacks.deploy_plan import DeployPlan, Present, plan_deploy, pods_in_use
+from h9s.stacks.deploy_plan import DeployPlan, Present, plan_deploy, pods_in_use, with_entry_points
 from h9s.stacks.host_folders import HostFolders
 from h9s.stacks.members import Stack, Workload, advising_own_namespace, read_members, service_of
 from h9s.stacks.networks import unshared_networks
@@ -79,10 +79,11 @@ class StackWriter:
         *,
         dry_run: bool,
         check: Callable[[Sequence[Step]], Awaitable[None]] | None = None,
+        entry_points: Mapping[str, str] | None = None,
     ) -> DeployPlan:
         """Plan and commit; again if an object has changed in between, as a status often does.
         `objects` are those of the conversion; a missing namespace is created with them. `check` may
-        refuse the steps before each attempt."""
+        refuse the steps before each attempt. `entry_points` are those of the conversion."""
         objects, doubts, changes = await with_new_images(self.client, self.stack, objects, pull=self.pull)
         # Each deploy begins with a dry run, so it says both once.
         for warning in changes if dry_run else doubts:
@@ -92,6 +93,8 @@ class StackWriter:
         async def commit(planned: DeployPlan) -> tuple[DeployPlan, list[ApiObject]]:
             if check is not None:
                 await check(planned.steps)
+            steps = [with_entry_points(each, entry_points or {}) for each in planned.steps]
+            planned = replace(planned, steps=steps)
             return planned, await self.commit(planned.operations(), dry_run)
 
         planned, stored = await read_merge_write(self.client, lambda: self._plan(manifests), commit)

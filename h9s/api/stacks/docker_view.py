@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from google.protobuf import json_format
 
-from h9s._pb.docker_view_pb2 import ServiceDescription, StackRecord
+from h9s._pb.docker_view_pb2 import ServiceDescription, StackProxy, StackRecord
 from h9s.syntax import names
 
 #: On a pod: the path at which it gets a read-only socket with Docker's API that shows all stacks. Its
@@ -30,7 +30,7 @@ DESCRIPTION_KEY, RECORD_KEY = "description-v1.json", "record-v1.json"
 MAX_BYTES = 128 * 1024
 RECORD_SUFFIX = "-stack-options"
 
-Stored = TypeVar("Stored", ServiceDescription, StackRecord)
+Stored = TypeVar("Stored", ServiceDescription, StackProxy, StackRecord)
 
 
 def description_name(container: str) -> str:

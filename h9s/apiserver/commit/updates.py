@@ -24,6 +24,7 @@ from h9s.api.rules.pod_resources import resize_errors
 from h9s.api.workloads import resize
 from h9s.apiserver import errors
 from h9s.apiserver.admission import certificate_requests, drains, pod_ends, replicated_volumes
+from h9s.apiserver.admission.proxy_records import note_trusted_protections
 from h9s.apiserver.admission.security.admission import Security
 from h9s.apiserver.commit import ignored_fields, object_metadata
 from h9s.apiserver.commit.draft import Draft
@@ -138,6 +139,7 @@ class _Update:
         if writes_spec:
             object_metadata.count_generation(kind, new, old)
             object_metadata.count_secret_change(new, old)
+            note_trusted_protections(new, old, draft.context)
             draft.report_ignored_fields(kind, new, old, index)
             draft.admission.validate(new, old, index)
         if writes_metadata:

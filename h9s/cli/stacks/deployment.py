@@ -132,7 +132,10 @@ class StackDeployment:
             # This deploy has itself changed objects of these kinds by now, so --if-revision must ignore them.
             own = (PersistentVolumeClaim, Namespace, *(WORKLOAD_KINDS if carried else ()))
             done = await self._writer.write(
-                manifests, dry_run=False, check=partial(self._require_unchanged, but=own)
+                manifests,
+                dry_run=False,
+                check=partial(self._require_unchanged, but=own),
+                entry_points=conversion.entry_points,
             )
         except H9sError:
             if missing:

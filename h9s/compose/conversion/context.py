@@ -74,6 +74,8 @@ class Stack:
     stand_ins: set[str] = field(default_factory=set)
     #: The claims that an earlier version created in place of a share, and that the share now replaces.
     replaced_claims: set[str] = field(default_factory=set)
+    #: By the name of each Ingress: the value of its annotation `ENTRY_POINTS`.
+    entry_points: dict[str, str] = field(default_factory=dict)
 
     def entry(self, section: str, name: str) -> Keys:
         """Return a service, network, volume, config or secret."""

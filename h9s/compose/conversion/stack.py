@@ -67,6 +67,8 @@ class Conversion:
     record: StackRecord
     #: The claims that an earlier version of h9s created in place of SMB shares, which now replace them.
     replaced_claims: set[str]
+    #: By the name of each Ingress: the value of its annotation `ENTRY_POINTS`, which is not in `objects`.
+    entry_points: Mapping[str, str]
 
     @property
     def notes(self) -> list[str]:
@@ -144,6 +146,7 @@ def convert(
         losses,
         record,
         context.replaced_claims,
+        context.entry_points,
     )
 
 

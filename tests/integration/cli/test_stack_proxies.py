@@ -11,10 +11,15 @@ import random
 import pytest
 
 from h9s._pb.docker_view_pb2 import ReadDockerViewRequest
+from h9s._pb.networking_pb2 import Ingress
+from h9s.api.objects import key_of
 from h9s.api.stacks import docker_view
+from h9s.api.stacks.held_routes import HELD_FOR, TRUSTED_PROTECTIONS
 from h9s.client.client import Client
 from h9s.clock import SystemClock
 from h9s.config import ClientConfig
+from h9s.controllers.cluster import Cluster
+from h9s.controllers.stacks.held_routes import HeldRouteController
 from h9s.errors import NotFoundError, RefusedError
 from tests.builders.stacks import USERS, traefik_stack
 
@@ -98,6 +103,30 @@ class Stacks:
                 return (await client.find_proxies(self.namespace(stack), stack)).proxies
 
         return asyncio.run(read())
+
+    def held(self):
+        """Let the controller decide about every Ingress once. Return the protections by held stack."""
+
+        async def decide_all():
+            async with Client(
+                ClientConfig.load(self.config), clock=SystemClock(), rng=random.Random()
+            ) as client:
+                cluster = Cluster(client)
+                controller = HeldRouteController(cluster)
+                watching = asyncio.create_task(cluster.cache.run())
+                await cluster.cache.synced.wait()
+                for ingress in cluster.cache.of(Ingress).items():
+                    if operations := (await controller.decide(key_of(ingress))).operations:
+                        await client.commit(operations)
+                watching.cancel()
+                await asyncio.gather(watching, return_exceptions=True)
+                return (await client.list(Ingress)).items
+
+        return {
+            each.metadata.labels["h9s.io/stack"]: each.metadata.annotations[HELD_FOR]
+            for each in asyncio.run(decide_all())
+            if HELD_FOR in each.metadata.annotations
+        }
 
     def shown(self, stack):
         services = (each for part in self.view().parts for each in part.services)
@@ -302,6 +331,97 @@ def test_an_entry_point_guards_the_ingresses_of_other_stacks(stacks):
     stacks.deploy("edge", traefik_stack("office,headers@file"), "--harmless-middlewares headers@file")
     stacks.deploy("wiki", wiki())
     assert {ALLOWED, DENIED} & stacks.ingress("wiki").keys() == {ALLOWED}
+
+
+def test_a_new_protection_closes_the_routes_that_lack_it_until_they_are_deployed(stacks):
+    editor = stacks.editor("wiki")
+    stacks.deploy("wiki", wiki(), editor)
+    stacks.deploy("secure", wiki({"traefik.http.routers.wiki.entrypoints": "websecure"}))
+    stacks.deploy("waived", wiki(), "--harmless-middlewares web@edge")
+    stacks.deploy("own", wiki() | traefik_stack())
+    assert stacks.held() == {}
+
+    warnings = stacks.deploy("edge", traefik_stack("office")).stderr
+    assert "answer 403 from now on" in warnings
+    assert "howbectl stack redeploy --all" in warnings
+    assert stacks.held() == {"wiki": "web@edge"}
+    assert stacks.ingress("wiki")[DENIED] == "0.0.0.0/0,::/0"
+    # The editor may not read the namespace of the proxy.
+    said = stacks.howbectl(f"why ingress/web-wiki -n {stacks.namespace('wiki')} {editor}").stdout
+    assert f"howbectl stack redeploy wiki -n {stacks.namespace('wiki')}" in " ".join(said.split())
+
+    stacks.deploy("wiki", wiki(), editor)
+    assert {ALLOWED, DENIED, HELD_FOR} & stacks.ingress("wiki").keys() == {ALLOWED}
+    assert stacks.held() == {}
+    assert is_unchanged(stacks.deploy("wiki", wiki(), editor))
+    assert is_unchanged(stacks.deploy("edge", traefik_stack("office")))
+
+
+def test_held_routes_open_again_when_the_protection_is_taken_back(stacks):
+    stacks.deploy("wiki", wiki())
+    before = stacks.ingress("wiki")
+    stacks.run(f"create namespace {stacks.namespace('edge')}")
+    for take_back in (
+        lambda: stacks.deploy("edge", traefik_stack()),
+        lambda: stacks.at("edge", "stack rm -d edge"),
+        lambda: stacks.run(f"label namespace {stacks.namespace('edge')} h9s.io/confined=true"),
+    ):
+        stacks.deploy("edge", traefik_stack("staff"))
+        assert stacks.held() == {"wiki": "web@edge"}
+        take_back()
+        assert stacks.held() == {}
+        assert stacks.ingress("wiki") == before
+
+
+def test_an_editor_of_one_namespace_closes_no_routes_of_others(stacks):
+    stacks.deploy("wiki", wiki())
+    editor = stacks.editor("edge")
+    assert "stay open, because you may not" in stacks.deploy("edge", traefik_stack("staff"), editor).stderr
+    assert stacks.held() == {}
+
+    claim = json.dumps({"stack": "edge", "guards": [{"entryPoint": "web", "isDefault": True}]})
+    annotate = f"annotate configmap edge-stack-options --overwrite {editor}"
+    stacks.at("edge", annotate, f"{TRUSTED_PROTECTIONS}={claim}")
+    stacks.at("edge", "label configmap edge-stack-options seen=true")
+    assert stacks.held() == {}, "neither the editor's claim nor an administrator's label counts"
+
+    stacks.deploy("edge", traefik_stack("office"))
+    assert stacks.held() == {"wiki": "web@edge"}
+    stacks.deploy("edge", traefik_stack("staff"), editor)
+    assert stacks.held() == {"wiki": "web@edge"}, "it still lacks what the administrator has deployed"
+    stacks.deploy("edge", traefik_stack("office"), editor)
+    stacks.deploy("wiki", wiki())
+    stacks.deploy("edge", traefik_stack("staff"), editor)
+    assert stacks.held() == {}
+
+
+def test_a_restored_record_is_trusted_as_far_as_it_was(stacks):
+    def restore():
+        record = json.loads(stacks.at("edge", "get configmap edge-stack-options -o json"))
+        del record["metadata"]["resourceVersion"]
+        stacks.at("edge", "delete configmap edge-stack-options")
+        stacks.at("edge", "create -f -", stdin=json.dumps(record))
+
+    stacks.deploy("wiki", wiki())
+    stacks.deploy("edge", traefik_stack("staff"), stacks.editor("edge"))
+    restore()
+    assert stacks.held() == {}
+    stacks.deploy("edge", traefik_stack("office"))
+    restore()
+    assert stacks.held() == {"wiki": "web@edge"}
+    stacks.at("edge", "delete configmap edge-stack-options")
+
+
+def test_printed_manifests_and_a_deploy_find_each_other_s_ingress_unchanged(stacks):
+    services = wiki() | traefik_stack()
+    printed = stacks.at("own", "stack deploy --print -c - own", stdin=json.dumps({"services": services}))
+    assert "h9s.io/entry-points" not in printed
+    stacks.run(f"create namespace {stacks.namespace('own')}")
+    stacks.run("apply -f -", stdin=printed)
+    assert is_unchanged(stacks.deploy("own", services))
+    assert is_unchanged(stacks.howbectl("apply -f -", stdin=printed))
+    stacks.deploy("edge", traefik_stack("office"))
+    assert stacks.held() == {}, "the deploy has noted that the stack has its own Traefik"
 
 
 def test_the_ports_of_the_web_have_one_owner(stacks):

@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import subprocess
 import sys
 
 import pytest
 
+from h9s._pb.networking_pb2 import Ingress
+from h9s.api.ingress.routing.annotations import annotations_of
+from tests.builders.stacks import traefik_stack
 from tests.integration.controllers.control_plane import control_plane
 from tests.releases import LAST_RELEASE, python_of
 from tests.waiting import TIMEOUT_SECONDS
@@ -40,3 +44,53 @@ async def test_a_second_deploy_of_a_running_stack_changes_nothing(tmp_path, is_r
         assert "deployment.apps/web created" in await asyncio.to_thread(deploy)
         again = await asyncio.to_thread(deploy)
     assert {line.split()[-1] for line in again} == {"unchanged", "up"}, again
+
+
+def routed(entry_points):
+    labels = {
+        "traefik.http.routers.web.rule": f"Host(`{entry_points}.test`)",
+        "traefik.http.routers.web.entrypoints": entry_points,
+    }
+    return {"web": {"image": "web:1", "expose": [80], "labels": labels}}
+
+
+async def test_routes_are_held_and_released_when_both_releases_deploy(tmp_path):
+    old, new = python_of(LAST_RELEASE), (sys.executable,)
+    config = tmp_path / "howbectl.yaml"
+
+    async def howbectl(python, line, stdin=""):
+        command = [*python, "-m", "h9s.cli", f"--config={config}", *line.split()]
+        return await asyncio.to_thread(
+            subprocess.run, command, input=stdin, capture_output=True, text=True, timeout=TIMEOUT_SECONDS
+        )
+
+    async def deploy(python, stack, services, options="-d"):
+        done = await howbectl(
+            python, f"stack deploy {options} -c - {stack}", json.dumps({"services": services})
+        )
+        assert done.returncode == 0, done.stderr
+        return {line.split()[-1] for line in done.stdout.splitlines()}
+
+    def closed():
+        ingresses = plane.all(Ingress)
+        return {each.metadata.namespace for each in ingresses if annotations_of(each).backend.denied}
+
+    async with control_plane() as plane:
+        plane.server.config().save(config)
+        await deploy(old, "old", routed("web"))
+        await deploy(old, "elsewhere", routed("websecure"))
+        await deploy(new, "new", routed("web"), options="")
+        assert await deploy(old, "new", routed("web")) == {"unchanged"}
+
+        await deploy(old, "edge", traefik_stack("office"))
+        await plane.until(lambda: closed() == {"old", "new"})
+        assert await deploy(old, "edge", traefik_stack("office")) == {"unchanged"}
+        assert await deploy(new, "elsewhere", routed("websecure")) == {"unchanged"}
+        assert closed() == {"old", "new"}
+        said = (await howbectl(new, "why stack/new")).stdout
+        assert "howbectl stack redeploy new -n new" in " ".join(said.split())
+
+        await deploy(old, "old", routed("web"))
+        await plane.until(lambda: closed() == {"new"})
+        await deploy(old, "edge", traefik_stack())
+        await plane.until(lambda: not closed())

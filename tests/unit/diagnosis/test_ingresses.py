@@ -8,6 +8,7 @@ from h9s._pb.core_pb2 import Node
 from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.networking_pb2 import IngressClass
 from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE
+from h9s.api.stacks.held_routes import held
 from h9s.diagnosis.alerts import problem_of
 from h9s.diagnosis.rules import diagnose
 from tests.unit.diagnosis.cases import SERVICE, SILENT, SLICE
@@ -132,3 +133,12 @@ def test_a_controller_that_leaves_its_ports_to_a_proxy_says_so():
     )
     waiting.metadata.annotations["h9s.io/ingress-ports"] = "none"
     assert judged(ingress(), waiting).cause == "on n1, a proxy has port 80"
+
+
+def test_a_held_ingress_names_the_entry_point_and_the_deploy_that_opens_it():
+    subject = ingress()
+    subject.metadata.labels["h9s.io/stack"] = "wiki"
+    verdict = judged(held(subject, ["web@edge"]), SERVER)
+    assert verdict[:2] == ("error", "Closed")
+    assert "status 403, because it lacks the protection of Traefik's entry point web@edge" in verdict.cause
+    assert f"`howbectl stack redeploy wiki -n {subject.metadata.namespace}`" in verdict.next_step

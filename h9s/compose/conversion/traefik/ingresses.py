@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from h9s.api.ingress.ingress_secrets import CLOSED_BECAUSE, NGINX_PREFIX
+from h9s.api.stacks import entry_points
 from h9s.api.stacks.stack_names import digest, object_name
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.traefik.routers import Router
@@ -264,3 +265,6 @@ def _add(service: Service, name: str, routes: Sequence[_Route], *, rewrites: boo
     if closed:
         metadata["annotations"][CLOSED_BECAUSE] = closed[:1000]
     service.stack.add("networking.k8s.io/v1/Ingress", name, {"spec": spec}, service.keys, metadata)
+    service.stack.entry_points[name] = entry_points.annotation_value(
+        router.entry_points, has_own_traefik=bool(router.routing.own.names)
+    )

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from h9s._pb.docker_view_pb2 import EntryPointGuard
+from h9s.api.stacks.entry_points import protections_for_router
 from h9s.compose.conversion.context import Stack
 from h9s.compose.conversion.hosts import HOST_KEY, Host
 from h9s.compose.conversion.keys import Keys
@@ -48,6 +49,8 @@ class Router:
     routing: Routing
     #: The entry of `x-h9s-host` that it stands for, if it does not come from labels.
     host: Host | None = None
+    #: The entry points that it names. If there are none, it uses the default ones.
+    entry_points: Sequence[str] = ()
 
     def note(self, message: str, *, harmless: bool = False) -> None:
         """Warn about the router."""
@@ -281,26 +284,19 @@ def _add_protections(
     if routing.own.names:
         return
     waived = items(routing.options.harmless_middlewares)
-    for proxy in routing.others:
-        for protection in proxy.guards:
-            entry_point = protection.entry_point
-            name, ranges = f"{entry_point}@{proxy.stack}", protection.source_ranges
-            is_used = (entry_point in entry_points) if entry_points else protection.is_default
-            if name in waived or not is_used:
-                continue
-            if ranges:
-                effects.annotations.setdefault(_ALLOW_LIST, ranges)
-            # An Ingress can only apply an allow-list, and only one.
-            if not ranges or effects.annotations[_ALLOW_LIST] != ranges:
-                effects.closed = (
-                    f"an Ingress cannot apply the protection of the entry point {entry_point} of stack "
-                    f"{proxy.stack} (if that is not meant for it, deploy with --harmless-middlewares {name})"
-                )
-            else:
-                keys.note(
-                    key,
-                    f"the allow-list of the entry point {entry_point} of stack {proxy.stack} applies to it",
-                )
+    for protection in protections_for_router(routing.others, entry_points, waived):
+        ranges = protection.source_ranges
+        entry_point = f"the entry point {protection.entry_point} of stack {protection.stack}"
+        if ranges:
+            effects.annotations.setdefault(_ALLOW_LIST, ranges)
+        # An Ingress can only apply an allow-list, and only one.
+        if not ranges or effects.annotations[_ALLOW_LIST] != ranges:
+            effects.closed = (
+                f"an Ingress cannot apply the protection of {entry_point} (if that is not meant for it, "
+                f"deploy with --harmless-middlewares {protection.name})"
+            )
+        else:
+            keys.note(key, f"the allow-list of {entry_point} applies to it")
 
 
 def _router(
@@ -349,6 +345,7 @@ def _router(
         serves_http=has_http_entry_point and not has_tls(options) and not effects.wants_https,
         routing=routing,
         host=host,
+        entry_points=wanted,
     )
     _read_rule(router, rule, is_public=bool(public))
     return router

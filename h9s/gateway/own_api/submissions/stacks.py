@@ -60,7 +60,9 @@ async def deploy(
         deploy_plan = await writer.write(conversion.objects, dry_run=True)
         await writer.warn_of_risks(conversion.objects)
         if not dry_run:
-            deploy_plan = await writer.write(conversion.objects, dry_run=False)
+            deploy_plan = await writer.write(
+                conversion.objects, dry_run=False, entry_points=conversion.entry_points
+            )
     except (*REFUSALS, UsageError) as error:
         return [], [*(_problem(ERROR, line) for line in error.message.splitlines()), *problems]
     if deploy_plan.orphans:
