@@ -35,7 +35,7 @@ from h9s.client import operations
 from h9s.client.objects.updates import write_operation
 from h9s.errors import RefusedError
 from h9s.stacks.claim_sizes import without_shrinking
-from h9s.stacks.host_folder_ties import Ties
+from h9s.stacks.host_folders import Ties
 from h9s.stacks.members import Stack, Workload, service_of, stack_of
 
 
