@@ -1,1 +1,7 @@
-"""All stacks below a folder, judged together and without a cluster."""
+"""Judges all stacks below a folder together, and without a cluster. This is `howbectl stack check`.
+
+- `search.py` finds and reads the stacks.
+- `check.py` converts them as one deploy after another would, and gives each its verdict.
+- `assumptions.py` finds what a stack takes for granted of the machine that it comes from.
+- `sharing.py` finds what stacks share in Docker, and no longer share in a cluster.
+"""

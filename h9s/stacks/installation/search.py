@@ -1,4 +1,14 @@
-"""Finds and reads the stacks below a folder."""
+"""Finds and reads the stacks below a folder.
+
+1. A folder with a file of a usual name, such as `compose.yaml`, is one stack. It is read as Compose would
+   read it, and the Compose files that this leaves out are reported.
+2. In any other folder, each YAML file that defines services is a stack. Unless the file has `name:`, the
+   stack is named after the file, since all files of the folder would otherwise get the same name.
+3. Hidden folders, `node_modules` and the folders that a stack mounts are not searched. A mounted folder that
+   has Compose files is reported.
+4. A file that another stack includes is a part of that stack, and no stack of its own. So is a file whose
+   services another stack extends, unless it has a usual name.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +24,10 @@ from h9s.compose.conversion.traefik.proxy import has_socket
 from h9s.compose.files import read_text, shown
 from h9s.errors import InvalidError
 
-_MAX_STACKS, _MAX_FOLDERS = 1000, 100_000
+_MAX_STACKS = 1000
+_MAX_FOLDERS = 100_000
 USUAL_NAME = re.compile(r"(docker-)?compose\.ya?ml")
-#: Names that say what a file is, and not which stack.
+#: The words in a file's name that say what the file is, and not which stack.
 _GENERAL_WORDS = re.compile(r"(?:^|[-_.])(?:docker[-_])?(?:compose|stack|swarm)(?=$|[-_.])")
 _SERVICES = re.compile(r"""^["']?services["']?\s*:""", re.MULTILINE)
 _CONTAINER = re.compile(r"""\b(?:image|build|extends)["']?\s*:""")
@@ -24,7 +35,7 @@ _CONTAINER = re.compile(r"""\b(?:image|build|extends)["']?\s*:""")
 
 @dataclass(frozen=True)
 class Found:
-    """A stack as it was read. Without a project, `problem` says why."""
+    """A stack as it was read. If it has no project, `problem` says why."""
 
     name: str
     files: Sequence[str]
@@ -39,121 +50,190 @@ def find_stacks(
 ) -> tuple[list[Found], list[str]]:
     """Return the stacks, and a line for each file or folder that may hold another but was not checked.
 
-    Raises InvalidError if there is no stack, or too many.
+    Raises InvalidError if there is no stack, or too many stacks or folders.
     """
-    common = [
-        word
-        for option, values in (("--env-file", env_files), ("--profile", profiles))
-        for it in values
-        for word in (option, it)
-    ]
-    skipped: list[str] = []
-    found: list[Found] = []
-    beside: list[str] = []
-    data: set[str] = set()
+    search = _Search(root, _Reader(environment, env_files, profiles))
+    search.walk()
+    if not search.stacks:
+        raise InvalidError("\n".join([f"there is no Compose file below {shown(root)}", *search.skipped]))
+    unread = _unread_files(search.files_in_usual_folders, search.stacks)
+    skipped = search.skipped + [f"{shown(file)}: Compose does not read it by default" for file in unread]
+    return _without_parts(search.stacks), skipped
 
-    def read(file: Path, name: str = "") -> Found:
+
+@dataclass(frozen=True)
+class _Reader:
+    """Reads stacks with the variables and profiles that the user has chosen for all of them."""
+
+    environment: Mapping[str, str]
+    env_files: Sequence[str]
+    profiles: Sequence[str]
+
+    def read(self, file: Path, name: str = "") -> Found:
+        """Return the stack of a file. One that cannot be read is returned with its problem."""
         files = [str(file)]
         try:
-            files = default_files(file.parent, environment) if USUAL_NAME.fullmatch(file.name) else files
-            project, problem = (
-                read_project(
-                    files, environment=environment, env_files=env_files, profiles=profiles, name=name
-                ),
-                "",
+            if USUAL_NAME.fullmatch(file.name):
+                files = default_files(file.parent, self.environment)
+            project = read_project(
+                files,
+                environment=self.environment,
+                env_files=self.env_files,
+                profiles=self.profiles,
+                name=name,
             )
         except InvalidError as error:
-            project, problem = None, error.message
-        arguments = [*(word for each in files for word in ("-c", shown(each))), *common]
-        return Found(
-            project.name if project else name or file.parent.name, files, arguments, project, problem
-        )
+            return Found(name or file.parent.name, files, self._arguments(files), None, error.message)
+        return Found(project.name, files, self._arguments(files), project)
 
-    for files in _yaml_files(root, data, skipped):
-        usual = [each for each in files if USUAL_NAME.fullmatch(each.name)]
-        others = [each for each in files if each not in usual and _has_services(each, skipped)]
-        beside += map(str, [*usual, *others] if usual else ())
-        for file in usual[:1] or others:
-            stack = read(file)
-            # Several files of one folder would all get its name.
-            stem = name_in(file)
-            stem = "" if len(others) == 1 and "compose" in file.stem else stem
-            has_own_name = stack.project is not None and ("name",) in stack.project.places
-            found.append(read(file, stem) if stem and not has_own_name else stack)
-            data.update(data_folders(stack.project))
-            if len(found) > _MAX_STACKS:
+    def _arguments(self, files: Sequence[str]) -> list[str]:
+        arguments = []
+        for file in files:
+            arguments += ["-c", shown(file)]
+        for env_file in self.env_files:
+            arguments += ["--env-file", env_file]
+        for profile in self.profiles:
+            arguments += ["--profile", profile]
+        return arguments
+
+
+class _Search:
+    """One walk through the folders below a root, which applies rules 1 to 3."""
+
+    def __init__(self, root: Path, reader: _Reader) -> None:
+        self._root = root
+        self._reader = reader
+        self._mounted_folders: set[str] = set()
+        self.stacks: list[Found] = []
+        #: A line for each file or folder that was not checked.
+        self.skipped: list[str] = []
+        #: All Compose files of the folders that have a file of a usual name.
+        self.files_in_usual_folders: list[Path] = []
+
+    def walk(self) -> None:
+        """Visit the root and the folders below it. Raises InvalidError if there is too much to check."""
+        folders = os.walk(os.path.abspath(self._root), onerror=self._report_unreadable)
+        for visited, (folder, subfolders, file_names) in enumerate(folders):
+            if visited == _MAX_FOLDERS:
                 raise InvalidError(
-                    f"{shown(root)} has more than {_MAX_STACKS:,} stacks: check its folders one by one"
+                    f"{shown(self._root)} has more than {_MAX_FOLDERS:,} folders: name one that holds less"
                 )
-    if not found:
-        raise InvalidError("\n".join([f"there is no Compose file below {shown(root)}", *skipped]))
-    projects = [each.project for each in found if each.project is not None]
-    included = {file for project in projects for file in project.included}
-    extended = {file for project in projects for file in project.extended}
-    read_files = {os.path.realpath(file) for each in found for file in each.files} | included | extended
-    skipped += (
-        f"{shown(it)}: Compose does not read it by default"
-        for it in beside
-        if os.path.realpath(it) not in read_files
-    )
-    # A stack stays one if another takes a service from it.
-    parts = included | {each for each in extended if not USUAL_NAME.fullmatch(os.path.basename(each))}
-    return [each for each in found if os.path.realpath(each.files[0]) not in parts], skipped
+            self._add_stacks_among(_yaml_files(folder, file_names))
+            # os.walk descends only into the folders that remain in this list.
+            subfolders[:] = self._subfolders_to_search(folder, subfolders)
+
+    def _report_unreadable(self, error: OSError) -> None:
+        self.skipped.append(f"{shown(error.filename)}: {error.strerror}")
+
+    def _add_stacks_among(self, files: Sequence[Path]) -> None:
+        """Read the stacks of one folder, which has these YAML files."""
+        usual = [file for file in files if USUAL_NAME.fullmatch(file.name)]
+        others = [file for file in files if file not in usual and self._has_services(file)]
+        if usual:
+            self.files_in_usual_folders += usual + others
+            self._add_stack(usual[0])
+        elif len(others) == 1 and "compose" in others[0].stem:
+            # A single file such as `compose.prod.yaml` is a variant of the folder's stack, and has its name.
+            self._add_stack(others[0])
+        else:
+            for file in others:
+                self._add_stack(file, default_name=name_in(file))
+
+    def _has_services(self, file: Path) -> bool:
+        try:
+            text = read_text(file)
+        except InvalidError as error:
+            self.skipped.append(error.message)
+            return False
+        return defines_services(text)
+
+    def _add_stack(self, file: Path, default_name: str = "") -> None:
+        """Read a stack. If the file has no `name:`, it gets `default_name`, or else that of its folder."""
+        stack = self._reader.read(file)
+        self._mounted_folders.update(data_folders(stack.project))
+        names_itself = stack.project is not None and ("name",) in stack.project.places
+        if default_name and not names_itself:
+            stack = self._reader.read(file, default_name)
+        self.stacks.append(stack)
+        if len(self.stacks) > _MAX_STACKS:
+            raise InvalidError(
+                f"{shown(self._root)} has more than {_MAX_STACKS:,} stacks: check its folders one by one"
+            )
+
+    def _subfolders_to_search(self, folder: str, names: Sequence[str]) -> list[str]:
+        to_search = []
+        for name in sorted(names):
+            path = os.path.join(folder, name)
+            if path in self._mounted_folders:
+                self._report_mounted(path)
+            elif not name.startswith(".") and name != "node_modules":
+                to_search.append(name)
+        return to_search
+
+    def _report_mounted(self, folder: str) -> None:
+        """Report a mounted folder if it has Compose files, directly or one level down."""
+        if glob.glob("*compose.y*ml", root_dir=folder) or glob.glob("*/*compose.y*ml", root_dir=folder):
+            self.skipped.append(
+                f"{shown(folder)}: a stack mounts this folder; if its Compose files are stacks, check it"
+                " separately"
+            )
+
+
+def _yaml_files(folder: str, names: Sequence[str]) -> list[Path]:
+    """Return the regular YAML files among the names in a folder, except for hidden ones."""
+    files = []
+    for name in sorted(names):
+        path = Path(folder, name)
+        if name.endswith((".yml", ".yaml")) and not name.startswith(".") and os.path.isfile(path):
+            files.append(path)
+    return files
+
+
+def _unread_files(files: Sequence[Path], stacks: Sequence[Found]) -> list[Path]:
+    """Return those of the files that none of the stacks has read, included or extended."""
+    read: set[str] = set()
+    for stack in stacks:
+        read.update(os.path.realpath(file) for file in stack.files)
+        if stack.project is not None:
+            read.update(stack.project.included, stack.project.extended)
+    return [file for file in files if os.path.realpath(file) not in read]
+
+
+def _without_parts(stacks: Sequence[Found]) -> list[Found]:
+    """Return the stacks that are not just a part of another one (rule 4)."""
+    parts: set[str] = set()
+    for stack in stacks:
+        if stack.project is None:
+            continue
+        parts.update(stack.project.included)
+        for file in stack.project.extended:
+            if not USUAL_NAME.fullmatch(os.path.basename(file)):
+                parts.add(file)
+    return [stack for stack in stacks if os.path.realpath(stack.files[0]) not in parts]
 
 
 def name_in(file: Path) -> str:
-    """Return `shop` for `docker-compose.shop.yml`, and "" for `stack.yml`."""
+    """Return the stack's name in the name of a file: `shop` for `docker-compose.shop.yml`, and "" for
+    `stack.yml`."""
     return _GENERAL_WORDS.sub("", file.stem).strip("-_.")
 
 
-def _yaml_files(root: Path, data: set[str], skipped: list[str]) -> Iterator[list[Path]]:
-    """Yield those of each folder. The caller adds to `data` the folders that need no look."""
-    walk = os.walk(
-        os.path.abspath(root),
-        onerror=lambda error: skipped.append(f"{shown(error.filename)}: {error.strerror}"),
-    )
-    for count, (folder, below, names) in enumerate(walk):
-        if count == _MAX_FOLDERS:
-            raise InvalidError(
-                f"{shown(root)} has more than {_MAX_FOLDERS:,} folders: name one that holds less"
-            )
-        paths = (
-            Path(folder, name)
-            for name in sorted(names)
-            if name.endswith((".yml", ".yaml")) and name[0] != "."
-        )
-        yield [each for each in paths if os.path.isfile(each)]
-        skipped += (
-            f"{shown(path)}: a stack mounts this folder; if its Compose files are stacks, check it separately"
-            for name in sorted(below)
-            if (path := os.path.join(folder, name)) in data
-            if any(glob.glob(pattern, root_dir=path) for pattern in ("*compose.y*ml", "*/*compose.y*ml"))
-        )
-        below[:] = sorted(
-            it
-            for it in below
-            if it[0] != "." and it != "node_modules" and os.path.join(folder, it) not in data
-        )
-
-
-def _has_services(file: Path, skipped: list[str]) -> bool:
-    try:
-        text = read_text(file)
-    except InvalidError as error:
-        skipped.append(error.message)
-        return False
-    return defines_services(text)
-
-
 def defines_services(text: str) -> bool:
-    """Whether a YAML file looks like a Compose file, and not like another one with the key `services`."""
+    """Return whether YAML looks like a Compose file, and not like another file with the key `services`."""
     return bool(_SERVICES.search(text) and _CONTAINER.search(text))
 
 
 def data_folders(project: Project | None) -> Iterator[str]:
-    """Yield the folders inside a project that its services mount. A manager of stacks mounts theirs, so not
-    its folders."""
-    if project is not None:
-        for service in (each for each in project.services.values() if not has_socket(each)):
-            sources = (each["source"] for each in service.get("volumes", ()) if each.get("local"))
-            yield from (each for each in sources if each.startswith(os.path.join(project.directory, "")))
+    """Yield the folders inside a project that its services mount.
+
+    A service with Docker's socket is left out. It may be a manager of stacks, which mounts their folders.
+    """
+    if project is None:
+        return
+    inside_project = os.path.join(project.directory, "")
+    for service in project.services.values():
+        if has_socket(service):
+            continue
+        for mount in service.get("volumes", ()):
+            if mount.get("local") and mount["source"].startswith(inside_project):
+                yield mount["source"]
