@@ -210,8 +210,15 @@ def mount_adopted(spec: PodSpec, claim: PersistentVolumeClaim) -> None:
     # One volume for the claim replaces all of these volumes, and takes the name of the first.
     name = next(iter(sub_paths))
     for container in (*spec.init_containers, *spec.containers):
-        for mount in (each for each in container.volume_mounts if each.name in sub_paths):
-            mount.sub_path = "/".join(filter(None, (sub_paths[mount.name], mount.sub_path)))
+        for mount in container.volume_mounts:
+            if mount.name not in sub_paths:
+                continue
+            # A mount's own sub-path was relative to its volume, which is now a folder within the claim.
+            path_in_claim = sub_paths[mount.name]
+            if path_in_claim and mount.sub_path:
+                mount.sub_path = f"{path_in_claim}/{mount.sub_path}"
+            elif path_in_claim:
+                mount.sub_path = path_in_claim
             mount.name = name
     for index in reversed(range(len(spec.volumes))):
         if spec.volumes[index].name in sub_paths:

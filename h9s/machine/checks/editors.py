@@ -146,9 +146,11 @@ def _with_ways_through_accounts(
     itself be a service account, so this repeats until it finds no more."""
     ways = dict(direct_ways)
     while True:
-        with_root_account = {
-            _account_namespace(who) for who in admins | {who for (who, _), way in ways.items() if way}
-        }
+        reaching_nodes = set(admins)
+        for (who, _), way in ways.items():
+            if way is not None:
+                reaching_nodes.add(who)
+        with_root_account = {_account_namespace(who) for who in reaching_nodes}
         further = [
             (who, name) for (who, name), way in ways.items() if way is None and name in with_root_account
         ]

@@ -59,11 +59,12 @@ def policy_of(namespace: meta_pb2.ObjectMeta) -> Policy:
     labels = namespace.labels
 
     def standard(mode: str, if_invalid: int) -> Standard:
-        level = labels.get(PREFIX + mode, "privileged")
+        level_name = labels.get(PREFIX + mode, "privileged")
+        level = _LEVELS.index(level_name) if level_name in _LEVELS else if_invalid
         version = _VERSION.fullmatch(labels.get(f"{PREFIX}{mode}-version", ""))
-        return Standard(
-            _LEVELS.index(level) if level in _LEVELS else if_invalid, int(version[1]) if version else _LATEST
-        )
+        if version is None:
+            return Standard(level, _LATEST)
+        return Standard(level, int(version[1]))
 
     enforce = standard("enforce", RESTRICTED)
     warn = standard("warn", PRIVILEGED)
