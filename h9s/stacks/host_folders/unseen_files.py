@@ -49,11 +49,14 @@ def _apart_service_warning(service: Service, decision: Decision, nodes: Nodes) -
     joined = decision.joined[0]
     if service.writes(path) and nodes.allowed(service).isdisjoint(nodes.allowed(joined)):
         return ""
-    return (
+    problem = (
         f"service {service.name} stays on node {decision.apart[service.name]}, and sees another {path} than"
-        f" service {joined.name} on {decision.node}: to bring them together,"
-        f" {choose_the_machine(decision.node)}"
+        f" service {joined.name}"
     )
+    if not decision.node:
+        # The scheduler has yet to choose the folder's node.
+        return f"{problem}: to bring them together, {choose_the_machine()}"
+    return f"{problem} on {decision.node}: to bring them together, {choose_the_machine(decision.node)}"
 
 
 def _other_nodes_warning(decision: Decision, nodes: Nodes) -> str:

@@ -187,6 +187,16 @@ async def test_services_that_the_file_puts_on_two_machines_keep_a_folder_each():
     assert (cluster.annotation("services-apart"), cluster.warnings) == ("two=n2", "")
 
 
+async def test_a_warning_names_no_node_while_the_scheduler_has_yet_to_choose_it():
+    cluster = Cluster()
+    writer = WRITER | {"deploy": {"placement": {"constraints": ["node.hostname != n3"]}}}
+    assert await cluster.deploy(app=writer, saver=on("n3", READER)) == {"/srv/a": ""}
+    assert cluster.warnings == (
+        "service saver stays on node n3, and sees another /srv/a than service app: to bring them together,"
+        " choose the machine in deploy.placement.constraints, as with `node.hostname == NAME`"
+    )
+
+
 async def test_a_stack_that_ran_before_stays_where_it_runs_until_the_user_chooses():
     cluster = Cluster(n1=FILLED, n2=FILLED, n3=UNKNOWN)
     cluster.ran_before({"a": READER, "b": WRITER}, a="n3", b="n2")
