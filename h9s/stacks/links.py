@@ -210,7 +210,7 @@ def _host_port_links(workload: Workload, machine: str) -> Iterator[Link]:
 
 def _host_port_text(port: ContainerPort) -> str:
     text = f"{port.host_port}->{port_text(port.container_port, port.protocol)}"
-    return f"{port.host_ip}:{text}".removeprefix(":")
+    return f"{port.host_ip}:{text}" if port.host_ip else text
 
 
 def _host_port_url(port: ContainerPort, machine: str) -> str:

@@ -32,6 +32,12 @@ def test_published_ports_are_at_a_machine_of_the_service():
     assert set(urls(members).values()) == {""}
 
 
+def test_a_host_port_shows_its_whole_ipv6_address():
+    workload = Deployment()
+    workload.spec.template.spec.containers.add().ports.add(host_ip="::1", host_port=9000, container_port=90)
+    assert urls([workload]) == {"::1:9000->90/tcp": ""}
+
+
 def test_an_ingress_has_https_for_the_hosts_of_its_certificates():
     hosts = ("a.test", "b.test", "*.c.test")
     rules = [{"host": each, "http": {"paths": [{"path": "/x y"}]}} for each in hosts]
