@@ -42,3 +42,27 @@ class CollectingReporter(Reporter):
 
     def warn(self, text: str) -> None:
         self.warnings.append(text)
+
+
+class ReporterWithoutRepeats(Reporter):
+    """Passes everything on to another reporter, but each warning only once."""
+
+    def __init__(self, inner: Reporter) -> None:
+        self._inner = inner
+        self._warned: set[str] = set()
+        self.is_watched = inner.is_watched
+        self.progress_seconds = inner.progress_seconds
+
+    def warn(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            self._inner.warn(text)
+
+    def tell(self, text: str) -> None:
+        self._inner.tell(text)
+
+    def show_progress(self, text: str) -> None:
+        self._inner.show_progress(text)
+
+    def end_progress(self, text: str) -> None:
+        self._inner.end_progress(text)

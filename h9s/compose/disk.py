@@ -32,6 +32,10 @@ class Disk:
         """Return the text of a link."""
         return os.readlink(path)
 
+    def real_path(self, path: str | Path) -> str:
+        """Return the absolute path without links, by which two names of one file can be recognized."""
+        return os.path.realpath(path)
+
     def read(self, path: str | Path, most: int = -1) -> bytes:
         """Return the content of a file, or its first bytes. Raises OSError."""
         with self.open(path) as file:

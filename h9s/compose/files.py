@@ -7,15 +7,20 @@ import os
 import posixpath
 import stat
 import tempfile
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from types import MappingProxyType
+from typing import TYPE_CHECKING, NamedTuple
 
 from h9s.api.manifests import text_encoding
 from h9s.compose.disk import Disk
 from h9s.errors import InvalidError
+
+if TYPE_CHECKING:
+    from h9s.compose.conversion.stack import Conversion
 
 #: The largest Compose file or env file that is read. It is also the most that a ConfigMap or Secret holds.
 MAX_BYTES = 1024 * 1024
@@ -37,16 +42,44 @@ class Tree(NamedTuple):
     empty_folders: list[str]
 
 
+class FileRead(NamedTuple):
+    """A file as it is on the disk. `decrypted` is None unless the file is encrypted."""
+
+    content: bytes
+    mode: int
+    decrypted: bytes | None = None
+
+
+@dataclass
+class FilesRead:
+    """What a step has read of a project, by absolute paths. A revision of a stack stores this."""
+
+    files: dict[str, FileRead] = field(default_factory=dict)
+    #: The folders that were read with all their content.
+    folders: set[str] = field(default_factory=set)
+
+
 class Source:
     """Where a project's files come from. This class stands for the user's own machine, and limits nothing.
 
-    A sync has a subclass, which confines the project to its repository and decrypts files. There,
-    *placeholders* stand for decrypted values until `reveal` puts the values into a Secret.
+    One subclass confines a project to a sync's repository, and another serves the files that a stack has
+    stored. Both decrypt files. There, *placeholders* stand for decrypted values until `reveal` puts the
+    values into a Secret.
     """
 
     #: The user and group that files get in volumes, in place of their own.
     owner: tuple[int, int] | None = None
     disk = Disk()
+    #: The mounted paths whose content this source does not have, each with its `fingerprint`.
+    left_out: Mapping[Path, str] = MappingProxyType({})
+
+    def working_directory(self) -> str:
+        """Return the folder that paths in messages are relative to."""
+        return os.getcwd()
+
+    def expand_home(self, path: str) -> str:
+        """Return the path with the home folder in place of a leading `~`."""
+        return os.path.expanduser(path)
 
     def admit(self, path: str | Path) -> None:
         """Raise InvalidError if a project may not use this path."""
@@ -70,9 +103,41 @@ class Source:
         """Replace the placeholders. The result may only go into a Secret."""
         return content
 
+    def readable(self, message: str) -> str:
+        """Return a message as a user may see it, without placeholders."""
+        return message
+
+    def check(self, _conversion: Conversion) -> None:
+        """Raise InvalidError if the project's objects use this source's files in a way that cannot work."""
+
 
 #: The source of the project that is being read. It is not a parameter, so no caller can forget to pass it.
 SOURCE = ContextVar("source", default=Source())  # noqa: B039 - it has no state
+
+
+#: Set while `recording` notes what is read.
+_FILES_READ: ContextVar[FilesRead | None] = ContextVar("files_read", default=None)
+
+
+@contextmanager
+def using(source: Source) -> Iterator[None]:
+    """Let the block read a project's files from this source."""
+    before = SOURCE.set(source)
+    try:
+        yield
+    finally:
+        SOURCE.reset(before)
+
+
+@contextmanager
+def recording() -> Iterator[FilesRead]:
+    """Note the files that `read_bytes`, `read_text` and `read_tree` return in the block."""
+    files_read = FilesRead()
+    before = _FILES_READ.set(files_read)
+    try:
+        yield files_read
+    finally:
+        _FILES_READ.reset(before)
 
 
 def disk() -> Disk:
@@ -89,12 +154,19 @@ def admitted(path: str | Path) -> str:
 
 def shown(path: str | Path) -> str:
     """Return the path as messages name it: relative if it is below the current folder."""
-    return str(path).removeprefix(os.getcwd().rstrip("/") + "/")
+    return str(path).removeprefix(SOURCE.get().working_directory().rstrip("/") + "/")
 
 
 def read_bytes(path: str | Path) -> bytes:
     """Return the content of a file. Raises InvalidError if it cannot be read or is too large."""
-    return SOURCE.get().content(path, _stored_bytes(path))
+    source = SOURCE.get()
+    stored = _stored_bytes(path)
+    content = source.content(path, stored)
+    if (files_read := _FILES_READ.get()) is not None:
+        decrypted = None if content == stored else source.reveal(content)
+        mode = disk().status(path).st_mode & 0o777
+        files_read.files[os.path.abspath(path)] = FileRead(stored, mode, decrypted)
+    return content
 
 
 def _stored_bytes(path: str | Path) -> bytes:
@@ -129,6 +201,8 @@ def is_special(path: Path) -> bool:
 
 def is_empty(path: Path) -> bool:
     """Return whether the path is missing, or is a folder that is known to be empty."""
+    if path in SOURCE.get().left_out:
+        return False
     try:
         return not disk().names(path)
     except OSError as error:
@@ -153,11 +227,8 @@ def or_empty_file(path: Path) -> Iterator[Path]:
         # A source that confines the project would refuse this file, which is ours.
         own = Source()
         own.owner = SOURCE.get().owner
-        before = SOURCE.set(own)
-        try:
+        with using(own):
             yield empty
-        finally:
-            SOURCE.reset(before)
 
 
 def walk(root: Path, holes: Collection[Path] = ()) -> Iterator[tuple[str, Path, os.stat_result]]:
@@ -192,6 +263,8 @@ def fingerprint(root: Path, holes: Collection[Path] = ()) -> str:
 
     For a file above 1 MiB, its size and time stand for its content. Raises InvalidError.
     """
+    if root in SOURCE.get().left_out:
+        return SOURCE.get().left_out[root]
     checksum = hashlib.sha256()
     for name, path, status in walk(root, holes):
         facts: object = stat.S_IFMT(status.st_mode)
@@ -211,20 +284,28 @@ def read_tree(root: Path, holes: Collection[Path] = ()) -> Tree | None:
     Returns None if a Secret cannot hold them: they are too large or too many, or include a link or special
     file.
     """
-    found: dict[str, File] = {}
+    if root in SOURCE.get().left_out:
+        return None
+    # No file is read before it is certain that all fit, so that `recording` notes none of a larger folder.
+    regular: dict[str, tuple[Path, int]] = {}
+    folders: list[str] = []
     empty: set[str] = set()
     size = 0
     for count, (name, path, status) in enumerate(walk(root, holes)):
         empty.discard(posixpath.dirname(name))
         if stat.S_ISDIR(status.st_mode):
             empty.add(name)
+            folders.append(str(path))
         elif stat.S_ISREG(status.st_mode):
             size += status.st_size
             if size > MAX_BYTES:
                 return None
-            found[name] = File(read_bytes(path), status.st_mode & 0o777)
+            regular[name] = path, status.st_mode & 0o777
         else:
             return None
         if count > _MAX_COPIED_FILES:
             return None
-    return Tree(dict(sorted(found.items())), sorted(empty - {""}))
+    found = {name: File(read_bytes(path), mode) for name, (path, mode) in sorted(regular.items())}
+    if (files_read := _FILES_READ.get()) is not None:
+        files_read.folders.update(folders)
+    return Tree(found, sorted(empty - {""}))

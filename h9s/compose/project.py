@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any, TypeAlias
 
+from h9s.compose.files import FilesRead
 from h9s.errors import InvalidError
 
 #: The way to a value: keys, and positions in lists.
@@ -35,6 +37,15 @@ class Places(dict[KeyPath, str]):
 
 class Reference(str):
     """A word `$(NAME)` in a command, which the howbelet replaces with that variable of the container."""
+
+
+class FromVariable(str):
+    """A text that contains the value of a variable from the shell or from `.env`, and so may be a password.
+
+    `written` is the text in the file, before its variables were replaced.
+    """
+
+    written = ""
 
 
 def refuse(problems: Sequence[str]) -> None:
@@ -72,9 +83,23 @@ class Project:
     extended: frozenset[str] = frozenset()
     #: The variables that it uses, and that have no value.
     unset: frozenset[str] = frozenset()
+    #: The Compose files in the order in which they were merged, and the profiles that were chosen.
+    files: Sequence[str] = ()
+    profiles: frozenset[str] = frozenset()
+    #: The content of the Compose files, and of the other files that were read with them.
+    files_read: FilesRead = field(default_factory=FilesRead)
+    #: The variables from the shell and from `.env` that the files use.
+    variables: dict[str, str] = field(default_factory=dict)
+    #: The value of COMPOSE_PROJECT_NAME, which is not among `variables`.
+    name_variable: str = ""
+    #: The variables that have no value and no default. Besides `unset`, these are names without a value under
+    #: `environment`, and variables that an `env_file` uses.
+    lacking: frozenset[str] = frozenset()
+    #: All variables that the files use and that are not set, including those with a default.
+    missed: frozenset[str] = frozenset()
     #: The fingerprints of large read-only folders, so that each is read once however often the project is
     #: converted.
-    fingerprints: dict[object, str] = field(default_factory=dict, compare=False)
+    fingerprints: dict[tuple[Path, tuple[Path, ...]], str] = field(default_factory=dict, compare=False)
 
     @property
     def services(self) -> dict[str, Model]:

@@ -29,6 +29,7 @@ from h9s.api.workloads.config_changes import CONFIG_CHANGE
 from h9s.client.objects.updates import read_merge_write, write_operation
 from h9s.errors import RefusedError
 from h9s.stacks.data import forgets_unnamed_volumes, unnamed_volumes_warning
+from h9s.stacks.history.pulls import pull_operations
 from h9s.stacks.members import (
     WORKLOAD_KINDS,
     Stack,
@@ -38,7 +39,7 @@ from h9s.stacks.members import (
     service_of,
     services_in,
 )
-from h9s.stacks.new_images import with_new_images
+from h9s.stacks.new_images import find_new_images, with_marks
 from h9s.stacks.syncs import sync_warnings
 
 if TYPE_CHECKING:
@@ -91,7 +92,10 @@ async def control_services(
             outcomes = [_decide(each, control, client.clock.wall()) for each in chosen]
         _require_runnable(workloads, outcomes)
         outcomes = [_watched_again(each, workloads[each.service]) for each in outcomes]
-        if writes := [write_operation(it.changed, patch=True) for it in outcomes if it.changed is not None]:
+        if changed := [each.changed for each in outcomes if each.changed is not None]:
+            writes = [write_operation(each, patch=True) for each in changed]
+            if control is Control.PULL:
+                writes += await pull_operations(client, stack, changed, warn)
             for each in (await client.commit(writes, dry_run=dry_run)).warnings:
                 warn(f"{each.path}: {each.message}".removeprefix(": "))
         # The dry run of a pull does not know yet which services get new pods.
@@ -120,11 +124,14 @@ def _chosen(
             f"stack {stack.name} has no service {unknown[0]}; its services are {', '.join(sorted(owners))}"
         )
     names = [owners[name] for name in services] or list(workloads)
-    # The loop also visits the names that it appends.
-    for name in names if with_dependencies else ():
-        needed = (it for it in _dependencies(workloads[name]) if it in workloads and it not in names)
-        names.extend([it for it in needed if is_stopped(workloads[it])])
-    return [workloads[name] for name in sorted(set(names))]
+    chosen = set(names)
+    waiting = list(names) if with_dependencies else []
+    while waiting:
+        for needed in _dependencies(workloads[waiting.pop()]):
+            if needed in workloads and needed not in chosen and is_stopped(workloads[needed]):
+                chosen.add(needed)
+                waiting.append(needed)
+    return [workloads[name] for name in sorted(chosen)]
 
 
 def _dependencies(workload: Workload) -> list[str]:
@@ -158,7 +165,11 @@ def _decide(workload: Workload, control: Control, now: float) -> Outcome:
 async def _pull(client: Client, stack: Stack, chosen: Sequence[Workload], *, dry_run: bool) -> list[Outcome]:
     outcomes = {service_of(each): Outcome(service_of(each), _ONLY_A_DEPLOY) for each in chosen}
     lasting = [each for each in chosen if not isinstance(each, Job)]
-    marked = lasting if dry_run else (await with_new_images(client, stack, lasting, pull=True)).objects
+    marks: dict[str, str] = {}
+    if not dry_run:
+        pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
+        marks = (await find_new_images(client, lasting, lasting, pods, pull=True)).marks
+    marked = with_marks(lasting, marks)
     for before, after in zip(lasting, cast("Sequence[Workload]", marked), strict=True):
         name = service_of(before)
         if after == before:

@@ -15,10 +15,13 @@ from h9s.stacks.members import Stack, plain_name
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
+#: How the names of all built images begin.
+BUILT_PREFIX = "localhost/h9s/"
+
 
 def image_prefix(stack: Stack) -> str:
     """Return how the names of a stack's built images begin. No registry outside is ever asked for them."""
-    return f"localhost/h9s/{stack.namespace}/{plain_name(stack.name)}/"
+    return f"{BUILT_PREFIX}{stack.namespace}/{plain_name(stack.name)}/"
 
 
 async def built_images(client: Client, stack: Stack) -> dict[str, LoadedImage]:

@@ -1,4 +1,4 @@
-"""Which objects belong to a stack. Nothing else is stored about it: a stack is the objects with its label."""
+"""Which objects belong to a stack: those with its label that a deploy has written."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeAlias
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s._pb.core_pb2 import Pod, PodTemplateSpec
+from h9s._pb.core_pb2 import Namespace, Pod, PodTemplateSpec
 from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
 from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
@@ -58,6 +58,14 @@ class Stack:
 def plain_name(name: str) -> str:
     """Return a name as namespaces and images may have it: `My_Shop` becomes `my-shop`."""
     return re.sub(r"[^a-z0-9]", "-", name.lower()).strip("-")
+
+
+def namespace_of(stack: Stack) -> Namespace:
+    """Return the namespace that a deploy creates if it is missing."""
+    namespace = Namespace()
+    namespace.metadata.name = stack.namespace
+    namespace.metadata.labels[STACK_LABEL] = stack.name
+    return namespace
 
 
 def stack_of(message: ApiObject) -> str:

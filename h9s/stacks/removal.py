@@ -24,6 +24,7 @@ from h9s.client.reporter import Reporter
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError
 from h9s.stacks.data import forgetful_services
+from h9s.stacks.history.storage import history_objects
 from h9s.stacks.images import remove_unused_images
 from h9s.stacks.members import (
     Stack,
@@ -95,7 +96,8 @@ async def remove_stack(
     if_checksum: str = "",
 ) -> Removal:
     """Delete the objects of a stack and its built images. Its namespace is deleted too, if the stack has
-    created it and nothing else is in it. Raises RefusedError if there is no such stack.
+    created it and nothing else is in it. Its history stays for as long as any of its volumes does, because
+    the data there may need the stored passwords. Raises RefusedError if there is no such stack.
 
     `volumes` says whether the claims are deleted. If it names them, it must name exactly those that the stack
     has, so that none is deleted which the user has not seen. With `is_pruning`, the namespace stays, and so
@@ -103,7 +105,8 @@ async def remove_stack(
     an earlier dry run, which must still hold.
     """
     members = await read_members(client, stack)
-    if not members:
+    history = await history_objects(client, stack)
+    if not (members or history):
         raise await no_such_stack(client, stack)
     checksum = hashlib.sha256(" ".join(sorted(it.metadata.uid for it in members)).encode()).hexdigest()[:16]
     data = [it for it in members if isinstance(it, PersistentVolumeClaim) and (is_pruning or is_data(it))]
@@ -120,18 +123,34 @@ async def remove_stack(
     doomed += await _own_volumes(client, stack, doomed)
     doomed += await ended_grant(client, stack, members, ())
     doomed += await _transfer_pods(client, stack, doomed)
+    ended_history = [] if kept else await _deletable(client, history, warn)
     if not (kept or is_pruning) and (
-        namespace := await _unused_namespace(client, stack, doomed, custom_kinds)
+        namespace := await _unused_namespace(client, stack, [*doomed, *ended_history], custom_kinds)
     ):
         doomed.append(namespace)
     warnings = [] if is_pruning else await sync_warnings(client, stack, members, "deploys the stack again")
-    await commit([operations.delete(each, propagation_policy="Background") for each in doomed])
+    await commit(
+        [operations.delete(each, propagation_policy="Background") for each in (*ended_history, *doomed)]
+    )
     warnings += await effects_on_others(client, stack, [Step(Action.PRUNE, it, before=it) for it in doomed])
     for warning in warnings:
         warn(warning)
     if not dry_run:
         await remove_unused_images(client, stack, (), warn)
     return Removal(doomed, [each.metadata.name for each in kept], checksum, forgetful_services(members))
+
+
+async def _deletable(
+    client: Client, history: Sequence[ApiObject], warn: Callable[[str], None]
+) -> Sequence[ApiObject]:
+    """Return the objects of the history, or none if the user may not delete them."""
+    try:
+        if history:
+            await client.commit([operations.delete(each) for each in history], dry_run=True)
+    except ForbiddenError as error:
+        warn(f"the stack's history stays: {error.message}")
+        return []
+    return history
 
 
 async def _transfer_pods(client: Client, stack: Stack, doomed: Sequence[ApiObject]) -> list[Pod]:

@@ -8,15 +8,16 @@ from __future__ import annotations
 
 import os
 import random
-import re
+import stat
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar
 
-from h9s.api.stacks.syncs import SOPS_MARK
+from h9s.api.objects import object_name
 from h9s.client.reporter import CollectingReporter
-from h9s.compose import files
+from h9s.compose import Conversion, files
+from h9s.compose.decrypting_source import DecryptingSource, Placeholders, new_prefix
 from h9s.errors import H9sError, InvalidError
 from h9s.sync import sops
 from h9s.sync.budget import Budget
@@ -26,16 +27,13 @@ from h9s.sync.git import Entry
 R = TypeVar("R")
 
 _LFS_POINTER = b"version https://git-lfs.github.com/spec/"
-_USUAL_NAME = re.compile(r"[a-zA-Z_][-._a-zA-Z0-9]{0,252}")
-_ASSIGNMENT = re.compile(rb"(?m)^(?:\xef\xbb\xbf)?(?:export +)?([\w.-]+) *=(ENC\[)?")
 
 
 class Checkout:
     """`entries`: what git has written to `root`."""
 
     def __init__(self, root: Path, entries: Mapping[str, Entry], age_key: str, rng: random.Random) -> None:
-        #: It is random, so that no file of the repository can contain a placeholder.
-        self.prefix = f"sops{rng.randbytes(8).hex()}x"
+        self.prefix = new_prefix(rng)
         self.root, self._entries, self.age_key = root, entries, age_key
         self.disk = CheckoutDisk(root)
         self.budget = Budget()
@@ -101,27 +99,23 @@ class Checkout:
 
 
 @dataclass
-class Findings:
+class Findings(Placeholders):
     """All that a `FolderSource` learns while files are read."""
 
     #: The files, relative to the repository. Also what was looked for in vain.
     inputs: set[str] = field(default_factory=set)
-    #: For each placeholder: what messages call it, and its value.
-    hidden: list[tuple[str, bytes]] = field(default_factory=list)
-    #: By encrypted file: the variables that it names openly, each with whether its value is readable too.
-    named: dict[str, dict[bytes, bool]] = field(default_factory=dict)
 
 
-class FolderSource(files.Source):
+class FolderSource(DecryptingSource):
     """Serves one folder's deploy, and notes what that has read."""
 
+    found: Findings
+
     def __init__(self, checkout: Checkout, owner: tuple[int, int] = (0, 0)) -> None:
+        super().__init__(checkout.prefix, Findings())
         self.checkout, self.disk, self.owner = checkout, checkout.disk, owner
-        self.found = Findings()
         #: Takes the warnings for the folder's status.
         self.reporter = CollectingReporter()
-        self._prefix = checkout.prefix
-        self._placeholder = re.compile(rf"{self._prefix}(\d+)x".encode(), re.IGNORECASE)
 
     def compute(self, work: Callable[[], R], *, size: int = 0) -> R:
         """Return the result of pure work on the folder's files, which is done in another process, within the
@@ -162,65 +156,31 @@ class FolderSource(files.Source):
             # After a link, `..` leads to another file than the name says.
             self.found.inputs.add(self.checkout.resolve(path))
 
-    def content(self, path: str | Path, stored: bytes) -> bytes:
-        if not sops.is_encrypted(stored):
-            return stored
-        named = self.found.named[str(path)] = {}
-        for name, mark in _ASSIGNMENT.findall(stored):
-            named[name] = named.get(name, True) and not mark
-        return self.hide(f"the file {self.checkout.name(path)}", self.checkout.decrypt(path, stored)).encode()
+    def name(self, path: str | Path) -> str:
+        return self.checkout.name(path)
 
-    def variable(self, path: str | Path, name: str, value: str) -> str:
-        file, named = self.checkout.name(path), self.found.named.get(str(path))
-        if named is not None and name.encode() not in named and not _USUAL_NAME.fullmatch(name):
-            # It is a line of a key, for example. Only usual names can be keys of a Secret; others would show.
-            raise InvalidError(
-                f"a variable of {file} has no valid name: put a value of several lines in quotes"
-            )
-        if named is None or named.get(name.encode()) or not value:
-            if SOPS_MARK in value:
-                raise InvalidError(f"{file}: {name} is encrypted, but the file has no sops metadata")
-            if named and "\n" in value:
-                # The lines that it has swallowed may have decrypted values.
-                raise InvalidError(
-                    f"{file}: {name} has several lines: close its quote, or move it to a file that is not"
-                    " encrypted"
-                )
-            return value
-        if name in ("COMPOSE_FILE", "COMPOSE_PROFILES", "COMPOSE_PROJECT_NAME"):
-            raise InvalidError(f"{file}: {name} determines which objects exist, so it must not be encrypted")
-        # A name that only the decrypted file has can be a line of a key.
-        shown = f"${{{name}}}" if name.encode() in named else f"a variable of {file}"
-        return self.hide(shown, self.reveal(value.encode()))
-
-    def is_placeholder(self, text: str) -> bool:
-        return bool(self._placeholder.fullmatch(text.strip().encode(errors="replace")))
-
-    def reveal(self, content: bytes) -> bytes:
-        if (
-            sum(len(self.found.hidden[int(it)][1]) for it in self._placeholder.findall(content))
-            > files.MAX_BYTES
-        ):
-            raise InvalidError("a value is larger than 1 MiB with its encrypted variables")
-        return self._placeholder.sub(lambda found: self.found.hidden[int(found[1])][1], content)
-
-    def hidden_in(self, content: str | bytes) -> str:
-        """Return the name of the first encrypted variable or file in it, or ""."""
-        found = self._placeholder.search(
-            content.encode(errors="replace") if isinstance(content, str) else content
-        )
-        return self.found.hidden[int(found[1])][0] if found else ""
+    def decrypted(self, path: str | Path, stored: bytes) -> bytes | None:
+        return self.checkout.decrypt(path, stored) if sops.is_encrypted(stored) else None
 
     def readable(self, message: str) -> str:
         """Return a message without placeholders and without paths of the server."""
-        named = self._placeholder.sub(
-            lambda found: f"{self.found.hidden[int(found[1])][0]} (encrypted)".encode(errors="replace"),
-            message.encode(errors="replace"),
-        )
         root = str(self.checkout.root)
-        return named.decode().replace(f"{root}/", "").replace(root, ".").replace(str(Path.home()), "~")
+        named = super().readable(message)
+        return named.replace(f"{root}/", "").replace(root, ".").replace(str(Path.home()), "~")
 
-    def hide(self, name: str, value: bytes) -> str:
-        """Return a new placeholder for the value. Messages show `name` in its place."""
-        self.found.hidden.append((name, value))
-        return f"{self._prefix}{len(self.found.hidden) - 1}x"
+    def check(self, conversion: Conversion) -> None:
+        """Also refuse paths of the checkout in objects, and encrypted files that would go into a volume."""
+        super().check(conversion)
+        for each in conversion.objects:
+            if bytes(self.checkout.root.parents[1]) in each.SerializeToString():
+                raise InvalidError(
+                    f"{object_name(each)} would get a path of the checkout, which exists on no node: replace"
+                    " $PWD or the relative path with an absolute one"
+                )
+        for folder in conversion.folders:
+            for _, path, status in files.walk(folder.path, folder.holes):
+                if stat.S_ISREG(status.st_mode) and sops.is_encrypted(self.disk.read(path)):
+                    raise InvalidError(
+                        f"{path} is encrypted, and would go into a volume: mount it separately with :ro, or "
+                        "as a secret"
+                    )

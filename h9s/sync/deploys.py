@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import stat
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
+from typing import TypeVar
 
 from h9s import compose
 from h9s._pb.docker_view_pb2 import StackOptions
+from h9s._pb.stack_history_pb2 import GitOrigin
 from h9s._pb.sync_pb2 import SyncObject
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import ApplyOptions
@@ -19,28 +21,32 @@ from h9s.api.objects import object_name
 from h9s.api.stacks import syncs
 from h9s.applying.apply import apply_manifests
 from h9s.applying.manifests import parse_manifests
-from h9s.cli.stacks.deployment import StackDeployment
 from h9s.client.client import Client
 from h9s.client.objects.discovery import Discovery
 from h9s.client.reporter import Reporter
 from h9s.compose import files
 from h9s.compose.conversion.hosts import has_routes
-from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
+from h9s.compose.conversion.traefik.proxy import find_proxy
+from h9s.compose.decrypting_source import ADVICE
+from h9s.compose.reading.encrypted import move_to_secrets
+from h9s.compose.stored.editing import new_content
+from h9s.compose.stored.source import read_stored
 from h9s.diagnosis.rules import WORKLOAD_KINDS as DIAGNOSED_KINDS
 from h9s.errors import CommandError, H9sError, InvalidError
-from h9s.stacks.deployed import read_externals
-from h9s.stacks.deploying.volumes import StackVolumes
+from h9s.stacks.deploying.deploy import deploy
+from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
 from h9s.stacks.installation.search import data_folders
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, plain_name, service_of
-from h9s.stacks.proxies import read_surroundings
 from h9s.stacks.synced_objects import digest_of, entry_of
-from h9s.sync import encrypted, sops
+from h9s.sync import sops
 from h9s.sync.checkout import FolderSource
 from h9s.sync.cluster_access import ClusterAccess
 from h9s.sync.encrypted_manifests import checked_manifests
 from h9s.sync.folders import Folder, rough_text
 from h9s.sync.owned_data import OwnedData
 from h9s.transfers.transfer import Transfer
+
+R = TypeVar("R")
 
 #: How long the pod that takes a folder's files may need to start.
 _TRANSFER_SECONDS = 180.0
@@ -61,10 +67,10 @@ class Deployed:
 
 
 class StackFolder:
-    """A folder with a Compose file. `origin` marks its workloads."""
+    """A folder with a Compose file. `git` is what its revisions say about their origin."""
 
-    def __init__(self, folder: Folder, source: FolderSource, origin: str) -> None:
-        self._folder, self._source, self._origin = folder, source, origin
+    def __init__(self, folder: Folder, source: FolderSource, git: GitOrigin) -> None:
+        self._folder, self._source, self._git = folder, source, git
         options = folder.options
         _load_converter()
         project, self.has_proxy = source.compute(partial(_read_stack, folder, source))
@@ -79,32 +85,27 @@ class StackFolder:
 
     async def preview(self, client: Client, *, prune: bool) -> list[Step]:
         """Return what `deploy` would do."""
-        deployment, overwritten = await self._prepare(client, prune=prune)
+        result, overwritten = await self._deploy(client, prune=prune, dry_run=True)
         for each in overwritten:
             self._source.reporter.warn(
                 f"{each.path} overwrites the files of volume {each.claim}, whose services are restarted for "
                 "this"
             )
-        return await deployment.preview()
+        return list(result.steps)
 
     async def deploy(self, client: Client, *, prune: bool) -> Deployed:
         """Write the stack, and do not wait for its services."""
-        deployment, overwritten = await self._prepare(client, prune=prune)
-        done = await deployment.run()
-        for note in done.ties.notes:
+        result, overwritten = await self._deploy(client, prune=prune, dry_run=False)
+        for note in result.notes:
             self._source.reporter.warn(note)
-        stored = {object_name(each): each for each in done.stored}
-        objects = [
-            stored.get(object_name(it.message), it.message)
-            for it in done.steps
-            if it.action is not Action.PRUNE
-        ]
-        gone = {service_of(it.message) for it in done.steps if isinstance(it.message, WORKLOAD_KINDS)} - {
-            *map(service_of, objects)
+        objects = [step.message for step in result.steps if step.action is not Action.PRUNE]
+        services = {
+            service_of(step.message) for step in result.steps if isinstance(step.message, WORKLOAD_KINDS)
         }
+        gone = services - {service_of(each) for each in objects}
         return Deployed(
             [_recorded(each, self._source.reporter) for each in objects],
-            done.orphans,
+            result.orphans,
             [f"service {it} of stack {self.stack.name}" for it in sorted(gone)],
             overwritten,
         )
@@ -123,84 +124,57 @@ class StackFolder:
                     "Each attempt stops its services, so only `howbectl sync now` or a new commit retries it"
                 ) from error
 
-    async def _prepare(self, client: Client, *, prune: bool) -> tuple[StackDeployment, list[compose.Folder]]:
-        options, stack = self._folder.options, self.stack
+    async def _deploy(
+        self, client: Client, *, prune: bool, dry_run: bool
+    ) -> tuple[DeployResult, list[compose.Folder]]:
+        """Return the result, and the mounts whose volumes are to get the repository's files again."""
+        options, source = self._folder.options, self._source
         staying = {*self.project.services, *self.project.inactive}
-        if prune and await OwnedData(client).obstacle_to_services(stack, lambda name: name not in staying):
+        if prune and await OwnedData(client).obstacle_to_services(
+            self.stack, lambda name: name not in staying
+        ):
             # They stay as orphans, and the folder's status says why.
             prune = False
-        networks, harmless = (
-            None if it is None else ",".join(it)
-            for it in (options.share_networks, options.harmless_middlewares)
-        )
-        given = StackOptions(
-            docker_socket=options.docker_socket,
-            routing=options.routing,
-            shared_networks=networks,
-            harmless_middlewares=harmless,
-        )
-        volumes = await StackVolumes.read(
-            client, stack, timeout=_TRANSFER_SECONDS, reporter=self._source.reporter
-        )
-        surroundings = await read_surroundings(client, stack, given)
-        if self.expects_proxy and not any(each.runs for each in surroundings.proxies):
-            surroundings.proxies.append(Proxy().running())
-        deployment = StackDeployment(
-            client,
-            stack,
-            self.project,
-            builds=(),
-            prune=prune,
-            quiet=True,
-            volumes=volumes,
-            unmounts=options.unmount_volumes,
-            surroundings=surroundings,
-            annotations={syncs.ORIGIN: self._origin},
-            externals=await read_externals(client, stack, self.project),
-        )
-        conversion = self._source.compute(lambda: self._checked(deployment.conversion({})))
         chosen = {Path(files.admitted(self._folder.directory / each)) for each in options.overwrite}
-        changed = [
-            pair
-            for pair in volumes.changed_folders(conversion)
-            if pair[0].is_file or not _is_kept_empty(pair[0].path)
-        ]
-        for warning in (
-            *(f"{compose.LOST}: {loss}" for loss in conversion.losses),
-            *(
-                f"{fact}: to send it, list it under `overwrite` in {syncs.OPTIONS_FILE}"
-                for it, fact in changed
-                if it.path not in chosen
+        request = DeployRequest(
+            self.stack,
+            self.project,
+            source,
+            options=StackOptions(
+                docker_socket=options.docker_socket,
+                routing=options.routing,
+                shared_networks=_joined(options.share_networks),
+                harmless_middlewares=_joined(options.harmless_middlewares),
             ),
-            *(
-                f"overwrite: {it} is not a writable mount of this stack"
-                for it in sorted(chosen - {each.path for each in conversion.folders})
-            ),
-            *self._unused_files(),
-            *conversion.notes,
-        ):
-            self._source.reporter.warn(warning)
-        return replace(deployment, converted=conversion), [each for each, _ in changed if each.path in chosen]
+            dry_run=dry_run,
+            prune=prune,
+            unmount_volumes=options.unmount_volumes,
+            expects_proxy=self.expects_proxy,
+            transfer_timeout=_TRANSFER_SECONDS,
+            git=self._git,
+            folder=self._folder.directory.name,
+        )
 
-    def _checked(self, conversion: compose.Conversion) -> compose.Conversion:
-        checkout = self._source.checkout
-        for each in conversion.objects:
-            content = each.SerializeToString()
-            if what := self._source.hidden_in(content):
-                raise InvalidError(f"{object_name(each)} would show {what}, and {encrypted.ADVICE}")
-            if bytes(checkout.root.parents[1]) in content:
-                raise InvalidError(
-                    f"{object_name(each)} would get a path of the checkout, which exists on no node: replace"
-                    " $PWD or the relative path with an absolute one"
-                )
-        for folder in conversion.folders:
-            for _, path, status in files.walk(folder.path, folder.holes):
-                if stat.S_ISREG(status.st_mode) and sops.is_encrypted(checkout.disk.read(path)):
-                    raise InvalidError(
-                        f"{path} is encrypted, and would go into a volume: mount it separately with :ro, or "
-                        "as a secret"
-                    )
-        return conversion
+        async def compute(work: Callable[[], R], /) -> R:
+            return source.compute(work)
+
+        result = await deploy(client, request, Caller(source.reporter, compute_files=compute))
+        overwritten = []
+        for folder, fact in result.changed_folders:
+            if not folder.is_file and _is_kept_empty(folder.path):
+                continue
+            if folder.path in chosen:
+                overwritten.append(folder)
+            else:
+                source.reporter.warn(f"{fact}: to send it, list it under `overwrite` in {syncs.OPTIONS_FILE}")
+        for path in sorted(chosen - {each.path for each in result.conversion.folders}):
+            source.reporter.warn(f"overwrite: {path} is not a writable mount of this stack")
+        for warning in self._unused_files():
+            source.reporter.warn(warning)
+        # A status has room for only some warnings, so the harmless ones come last.
+        notes = set(result.conversion.notes)
+        source.reporter.warnings.sort(key=lambda each: each in notes)
+        return result, overwritten
 
     def _unused_files(self) -> Iterator[str]:
         checkout = self._source.checkout
@@ -271,7 +245,12 @@ class ManifestFolder:
 def _load_converter() -> None:
     """Convert a sample, so that the process of each folder finds the modules and schemas loaded."""
     sample = "services: {a: {image: a, ports: ['80:80'], volumes: [/a], environment: [A=a]}}"
-    compose.convert(compose.read_pasted(sample, default_name="a"), stack="a", namespace="a")
+    project, _ = read_stored(new_content(sample), "a", prefix="a")
+    compose.convert(project, stack="a", namespace="a")
+
+
+def _joined(names: Sequence[str] | None) -> str | None:
+    return None if names is None else ",".join(names)
 
 
 def _read_stack(folder: Folder, source: FolderSource) -> tuple[compose.Project, bool]:
@@ -291,8 +270,8 @@ def _read_stack(folder: Folder, source: FolderSource) -> tuple[compose.Project, 
         chosen, environment=environment, env_files=env_files, profiles=options.profile, name=options.name
     )
     if what := source.hidden_in(project.name):
-        raise InvalidError(f"the stack's name comes from {what}, and {encrypted.ADVICE}")
-    encrypted.move_to_secrets(project, source)
+        raise InvalidError(f"the stack's name comes from {what}, and {ADVICE}")
+    move_to_secrets(project, source)
     for name, service in project.services.items():
         if "build" in service and not service.get("image"):
             raise project.places.error(

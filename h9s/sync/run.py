@@ -136,7 +136,7 @@ class Run:
         return folders
 
     def _read(self, work: Work) -> None:
-        work.read(syncs.origin(self._ledger.sync, self._status.commit), self._cluster)
+        work.read(self._ledger.sync.metadata.name, self._status.commit, self._cluster)
 
     async def _round(self, due: Sequence[Work], client: Client) -> bool:
         """Return whether anything was deployed or pruned."""

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from h9s._pb.config_pb2 import ConfigMap, Secret
+from h9s._pb.stack_history_pb2 import GitOrigin
 from h9s._pb.sync_pb2 import SyncFolder, SyncObject
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
@@ -21,7 +22,7 @@ from h9s.errors import H9sError, InvalidError
 from h9s.presentation.field_changes import field_changes
 from h9s.programs.forked_job import internal_error
 from h9s.programs.worker_processes import WorkerLimitError
-from h9s.stacks.deploy_plan import verb_of
+from h9s.stacks.deploying.plan import verb_of
 from h9s.stacks.members import Stack
 from h9s.sync.checkout import Checkout, FolderSource
 from h9s.sync.cluster_access import ClusterAccess
@@ -57,7 +58,7 @@ class Work:
         """Whether it has failed, and another attempt in this run would not take long."""
         return syncs.is_retried(self.entry) and not (self.is_slow or self._is_over_budget)
 
-    def read(self, origin: str, cluster: ClusterAccess) -> None:
+    def read(self, sync_name: str, commit: str, cluster: ClusterAccess) -> None:
         """Set `content`. This may ask the cluster for custom kinds, so it runs outside of an event loop."""
         self.content, self.twin = None, None
         self.reporter.warnings.clear()
@@ -65,9 +66,11 @@ class Work:
             if self.folder.problem:
                 raise InvalidError(self.folder.problem)
             if self.folder.is_stack:
-                self.content = StackFolder(self.folder, self._source, origin)
+                git = GitOrigin(sync=sync_name, commit=commit, folder=self.folder.path)
+                self.content = StackFolder(self.folder, self._source, git)
                 self.entry.parts[:] = self.content.parts
             else:
+                origin = syncs.origin_text(sync_name, commit)
                 self.content = ManifestFolder(self.folder, self._source, origin, cluster)
                 del self.entry.parts[:]
 

@@ -103,8 +103,6 @@ def test_the_product_does_not_know_its_tools():
 
 #: The command lines. No daemon runs their code.
 COMMAND_LINES = ("cli/", "machine/commands/")
-#: The imports of howbectl that other modules still have.
-OWN_IMPORTS_OF_HOWBECTL = {("sync/deploys.py", "h9s.cli.stacks.deployment.StackDeployment")}
 
 
 def imports_of_command_lines(tree: ast.AST) -> Iterator[str]:
@@ -124,7 +122,7 @@ def test_only_command_lines_import_howbectl():
         module = str(path.relative_to(ROOT / "h9s"))
         if not module.startswith(COMMAND_LINES):
             found |= {(module, name) for name in imports_of_command_lines(tree_of(path))}
-    assert found - OWN_IMPORTS_OF_HOWBECTL == set(), "move the code out of h9s.cli, and give it a Reporter"
+    assert found == set(), "move the code out of h9s.cli, and give it a Reporter"
 
 
 def test_the_rule_for_howbectl_finds_what_it_forbids():

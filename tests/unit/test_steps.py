@@ -97,7 +97,7 @@ def test_a_change_touches_only_its_areas(path, expected):
 @pytest.mark.parametrize(
     ("path", "area"),
     [
-        ("stacks/writing.py", "sync"),
+        ("stacks/deploying/deploy.py", "sync"),
         ("api/stacks/syncs.py", "sync"),
         ("compose/files.py", "sync"),
         ("programs/forked_job.py", "sync"),

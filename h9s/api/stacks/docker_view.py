@@ -40,12 +40,12 @@ def description_name(container: str) -> str:
 
 def record_name(stack: str) -> str:
     """Return the name of the ConfigMap with a stack's record."""
-    return _stem(stack) + RECORD_SUFFIX
+    return name_stem(stack) + RECORD_SUFFIX
 
 
 def account_name(stack: str) -> str:
     """Return the name of the ServiceAccount with whose rights a stack reads the view."""
-    return f"{_stem(stack)}-docker-socket"
+    return f"{name_stem(stack)}-docker-socket"
 
 
 def binding_name(namespace: str, stack: str) -> str:
@@ -53,7 +53,7 @@ def binding_name(namespace: str, stack: str) -> str:
     return f"{ROLE}:{namespace}:{stack}"
 
 
-def _stem(stack: str) -> str:
+def name_stem(stack: str) -> str:
     """Return the stack's name for use in the names of objects, or a hash of it if it is not a DNS label."""
     return hashlib.sha256(stack.encode()).hexdigest()[:8] if names.dns_label_problem(stack) else stack
 

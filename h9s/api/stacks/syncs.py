@@ -100,7 +100,12 @@ def short(commit: str) -> str:
 
 def origin(sync: Sync, commit: str) -> str:
     """Return the Sync's name with a short commit id, such as `home@3f9c2d1a7b`."""
-    return f"{sync.metadata.name}@{short(commit)}"
+    return origin_text(sync.metadata.name, commit)
+
+
+def origin_text(sync_name: str, commit: str) -> str:
+    """Return the same as `origin`, from the Sync's name."""
+    return f"{sync_name}@{short(commit)}"
 
 
 def stack_entry(namespace: str, name: str) -> SyncObject:

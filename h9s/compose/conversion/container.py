@@ -8,8 +8,9 @@ from h9s.api.stacks import stack_labels
 from h9s.compose.conversion import extras
 from h9s.compose.conversion.context import Service
 from h9s.compose.conversion.health import convert_health_check
+from h9s.compose.conversion.hidden_values import SECRET_KEY, HiddenValues
 from h9s.compose.conversion.keys import Keys
-from h9s.compose.project import Model, Reference
+from h9s.compose.project import FromVariable, Model, Reference
 from h9s.syntax.durations import DAY
 
 _PULL_POLICIES = {"always": "Always", "never": "Never"}
@@ -27,7 +28,6 @@ _SIGNALS = {
     )
 }
 _GPU = "nvidia.com/gpu"
-_SECRET_KEY = re.compile(r"[a-zA-Z_][-._a-zA-Z0-9]{0,252}")
 _SWARM_TEMPLATE = re.compile(r"\{\{ *\.(?:Service|Node|Task)\.")
 
 
@@ -36,8 +36,10 @@ def convert_container(service: Service) -> None:
     keys, container = service.keys, service.container
     keys.accept("pull_policy", *_PULL_POLICIES, "missing", "if_not_present", "build")
     container["imagePullPolicy"] = _PULL_POLICIES.get(keys.peek("pull_policy"), "IfNotPresent")
-    _command(service)
-    _environment(service)
+    hidden = HiddenValues()
+    _environment(service, hidden)
+    _command(service, hidden)
+    hidden.add_secrets(service)
     _user(service)
     _privileges(service)
     convert_health_check(service)
@@ -57,7 +59,7 @@ def _literal(text: str) -> str:
     return text.replace("$", "$$") if "$(" in text or "$$" in text else text
 
 
-def _command(service: Service) -> None:
+def _command(service: Service, hidden: HiddenValues) -> None:
     keys = service.keys
     entrypoint = keys.take("entrypoint")
     command = keys.take("command")
@@ -69,33 +71,43 @@ def _command(service: Service) -> None:
         entrypoint, command = command, None
     elif command == [] and not entrypoint:
         keys.lose("command", "ignored: an empty command needs an entrypoint")
-    service.container["command"] = [_literal(word) for word in entrypoint or ()]
-    service.container["args"] = [_literal(word) for word in command or ()]
+    for field, words in (("command", entrypoint), ("args", command)):
+        service.container[field] = []
+        for index, word in enumerate(words or ()):
+            if service.hides(word):
+                # The howbelet replaces `$(NAME)` with the value of that variable of the container.
+                variable = f"_H9S_{field.upper()}_{index}"
+                service.container["env"].append(hidden.variable(variable, word))
+                service.container[field].append(f"$({variable})")
+            else:
+                service.container[field].append(_literal(word))
 
 
-def _environment(service: Service) -> None:
+def _environment(service: Service, hidden: HiddenValues) -> None:
     keys = service.keys
     given = keys.take("environment", {})
     from_files = {name: value for name, value in keys.take("file_variables", {}).items() if name not in given}
     # People keep passwords in env files, so these variables go into a Secret.
-    if hidden := {name: value.encode() for name, value in from_files.items() if _SECRET_KEY.fullmatch(name)}:
-        secret = service.stack.add_files("Secret", f"{service.object_name}-env", hidden, keys)
+    if as_keys := {name: value.encode() for name, value in from_files.items() if SECRET_KEY.fullmatch(name)}:
+        secret = service.stack.add_files("Secret", f"{service.object_name}-env", as_keys, keys)
         service.container["envFrom"] = [{"secretRef": {"name": secret}}]
-    plain = {
-        name: value
-        for name, value in (from_files | given).items()
-        if name not in hidden and value is not None
-    }
+    others = {name: FromVariable(value) for name, value in from_files.items() if name not in as_keys}
+    single = others | {name: value for name, value in given.items() if value is not None}
     # The pattern matches the printable ASCII characters except `=`.
-    for name in [name for name in plain if not re.fullmatch(r"[ -<>-~]+", name)]:
+    for name in [name for name in single if not re.fullmatch(r"[ -<>-~]+", name)]:
         keys.lose(
             "environment",
             "the variable is skipped: a name can contain only ASCII characters, and no =",
             about=repr(name),
         )
-        del plain[name]
-    service.container["env"] = [{"name": name, "value": _literal(plain[name])} for name in sorted(plain)]
-    for name, value in plain.items():
+        del single[name]
+    service.container["env"] = []
+    for name, value in sorted(single.items()):
+        if service.hides(value):
+            service.container["env"].append(hidden.variable(name, value))
+        else:
+            service.container["env"].append({"name": name, "value": _literal(value)})
+    for name, value in single.items():
         if _SWARM_TEMPLATE.search(value):
             keys.lose(
                 "environment",

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from h9s._pb.docker_view_pb2 import DescribedPort
@@ -17,8 +17,9 @@ from h9s.api.stacks.stack_names import digest, object_name
 from h9s.api.stacks.syncs import SOPS_MARK
 from h9s.compose.conversion.keys import Keys
 from h9s.compose.conversion.routing import Routing
+from h9s.compose.conversion.secret_names import SecretNames, content_key
 from h9s.compose.files import SOURCE
-from h9s.compose.project import Model
+from h9s.compose.project import FromVariable, Model
 from h9s.syntax import names
 
 PASSWORD_LABELS = re.compile(r"traefik\..*auth.*\.users", re.IGNORECASE)
@@ -67,6 +68,13 @@ class Stack:
     routing: Routing
     #: The external secrets, configs and volumes that are known to exist, by their section and key.
     externals: frozenset[tuple[str, str]] = frozenset()
+    secret_names: SecretNames = field(default_factory=SecretNames)
+    #: The services that keep the values of variables in their pods' spec.
+    plain_services: Collection[str] = ()
+    #: The names that the Secrets have got so far, by `content_key`.
+    named_secrets: dict[str, str] = field(default_factory=dict)
+    #: The services that have values of variables, whether in a Secret or not.
+    services_with_values: set[str] = field(default_factory=set)
     #: The manifests so far by kind and name, each with what it was made from.
     manifests: dict[tuple[str, str], tuple[Model, Keys]] = field(default_factory=dict)
     #: The names of SMB shares that are not mounted, because services keep using the ordinary volume that
@@ -97,9 +105,8 @@ class Stack:
         if first.path[:2] != origin.path[:2]:
             other = ".".join(map(str, first.path[:2]))
             raise origin.error("", f"it would be the {kind} {name!r}, and so would {other}: rename one")
-        service = str(origin.path[1]) if origin.path[:1] == ("services",) else ""
         metadata = {"name": name, "namespace": self.namespace, **(metadata or {})}
-        metadata["labels"] = metadata.get("labels", {}) | self.selector(service)
+        metadata["labels"] = metadata.get("labels", {}) | self.selector(_service_of(origin))
         manifest = {"apiVersion": api_version, "kind": kind, "metadata": metadata, **body}
         self.manifests[kind, name] = manifest, origin
         # The object would contain text that is still encrypted with sops.
@@ -115,17 +122,33 @@ class Stack:
         keep the old content.
         """
         body: Model = {"immutable": True}
+        contents = {}
         for key, given in files.items():
             # In a sync, placeholders stand for decrypted values. Only a Secret may get the real ones.
             content = SOURCE.get().reveal(given) if kind == "Secret" else given
+            contents[key] = content
             if SOPS_MARK.encode() in content:
                 origin.lose("", _ENCRYPTED)
             text = _text(content) if kind == "ConfigMap" else None
             part = "binaryData" if kind == "ConfigMap" and text is None else "data"
             body.setdefault(part, {})[key] = base64.b64encode(content).decode() if text is None else text
         name = f"{stem}-{digest([self.name, origin.path[:2], body])}"
+        if kind == "Secret":
+            service = self.selector(_service_of(origin)).get(SERVICE_LABEL, "")
+            key = content_key(stem, service, contents)
+            if key in self.named_secrets:
+                return self.named_secrets[key]
+            name = self.named_secrets[key] = self.secret_names.name(key, stem, name, self._has_secret)
         self.add(f"v1/{kind}", name, body, origin, metadata)
         return name
+
+    def _has_secret(self, name: str) -> bool:
+        return ("Secret", name) in self.manifests
+
+
+def _service_of(origin: Keys) -> str:
+    """Return the service that a part of the project belongs to, or ""."""
+    return str(origin.path[1]) if origin.path[:1] == ("services",) else ""
 
 
 @dataclass
@@ -169,6 +192,14 @@ class Service:
     def metadata_of(self, keys: Keys) -> Model:
         """Return the labels of the service, or of its `deploy`."""
         return metadata_of(keys, is_described=self.stack.routing.is_viewed)
+
+    def hides(self, text: object) -> bool:
+        """Return whether the service must get this text from a Secret, because it has a variable's value."""
+        if not isinstance(text, FromVariable):
+            return False
+        name = label_value(self.name)
+        self.stack.services_with_values.add(name)
+        return name not in self.stack.plain_services
 
     @property
     def object_name(self) -> str:

@@ -17,6 +17,7 @@ from h9s._pb.docker_view_pb2 import FindProxiesResponse
 from h9s.api.stacks import stack_volumes
 from h9s.api.stacks.stack_names import digest, object_name
 from h9s.compose import files
+from h9s.compose.conversion.secret_names import SecretNames
 from h9s.compose.project import Model, Project
 
 #: The endings of files that programs fill themselves.
@@ -53,6 +54,11 @@ class Deployed:
     mounts: Mapping[tuple[str, str], str] = field(default_factory=dict)
     #: The external secrets, configs and volumes that are known to exist, by their section and key.
     externals: Collection[tuple[str, str]] = ()
+    #: How the stack's Secrets are named. The default needs no cluster.
+    secret_names: SecretNames = field(default_factory=SecretNames)
+    #: The services that keep the values of variables in their pods' spec, instead of getting them from
+    #: Secrets.
+    plain_services: Collection[str] = ()
 
 
 @dataclass(frozen=True)
@@ -217,7 +223,7 @@ class Folders:
     def _name(self, path: Path, entry: Model) -> str:
         """Return the path as `Folder.name` has it: relative to the home folder or to the project."""
         if entry["local"] == "home":
-            return f"~/{os.path.relpath(path, os.path.expanduser('~'))}"
+            return f"~/{os.path.relpath(path, files.SOURCE.get().expand_home('~'))}"
         return os.path.relpath(path, self._project.directory)
 
     def _folder(self, path: Path, entry: Model, *, is_file: bool = False, is_owned: bool = False) -> Folder:

@@ -296,9 +296,12 @@ def _file(service: Service, section: str, entry: Keys, folder: str) -> None:
             definition.note("external", f"pods wait until its {kind} exists", about=about)
     else:
         key, content = source, _content(definition)
-        # Decrypted content may only go into a Secret.
+        # Decrypted content and the values of variables may only go into a Secret.
+        text = definition.peek("content") or definition.peek("environment_value")
         if files.SOURCE.get().reveal(content) != content:
             kind = "Secret"
+        elif kind == "ConfigMap" and service.hides(text):
+            kind, name = "Secret", f"{name}-config"
         name = service.stack.add_files(kind, name, {key: content}, definition, metadata_of(definition))
     mode = _mode(entry)
     for owner in ("uid", "gid"):

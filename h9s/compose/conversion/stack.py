@@ -69,6 +69,10 @@ class Conversion:
     replaced_claims: set[str]
     #: By the name of each Ingress: the value of its annotation `ENTRY_POINTS`, which is not in `objects`.
     entry_points: Mapping[str, str]
+    #: The names of the Secrets, by `secret_names.content_key`.
+    secret_names: dict[str, str]
+    #: The services that get values of variables from the shell or from `.env`.
+    services_with_values: set[str]
 
     @property
     def notes(self) -> list[str]:
@@ -92,7 +96,16 @@ def convert(
     deployed = deployed or Deployed()
     routing = choose_routing(project, deployed.surroundings)
     top = Keys(project.model, (), project.places)
-    context = Stack(stack, namespace, project.directory, top, routing, frozenset(deployed.externals))
+    context = Stack(
+        stack,
+        namespace,
+        project.directory,
+        top,
+        routing,
+        frozenset(deployed.externals),
+        deployed.secret_names,
+        deployed.plain_services,
+    )
     for section in SECTIONS:
         # `take` marks a key as converted, so that it causes no warning. An entry that no service uses needs
         # none, because it has no effect in Docker either.
@@ -147,6 +160,8 @@ def convert(
         record,
         context.replaced_claims,
         context.entry_points,
+        context.named_secrets,
+        context.services_with_values,
     )
 
 

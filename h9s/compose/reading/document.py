@@ -13,8 +13,9 @@ import yaml
 
 from h9s.api.manifests import yaml_text
 from h9s.compose.files import MAX_BYTES
-from h9s.compose.project import KeyPath, Model, Places
+from h9s.compose.project import FromVariable, KeyPath, Model, Places
 from h9s.compose.reading.interpolation import interpolate
+from h9s.compose.reading.variables import PROJECT_NAME
 from h9s.errors import InvalidError
 
 _RESET, _OVERRIDE = "!reset", "!override"
@@ -154,8 +155,11 @@ class _Builder:
             return node.value
         if not isinstance(value, str):
             return value
+        inserted: set[str] = set()
         try:
-            text = interpolate(value, self._variables, lambda name: self.document.unset.append((name, path)))
+            text = interpolate(
+                value, self._variables, lambda name: self.document.unset.append((name, path)), inserted.add
+            )
         except InvalidError as error:
             raise self.document.places.error(path, error.message) from error
         self._size += len(text)
@@ -163,4 +167,16 @@ class _Builder:
             raise InvalidError(f"{self._source} is larger than 8 MiB with its variables and aliases")
         if _NO_TEXT.search(text):
             raise self.document.places.error(path, "has a NUL character, or a variable that is not UTF-8")
+        if inserted - {PROJECT_NAME} and _can_come_from_secret(path):
+            marked = FromVariable(text)
+            marked.written = value
+            return marked
         return InWorkingDirectory(text) if "volumes" in path and _PWD.match(value) else text
+
+
+def _can_come_from_secret(path: KeyPath) -> bool:
+    """Return whether a container can get the text at this path from a Secret."""
+    match path:
+        case ("services", _, "environment" | "command" | "entrypoint", *_) | ("configs", _, "content"):
+            return True
+    return False

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import re
 from collections import ChainMap
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, MutableMapping
 from pathlib import Path
+from typing import cast
 
 from h9s.api.manifests import text_encoding
 from h9s.compose import files
@@ -42,12 +43,13 @@ def read_env_file(
     *,
     earlier: Mapping[str, str],
     raw: bool = False,
+    on_unset: Callable[[str], None] = lambda _: None,
 ) -> dict[str, str]:
     """Return the variables of a file. Raises InvalidError.
 
     A `$NAME` in a value is looked up in `known`, then in the lines above it, then in `earlier`, which has
     the variables of earlier files. A line with only a name takes its value from `known`. With `raw`,
-    quotes and `$` are ordinary characters.
+    quotes and `$` are ordinary characters. `on_unset` gets each variable that is used and has no value.
     """
     # If the project has encrypted files, `stored` has placeholders for their secrets. `reveal` puts the
     # secrets in for parsing, and `origin.variable` returns a placeholder again for an encrypted variable.
@@ -60,7 +62,8 @@ def read_env_file(
     if raw:
         return {name: origin.variable(path, name, value) for name, value in _raw(text, known).items()}
     variables: dict[str, str] = {}
-    visible = ChainMap(dict(known), variables, dict(earlier))
+    # A ChainMap writes only to its first mapping, and nothing is written to this one.
+    visible = ChainMap(cast("MutableMapping[str, str]", known), variables, dict(earlier))
     source = files.shown(path)
     is_decrypted = content != stored
     size, position, line = 0, 0, 1
@@ -79,7 +82,7 @@ def read_env_file(
             # like a name.
             named = place if is_decrypted else f"{place}: {name}"
             try:
-                value = _value(statement, visible, remarks)
+                value = _value(statement, visible, remarks, on_unset)
             except InvalidError as error:
                 # The error quotes a part of the value, which must not be shown for a decrypted file.
                 cause = _WRONG_REFERENCE if is_decrypted else error.message
@@ -93,6 +96,8 @@ def read_env_file(
                 raise InvalidError(f"{place}: the values are larger than 1 MiB")
         elif name in known:
             variables[name] = known[name]
+        elif name:
+            on_unset(name)
     return variables
 
 
@@ -104,7 +109,12 @@ def _text(path: str | Path, content: bytes) -> str:
     return content.decode("utf-8-sig", "replace")
 
 
-def _value(statement: re.Match[str], variables: Mapping[str, str], remarks: list[str]) -> str:
+def _value(
+    statement: re.Match[str],
+    variables: Mapping[str, str],
+    remarks: list[str],
+    on_unset: Callable[[str], None],
+) -> str:
     if statement["single"] is not None:
         return statement["single"].replace("\\'", "'")
     if statement["double"] is not None:
@@ -115,8 +125,12 @@ def _value(statement: re.Match[str], variables: Mapping[str, str], remarks: list
         text = re.split(r"\s#", statement["gap"] + statement["bare"], maxsplit=1)[0].strip()
         if text != statement["bare"].partition(" #")[0].strip():
             remarks.append("Compose treats the comment as part of the value, and h9s does not")
-    unset = "a variable in it is not set, so it is empty; use single quotes to keep a literal $"
-    return interpolate(text, variables, lambda _: remarks.append(unset))
+
+    def note_unset(name: str) -> None:
+        remarks.append("a variable in it is not set, so it is empty; use single quotes to keep a literal $")
+        on_unset(name)
+
+    return interpolate(text, variables, note_unset)
 
 
 def _raw(text: str, known: Mapping[str, str]) -> dict[str, str]:

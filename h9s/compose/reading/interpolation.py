@@ -17,12 +17,17 @@ _MAX_DEPTH = 20
 
 
 def interpolate(
-    text: str, variables: Mapping[str, str], on_unset: Callable[[str], None], depth: int = 0
+    text: str,
+    variables: Mapping[str, str],
+    on_unset: Callable[[str], None],
+    on_value: Callable[[str], None] = lambda _: None,
+    depth: int = 0,
 ) -> str:
     """Return the text with the values of its variables.
 
-    One that is unset and has no default is empty, and is passed to `on_unset`. Raises InvalidError for
-    `${NAME:?why}` and for a malformed reference.
+    One that is unset and has no default is empty, and is passed to `on_unset`. One whose value becomes
+    part of the result is passed to `on_value`. Raises InvalidError for `${NAME:?why}` and for a malformed
+    reference.
     """
     if depth > _MAX_DEPTH:
         raise InvalidError("variables are nested too deeply")
@@ -42,6 +47,8 @@ def interpolate(
             if name not in variables:
                 on_unset(name)
             value = variables.get(name, "")
+            if value:
+                on_value(name)
         else:
             end = _closing_brace(text, reference)
             argument = text[position:end]
@@ -51,9 +58,11 @@ def interpolate(
             # `+` uses its argument if the variable is set. `-` and `?` use theirs if it is not.
             uses_argument = is_set if operator[-1] == "+" else not is_set
             if uses_argument:
-                value = interpolate(argument, variables, on_unset, depth + 1)
+                value = interpolate(argument, variables, on_unset, on_value, depth + 1)
             else:
                 value = variables[name] if is_set else ""
+                if value:
+                    on_value(name)
             if operator[-1] == "?" and not is_set:
                 state = "empty" if name in variables else "not set"
                 raise InvalidError(f"the variable {name} is {state}" + (f": {value}" if value else ""))

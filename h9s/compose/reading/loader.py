@@ -10,15 +10,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from h9s.api.manifests import text_encoding, yaml_text
-from h9s.compose.files import MAX_BYTES, admitted, disk, read_text, shown, within_limit
+from h9s.compose.files import MAX_BYTES, FileRead, admitted, disk, read_text, recording, shown, within_limit
 from h9s.compose.project import SECTIONS, KeyPath, Model, Places, Project, refuse
 from h9s.compose.reading import references, schema
 from h9s.compose.reading.document import Document, read_documents
 from h9s.compose.reading.env_files import read_env_file
 from h9s.compose.reading.long_syntax import LongSyntax
 from h9s.compose.reading.merge import merge
-from h9s.compose.reading.pasted import rewrite_pasted
 from h9s.compose.reading.short_syntax import boolean, listed
+from h9s.compose.reading.variables import PROJECT_NAME, Variables
 from h9s.errors import InvalidError
 from h9s.syntax.names import label_value_problem
 from h9s.syntax.suggestions import suggestion
@@ -26,7 +26,6 @@ from h9s.syntax.suggestions import suggestion
 _STDIN = "-"
 _DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 _OVERRIDES = [f"{stem}.override.{end}" for stem in ("compose", "docker-compose") for end in ("yml", "yaml")]
-_NAME = "COMPOSE_PROJECT_NAME"
 _MAX_FILES = 1000
 #: How long a chain of `extends` may be.
 _MAX_EXTENDS = 50
@@ -79,38 +78,78 @@ def read_project(
     profiles: Sequence[str] = (),
     name: str = "",
     stdin: bytes = b"",
+    kept: Mapping[str, str] | None = None,
 ) -> Project:
     """Merge the files in their order; "-" stands for `stdin`.
 
-    Variables come from `environment`, then from `env_files` or else the `.env` beside the first file. Raises
-    InvalidError.
+    Variables come from `environment`, then from `env_files` or else the `.env` beside the first file, and
+    then from `kept`. Raises InvalidError.
     """
     directory = Path(os.path.abspath(files[0])).parent
     warnings: list[str] = []
     env_files = env_files or [*filter(None, environment.get("COMPOSE_ENV_FILES", "").split(","))]
     if isinstance(files[0], _NamedFile) and not env_files:
         environment = _variables(environment, (), files[0].named_in, warnings)
-    variables = _variables(environment, env_files, directory, warnings)
-    name = name or variables.get(_NAME, "")
-    variables[_NAME] = name or directory.name
+    variables = {**(kept or {}), **_variables(environment, env_files, directory, warnings)}
+    name = name or variables.get(PROJECT_NAME, "")
+    variables[PROJECT_NAME] = name or directory.name
     active = set(profiles) or {part.strip() for part in variables.get("COMPOSE_PROFILES", "").split(",")}
     loader = _Loader(active, stdin, warnings)
-    return _project(loader, [str(file) for file in files], directory, variables, name, directory.name)
+    return _recorded_project(
+        loader, [str(file) for file in files], directory, variables, name, directory.name
+    )
 
 
-def read_pasted(text: str, *, default_name: str) -> Project:
-    """Read somebody else's file, without any file or variable of this machine. Raises InvalidError."""
-    loader = _Loader(set(), text.encode(), [], is_pasted=True)
-    return _project(loader, [_STDIN], Path("/"), {}, "", default_name)
-
-
-def _project(
-    loader: _Loader,
+def read_with_variables(
     files: Sequence[str],
     directory: Path,
     variables: Mapping[str, str],
+    profiles: Sequence[str],
     name: str,
     default: str,
+) -> Project:
+    """Merge the files with exactly these variables and profiles, without a look at `.env`.
+
+    `name` and `default` are as in `_project`. Raises InvalidError.
+    """
+    return _recorded_project(_Loader(set(profiles), b"", []), files, directory, variables, name, default)
+
+
+def _recorded_project(
+    loader: _Loader, files: Sequence[str], directory: Path, values: Mapping[str, str], name: str, default: str
+) -> Project:
+    """Read the files into a Project that also says which files and variables it was made from."""
+    variables = Variables(values)
+    with recording() as files_read:
+        project = _project(loader, files, directory, variables, name, default)
+    paths = [os.path.abspath(file) for file in files]
+    if _STDIN in files:
+        # A stack stores standard input as a file.
+        stand_in = str(directory / "compose.yaml")
+        if disk().exists(stand_in):
+            stand_in = str(directory / "standard-input.yaml")
+        paths[files.index(_STDIN)] = stand_in
+        files_read.files[stand_in] = FileRead(loader.stdin, 0o644)
+    passed_on = {
+        variable
+        for service in project.services.values()
+        for variable, value in service.get("environment", {}).items()
+        if value is None
+    }
+    return replace(
+        project,
+        files=paths,
+        profiles=frozenset(loader.profiles - {""}),
+        files_read=files_read,
+        variables={key: value for key, value in variables.used.items() if key != PROJECT_NAME},
+        name_variable=values.get(PROJECT_NAME, ""),
+        lacking=frozenset({*project.unset, *passed_on, *loader.unset_in_env_files}),
+        missed=frozenset(variables.missed),
+    )
+
+
+def _project(
+    loader: _Loader, files: Sequence[str], directory: Path, variables: Variables, name: str, default: str
 ) -> Project:
     """Read the files into a Project.
 
@@ -143,12 +182,12 @@ def _project(
     order = references.resolve(model, inactive, loader.places)
     written = model.pop("name", "") or default
     compose_name = re.sub(r"[^a-z0-9_-]", "", written.lower()).lstrip("_-")
-    if loader.uses_name and not name and variables.get(_NAME, compose_name) != compose_name:
+    if loader.uses_name and not name and variables.get(PROJECT_NAME, compose_name) != compose_name:
         # A file uses COMPOSE_PROJECT_NAME, which h9s has set to the folder's name. Compose would set it to
         # `compose_name`. Volumes and folders of deployed stacks may be named after the variable, so h9s
         # keeps its value and only warns.
         warnings.append(
-            f"{_NAME} is {default!r} here, and {compose_name!r} under Compose: "
+            f"{PROJECT_NAME} is {default!r} here, and {compose_name!r} under Compose: "
             f"to get that, name the stack, as in `howbectl stack deploy {compose_name}`"
         )
     return Project(
@@ -160,7 +199,7 @@ def _project(
         loader.places,
         [*dict.fromkeys(warnings)],
         frozenset(loader.included),
-        frozenset(loader.extended.difference(map(os.path.realpath, files))),
+        frozenset(loader.extended.difference(map(disk().real_path, files))),
         frozenset(name for name, _, _ in loader.unset(inactive)),
     )
 
@@ -176,13 +215,20 @@ def _variables(
     environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
 ) -> dict[str, str]:
     """Return the variables of the env files, or else of the folder's `.env`, with `environment` on top."""
+    return _of_env_files(environment, env_files, directory, warnings) | dict(environment)
+
+
+def _of_env_files(
+    environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
+) -> dict[str, str]:
+    """Return the variables of the env files, or else of the folder's `.env`."""
     default_file = directory / ".env"
     if not env_files and disk().is_file(admitted(default_file)):
         env_files = [default_file]
     found: dict[str, str] = {}
     for path in env_files:
         found |= read_env_file(path, environment, warnings.append, earlier=found)
-    return found | dict(environment)
+    return found
 
 
 def _source(file: str) -> str:
@@ -197,13 +243,10 @@ def _check_size(model: Model, document: Document) -> None:
 class _Loader:
     """One reading of a project, with the files that it extends and includes."""
 
-    def __init__(
-        self, profiles: set[str], stdin: bytes, warnings: list[str], *, is_pasted: bool = False
-    ) -> None:
+    def __init__(self, profiles: set[str], stdin: bytes, warnings: list[str]) -> None:
         self.places = Places()
-        self._is_pasted = is_pasted
         self.profiles = profiles
-        self._stdin = stdin
+        self.stdin = stdin
         self.warnings = warnings
         #: The real paths of the files that were included, and of those whose services were extended.
         self.included: set[str] = set()
@@ -213,7 +256,9 @@ class _Loader:
         #: Whether any file mentions COMPOSE_PROJECT_NAME.
         self.uses_name = False
         #: By service and path, the variables that an `env_file` sees: those of the project that names it.
-        self._scopes: dict[tuple[str, str], Mapping[str, str]] = {}
+        self._scopes: dict[tuple[str, str], Variables] = {}
+        #: The variables that an `env_file` uses, and that have no value.
+        self.unset_in_env_files: set[str] = set()
         #: How many files or documents have been read, and how many characters `extends` has copied. Both are
         #: limited.
         self._files = 0
@@ -250,12 +295,12 @@ class _Loader:
         return [f"{first}: variables that are not set are treated as empty: {named}"] if users else []
 
     def project(
-        self, files: Sequence[str], directory: Path, variables: Mapping[str, str], parents: tuple[str, ...]
+        self, files: Sequence[str], directory: Path, variables: Variables, parents: tuple[str, ...]
     ) -> Model:
         """Read and merge the files of one project. `parents` are the files that have included these."""
         model: Model = {}
         for file in files:
-            chain = (*parents, os.path.realpath(file))
+            chain = (*parents, disk().real_path(file))
             self.included.update(chain[1:])
             if chain[-1] in parents:
                 raise InvalidError(f"the files include each other: {' -> '.join(map(shown, chain))}")
@@ -288,32 +333,29 @@ class _Loader:
             if self.is_active(service):
                 self._complete(name, service)
 
-    def _documents(self, file: str, variables: Mapping[str, str]) -> list[Document]:
+    def _documents(self, file: str, variables: Variables) -> list[Document]:
         source = _source(file)
         if file == _STDIN:
-            text = text_encoding.decode(within_limit(self._stdin, source), source)
+            text = text_encoding.decode(within_limit(self.stdin, source), source)
         else:
             text = read_text(file)
         self.stray_characters += filter(None, [yaml_text.stray_problem(text, source)])
-        self.uses_name |= _NAME in text
+        self.uses_name |= PROJECT_NAME in text
         documents = read_documents(text, source, variables, self.warnings.append)
         self._count_files(len(documents) or 1)
         return documents
 
-    def _rewrite(self, document: Document, directory: Path, variables: Mapping[str, str]) -> None:
+    def _rewrite(self, document: Document, directory: Path, variables: Variables) -> None:
         """Check the document, and give it the long syntax."""
         # It is obsolete, and often written as a number.
         document.model.pop("version", None)
         _check_size(document.model, document)
         schema.check(document.model, document.places)
-        if self._is_pasted:
-            self.warnings += rewrite_pasted(document.model, dict(variables), document.places)
-        else:
-            self.warnings += LongSyntax(directory, variables, document.places).rewrite(document.model)
+        self.warnings += LongSyntax(directory, variables, document.places).rewrite(document.model)
 
-    def _bases(self, file: Path, wanted: str, variables: Mapping[str, str]) -> Document:
+    def _bases(self, file: Path, wanted: str, variables: Variables) -> Document:
         """Return the services of an extended file. Only `wanted` and what it extends there must be valid."""
-        if (key := (str(file), frozenset(variables.items()))) not in self._extended_documents:
+        if (key := (str(file), variables.key)) not in self._extended_documents:
             self._extended_documents[key] = self._documents(str(file), variables)
         whole = Document({"services": {}}, Places({(): shown(file)}))
         for document in self._extended_documents[key]:
@@ -339,7 +381,7 @@ class _Loader:
         name: str,
         file: str,
         directory: Path,
-        variables: Mapping[str, str],
+        variables: Variables,
         chain: tuple[tuple[str, str], ...],
     ) -> Model:
         """Return the service on top of the one that it extends.
@@ -359,7 +401,7 @@ class _Loader:
         other, wanted = document, extends["service"]
         if "file" in extends:
             named = Path(admitted(directory / extends["file"]))
-            file, directory = os.path.realpath(named), named.parent
+            file, directory = disk().real_path(named), named.parent
             if not disk().exists(named):
                 raise document.places.error(path, f"the file {shown(named)} does not exist")
             other = self._bases(named, wanted, variables)
@@ -376,7 +418,7 @@ class _Loader:
         return merge(base, service, document.replaced, path[:2])
 
     def _include(
-        self, document: Document, directory: Path, variables: Mapping[str, str], chain: tuple[str, ...]
+        self, document: Document, directory: Path, variables: Variables, chain: tuple[str, ...]
     ) -> None:
         """Add the projects that the document includes to its model.
 
@@ -402,7 +444,7 @@ class _Loader:
                 continue
             folder = Path(os.path.normpath(directory / long.get("project_directory", Path(files[0]).parent)))
             env_files = [directory / path for path in listed(long.get("env_file", []))]
-            own = _variables(variables, env_files, folder, self.warnings)
+            own = variables.with_defaults(_of_env_files(variables, env_files, folder, self.warnings))
             for section, entries in self._included_project(files, folder, own, chain).items():
                 for name, value in entries.items():
                     known = included.setdefault(section, {})
@@ -411,14 +453,14 @@ class _Loader:
             document.model = merge(included, document.model, document.replaced)
 
     def _included_project(
-        self, files: Sequence[str], folder: Path, variables: Mapping[str, str], chain: tuple[str, ...]
+        self, files: Sequence[str], folder: Path, variables: Variables, chain: tuple[str, ...]
     ) -> Model:
         """Return the sections of an included project, which the caller must not change.
 
         The result is cached. Otherwise, if every file included the next one twice, the work would double
         with each level.
         """
-        key = (tuple(files), folder, frozenset(variables.items()))
+        key = (tuple(files), folder, variables.key)
         if key in self._projects:
             self._count_files(len(files))
         else:
@@ -441,8 +483,15 @@ class _Loader:
             for entry in service.pop(key, ()):
                 if boolean(entry.get("required")) is not False or disk().exists(entry["path"]):
                     raw = entry.get("format") == "raw"
-                    known = {**given, **self._scopes[name, entry["path"]]}
-                    found |= read_env_file(entry["path"], known, self.warnings.append, raw=raw, earlier=found)
+                    known = self._scopes[name, entry["path"]].with_defaults(given)
+                    found |= read_env_file(
+                        entry["path"],
+                        known,
+                        self.warnings.append,
+                        raw=raw,
+                        earlier=found,
+                        on_unset=self.unset_in_env_files.add,
+                    )
             if found:
                 service["file_variables"] = found
             key = "label_file"

@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import Any
 
 from h9s.api.stacks.stack_labels import STARTED
-from h9s.compose.files import admitted
-from h9s.compose.project import SECTIONS, KeyPath, Model, Places
+from h9s.compose.files import SOURCE, admitted
+from h9s.compose.project import SECTIONS, FromVariable, KeyPath, Model, Places
 from h9s.compose.reading import short_syntax as short
 from h9s.compose.reading.document import InWorkingDirectory
+from h9s.compose.reading.variables import PROJECT_NAME
 from h9s.errors import InvalidError
 
 _MAX_PORTS = 2000
@@ -85,7 +86,7 @@ class LongSyntax:
 
     def path(self, text: str) -> str:
         """Return the absolute form of a path in the file."""
-        return os.path.normpath(self._directory / os.path.expanduser(text))
+        return os.path.normpath(self._directory / SOURCE.get().expand_home(text))
 
     def _device(self, text: str) -> str:
         """Return the absolute path of the folder that a volume binds with `driver_opts.device`."""
@@ -119,15 +120,24 @@ class LongSyntax:
         self._warnings.append(self._places.describe(self._at, message))
 
     def _command(self, value: Any) -> Any:
-        return short.command(value, self._warn)
+        words = short.command(value, self._warn)
+        return _marked_words(words, value.written) if isinstance(value, FromVariable) else words
 
     def _hook(self, entry: Model) -> list[Model]:
         return [entry | {"command": self._command(entry.get("command"))}]
 
     def _resolved(self, value: Any) -> dict[str, str | None]:
         """Return variables as a mapping. A name without a value gets the value of the project's variable."""
-        items = short.mapping(value).items()
-        return {name: self._variables.get(name) if item is None else item for name, item in items}
+        if isinstance(value, dict):
+            marked = {name for name, item in value.items() if isinstance(item, FromVariable)}
+        else:
+            marked = {entry.partition("=")[0] for entry in value if isinstance(entry, FromVariable)}
+        resolved: dict[str, str | None] = {}
+        for name, written in short.mapping(value).items():
+            item = self._variables.get(name) if written is None else written
+            is_passed_on = written is None and name != PROJECT_NAME
+            resolved[name] = FromVariable(item) if item and (is_passed_on or name in marked) else item
+        return resolved
 
     def _build(self, value: Any) -> Model:
         build: Model = {"context": value} if isinstance(value, str) else _with_labels(value)
@@ -186,8 +196,33 @@ class LongSyntax:
         if "file" in entry:
             entry["file"] = admitted(self.path(entry["file"]))
         if entry.get("environment") in self._variables:
-            entry["environment_value"] = self._variables[entry["environment"]]
+            entry["environment_value"] = FromVariable(self._variables[entry["environment"]])
         return _with_labels(entry)
+
+
+def _marked_words(words: list[str], written: str) -> list[str]:
+    """Return the words of a command, with those marked that may have come from a variable.
+
+    A value can have spaces and quotes, so it can become several words. Only the words before the first
+    variable and after the last one are certain to be the file's own.
+    """
+    try:
+        written_words = short.command(written, lambda _: None)
+    except ValueError:
+        written_words = []
+    start = _equal_words(words, written_words)
+    end = len(words) - _equal_words(words[start:][::-1], written_words[::-1])
+    return [*words[:start], *map(FromVariable, words[start:end]), *words[end:]]
+
+
+def _equal_words(words: list[str], written_words: list[str]) -> int:
+    """Return how many words at the start are the same in both lists."""
+    count = 0
+    for word, written_word in zip(words, written_words, strict=False):
+        if word != written_word:
+            break
+        count += 1
+    return count
 
 
 def _with_labels(value: Model | None) -> Model:

@@ -30,7 +30,7 @@ from h9s.compose.conversion.traefik.labels import labels_of
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy
 from h9s.compose.files import shown
 from h9s.compose.project import Model
-from h9s.stacks.deployed import externals_of
+from h9s.stacks.deploying.existing import externals_of
 from h9s.stacks.members import Stack, Workload
 
 #: An address or a range within 172.16.0.0/12.

@@ -42,8 +42,8 @@ def published(port: int, service: str = "web") -> str:
 
 
 def objects(run: Run, namespace: str) -> dict[str, str]:
-    """Return the version of each object."""
-    items = json.loads(run(f"get {ALL} -n {namespace} -o json"))["items"]
+    """Return the version of each object, other than those of a stack's history."""
+    items = json.loads(run(f"get {ALL} -n {namespace} -l !h9s.io/history-of -o json"))["items"]
     return {
         f"{each['kind']}/{each['metadata']['name']}": each["metadata"]["resourceVersion"] for each in items
     }

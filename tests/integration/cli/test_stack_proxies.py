@@ -185,7 +185,7 @@ def check_the_loss_of_the_proxy_is_reported(stacks):
 def check_a_stack_can_return_to_ingresses(stacks):
     stacks.deploy("old", wiki(), "--routing ingress")
     assert stacks.ingress("old") is not None
-    assert stacks.at("old", "get secrets -o name") == ""
+    assert stacks.at("old", "get secrets -l h9s.io/stack -o name") == ""
 
 
 def test_only_somebody_who_may_read_the_view_grants_it(stacks):
@@ -451,7 +451,7 @@ def test_the_labels_of_a_service_stay_as_long_as_it_does(stacks):
     stacks.deploy("wiki", {"other": {"image": "other"}})
     assert "web-docker-labels" in stacks.at("wiki", "get secrets")
     stacks.deploy("wiki", {"other": {"image": "other"}}, "--prune")
-    assert stacks.at("wiki", "get secrets -o name") == "secret/other-docker-labels\n"
+    assert stacks.at("wiki", "get secrets -l h9s.io/stack -o name") == "secret/other-docker-labels\n"
 
 
 def test_a_private_entry_point_closes_other_stacks_unless_they_say_otherwise(stacks):

@@ -23,20 +23,20 @@ async def test_it_is_deployed_as_a_stack(https):
 
 
 async def test_nothing_of_the_gateways_machine_goes_into_it(https, monkeypatch):
-    for key in (
-        "env_file: a",
-        "label_file: a",
-        "build: .",
-        "extends: {file: a, service: b}",
-        "volumes: [./a:/a]",
-        "volumes: ['~/a:/a']",
-        "volumes: ['$PWD/a:/a']",
-    ):
+    for key in ("volumes: [./a:/a]", "volumes: ['~/a:/a']", "volumes: ['$PWD/a:/a']"):
         assert "it needs files from your machine" in (await problems(https, f"{WEB}    {key}"))[-1]
-    for key in ("include: [a]", "secrets: {a: {file: /a}}", "configs: {a: {file: a}}"):
+    # The gateway's machine has this file.
+    for key in ("env_file: /etc/hosts", "label_file: /etc/hosts", "extends: {file: /etc/hosts, service: b}"):
+        assert "/etc/hosts does not exist" in (await problems(https, f"{WEB}    {key}"))[-1]
+    for key in (
+        "    secrets: [a]\nsecrets: {a: {file: /etc/hosts}}",
+        "    configs: [a]\nconfigs: {a: {file: /etc/hosts}}",
+        "include: [/etc/hosts]",
+    ):
         (problem,) = await problems(https, WEB + key)
-        assert problem.startswith("Error 5 ")
-        assert "it needs files from your machine" in problem
+        assert problem.startswith("Error ")
+        assert "/etc/hosts does not exist" in problem
+    assert "nothing is built here" in (await problems(https, f"{WEB}    build: ."))[-1]
     monkeypatch.setenv("OWN", "value")
     assert "not set are treated as empty: OWN" in (await problems(https, f"{WEB}    user: a$OWN"))[0]
 

@@ -196,6 +196,9 @@ class FakeCluster(FakeApi):
             return access_pb2.DiscoverResponse()
         if isinstance(request, docker_view_pb2.FindProxiesRequest):
             return docker_view_pb2.FindProxiesResponse()
+        if isinstance(request, cluster_pb2.ReviewSelfRequest):
+            # This cluster has no roles, and allows everything.
+            return cluster_pb2.ReviewSelfResponse(name="admin", denials=[""] * len(request.accesses))
         if isinstance(request, plans_pb2.PlanRequest):
             if self.plan is None:
                 raise UnsupportedError("no such method")

@@ -16,6 +16,7 @@ from h9s.kubelet.docker.engine_requests import container_body
 from h9s.kubelet.docker.labels import Owner
 from h9s.kubelet.runtime.configs import Mount
 from h9s.stacks.members import Stack
+from h9s.stacks.new_images import find_new_images, with_marks
 from tests.unit.compose.projects import Converted, read
 
 SHOP = Stack("shop", "shop")
@@ -87,3 +88,10 @@ class Cluster:
         if isinstance(self.answer, Exception):
             raise self.answer
         return api_pb2.InspectNodeResponse(gzipped_body=self.answer)
+
+
+async def new_images(cluster: Any, wanted, *, pull=False):
+    """Return the objects with the marks that a deploy would give them, and what the nodes have answered."""
+    pods = (await cluster.list(Pod)).items
+    found = await find_new_images(cluster, wanted, cluster.workloads, pods, pull=pull)
+    return with_marks(wanted, found.marks), found

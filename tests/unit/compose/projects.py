@@ -11,6 +11,8 @@ import pytest
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s.api.manifests.codec import to_dict
 from h9s.compose import Deployed, Project, convert, read_project
+from h9s.compose.stored.editing import new_content
+from h9s.compose.stored.source import read_stored
 from h9s.errors import InvalidError
 from h9s.stacks.proxies import assumed_surroundings
 
@@ -26,6 +28,11 @@ def read(*texts: str | bytes, environment: Mapping[str, str] | None = None, **op
     files = dict(zip(("compose.yaml", "second.yaml"), texts, strict=False))
     write(files)
     return read_project(list(files), environment=environment or {}, **options)
+
+
+def pasted(text: str, name: str = "shop") -> Project:
+    """Read a file as the web page does, without any file or variable of this machine."""
+    return read_stored(new_content(text), "", "prefix", default_name=name)[0]
 
 
 def web(*lines: str, top: str = "") -> str:

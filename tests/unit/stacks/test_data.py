@@ -15,7 +15,7 @@ from h9s.api.stacks import stack_volumes
 from h9s.compose import Deployed
 from h9s.errors import RefusedError
 from h9s.stacks.data import require_data_kept
-from h9s.stacks.deploy_plan import Present, plan_deploy
+from h9s.stacks.deploying.plan import Present, plan_deploy
 from h9s.stacks.members import Stack
 from tests.unit.compose.conversions import bound, mounts, objects
 from tests.unit.compose.projects import Converted, refusal, web, write

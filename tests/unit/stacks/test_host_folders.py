@@ -13,12 +13,13 @@ from h9s._pb.host_folders_pb2 import FindFoldersResponse
 from h9s.api.managed_fields.steps import Action
 from h9s.api.volumes import host_folders
 from h9s.api.volumes.host_folders import EMPTY, FILLED, MISSING, ON_NETWORK, UNKNOWN
-from h9s.compose import convert, read_pasted
+from h9s.compose import convert
 from h9s.errors import RefusedError
 from h9s.kubelet.server.host_folder_service import look_at
 from h9s.placement import node_affinity
 from h9s.stacks.host_folders import HostFolders
 from h9s.stacks.members import Stack, Workload, service_of
+from tests.unit.compose.projects import pasted
 
 WRITER, READER = {"volumes": ["/srv/a:/v"]}, {"volumes": ["/srv/a/part:/v:ro"]}
 
@@ -79,7 +80,7 @@ class Cluster:
 def _converted(services):
     bound = {"driver_opts": {"type": "none", "o": "bind", "device": "/srv/a/"}}
     model = {"services": {name: {"image": "a"} | keys for name, keys in services.items()}}
-    project = read_pasted(json.dumps(model | {"volumes": {"named": None, "bound": bound}}), default_name="s")
+    project = pasted(json.dumps(model | {"volumes": {"named": None, "bound": bound}}), name="s")
     return convert(project, stack="s", namespace="s").objects
 
 

@@ -15,10 +15,9 @@ from h9s.cli.reporter import TerminalReporter
 from h9s.errors import CommandError, ForbiddenError, RefusedError
 from h9s.kubelet.volumes.stack_volume_mounts import NeedsClaimError, with_image_volumes
 from h9s.stacks.data import maybe_hidden
-from h9s.stacks.deploy_plan import Present, plan_deploy
-from h9s.stacks.deploying.volumes import StackVolumes
-from h9s.stacks.new_images import with_new_images
-from tests.unit.compose.conversions import SHOP, Cluster, bound, objects
+from h9s.stacks.deploying.plan import Present, plan_deploy
+from h9s.stacks.deploying.unnamed_volumes import UnnamedVolumes
+from tests.unit.compose.conversions import SHOP, Cluster, bound, new_images, objects
 from tests.unit.compose.projects import web
 
 
@@ -33,7 +32,8 @@ from tests.unit.compose.projects import web
 )
 async def test_only_another_image_replaces_the_pods(answer, is_replaced, cause):
     cluster: Any = Cluster(objects(web()), answer)
-    found, warnings, changes = await with_new_images(cluster, SHOP, objects(web()))
+    found, answers = await new_images(cluster, objects(web()))
+    warnings, changes = answers.doubts(), answers.changes()
     (deployment,) = (each for each in found if isinstance(each, Deployment))
     assert cluster.asked == [("n1", "image-id/shop/web/web")]
     assert (stack_labels.NEW_IMAGE in deployment.spec.template.metadata.annotations) == is_replaced
@@ -53,11 +53,11 @@ async def test_losing_one_unnamed_volume_takes_consent_and_costs_no_other(change
     async def listed(_, pod):
         return [(pod.metadata.name, "/kept")]
 
-    monkeypatch.setattr(StackVolumes, "_unnamed_volumes", listed)
+    monkeypatch.setattr(UnnamedVolumes, "_unnamed_volumes", listed)
     cluster: Any = Cluster(objects(web(top="  db: {image: a}")))
     for each in cluster.workloads:
         del each.metadata.annotations[stack_volumes.IMAGE_VOLUMES]
-    volumes = StackVolumes(cluster, SHOP, {}, cluster.workloads, 0, TerminalReporter(quiet=True))
+    volumes = UnnamedVolumes(cluster, SHOP, {}, cluster.workloads, 0, TerminalReporter(quiet=True))
     wanted = objects(web(top=f"  db: {{image: a, {change}}}"))
     with pytest.raises(CommandError, match="db would lose its unnamed volume at /kept"):
         await volumes.to_carry(wanted, may_lose=False)

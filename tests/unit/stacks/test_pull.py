@@ -9,13 +9,12 @@ from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import Deployment
 from h9s.api.stacks import stack_labels
 from h9s.errors import ForbiddenError, RefusedError, UnavailableError
-from h9s.stacks.new_images import with_new_images
-from tests.unit.compose.conversions import SHOP, Cluster, objects
+from tests.unit.compose.conversions import Cluster, new_images, objects
 from tests.unit.compose.projects import web
 
 
 async def is_replaced(cluster: Any) -> bool:
-    found, _, _ = await with_new_images(cluster, SHOP, objects(web()), pull=True)
+    found, _ = await new_images(cluster, objects(web()), pull=True)
     (deployment,) = (each for each in found if isinstance(each, Deployment))
     return stack_labels.NEW_IMAGE in deployment.spec.template.metadata.annotations
 
@@ -56,6 +55,6 @@ async def test_a_service_that_runs_as_a_sidecar_is_pulled_too():
     spec.containers[0].image_pull_policy = "Never"
     spec.init_containers.add(name="vpn", image="vpn:latest", restart_policy="Always")
     cluster: Any = Cluster([])
-    found, _, _ = await with_new_images(cluster, SHOP, wanted, pull=True)
+    found, _ = await new_images(cluster, wanted, pull=True)
     (deployment,) = (each for each in found if isinstance(each, Deployment))
     assert stack_labels.NEW_IMAGE in deployment.spec.template.metadata.annotations

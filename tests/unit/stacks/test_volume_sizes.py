@@ -6,7 +6,7 @@ import pytest
 
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.volumes import replication
-from h9s.stacks.deploy_plan import Present, plan_deploy
+from h9s.stacks.deploying.plan import Present, plan_deploy
 from h9s.stacks.members import Stack
 from tests.unit.compose.conversions import objects
 from tests.unit.compose.projects import Converted, refusal, web

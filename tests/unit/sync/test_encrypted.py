@@ -12,10 +12,10 @@ from h9s.api.manifests import yaml_text
 from h9s.api.manifests.codec import to_dict
 from h9s.compose.disk import Disk
 from h9s.compose.files import SOURCE
+from h9s.compose.reading.encrypted import move_to_secrets
 from h9s.errors import InvalidError
 from h9s.sync import sops
 from h9s.sync.checkout import FolderSource
-from h9s.sync.encrypted import move_to_secrets
 from h9s.sync.encrypted_manifests import checked_manifests
 from tests.unit.compose.projects import write
 

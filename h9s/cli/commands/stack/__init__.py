@@ -11,7 +11,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stopped_services import is_stopped
-from h9s.cli.commands.stack import controls, deploy
+from h9s.cli.commands.stack import controls, deploy, stored
 from h9s.cli.commands.stack.arguments import existing_stack
 from h9s.cli.errors import print_warning
 from h9s.cli.options import group, pass_session
@@ -63,6 +63,8 @@ def stack_command() -> None:
 for _command in (
     deploy.deploy_command,
     deploy.check_command,
+    stored.redeploy_command,
+    stored.rollback_command,
     controls.stop_command,
     controls.start_command,
     controls.restart_command,

@@ -154,10 +154,13 @@ def remove_command(
     Volumes are kept unless you add --volumes. The exceptions are the unnamed volumes of a service with
     several replicas or with Swarm's `deploy` keys, and of a job that other services wait for. These are
     always deleted with their pods.
+
+    The stack's history and stored files are deleted too, unless a volume is kept.
     """
     from h9s.cli.reporter import TerminalReporter
     from h9s.cli.stacks.removal import wait_until_removed
     from h9s.stacks.data import forgetful_services, unnamed_volumes_warning
+    from h9s.stacks.history.storage import history_objects
     from h9s.stacks.removal import remove_stack_in_batches
 
     custom_kinds = session.kinds.custom_kinds()
@@ -166,7 +169,8 @@ def remove_command(
         may_lose_data = False
         stacks = [await existing_stack(session, client, name) for name in dict.fromkeys(names)]
         for stack in stacks:
-            if not (members := await read_members(client, stack)):
+            members = await read_members(client, stack)
+            if not (members or await history_objects(client, stack)):
                 raise await no_such_stack(client, stack)
             if not volumes and (forgetful := forgetful_services(members)):
                 print_warning(f"stack {stack.name}: {unnamed_volumes_warning(forgetful)}")

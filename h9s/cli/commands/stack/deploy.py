@@ -3,25 +3,24 @@
 from __future__ import annotations
 
 import os
+import shlex
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.cli.commands.stack.arguments import named_stack, waiting_options
 from h9s.cli.completion import complete_files
 from h9s.cli.errors import print_warning
 from h9s.cli.options import command, if_revision_option, pass_session
 from h9s.cli.plans import Question
-from h9s.cli.printers.objects import print_reports
 from h9s.cli.session import Session
-from h9s.cli.stacks.waiting import wait_for_services
 from h9s.errors import UsageError
 from h9s.stacks.members import (
     Workload,
+    namespace_of,
     service_of,
 )
 from h9s.syntax.control_characters import printable
@@ -29,7 +28,7 @@ from h9s.syntax.control_characters import printable
 if TYPE_CHECKING:
     from h9s._pb.docker_view_pb2 import StackOptions
     from h9s.client.client import Client
-    from h9s.compose import Build, Conversion, Project
+    from h9s.compose import Build, Project
     from h9s.stacks.members import Stack
 
 
@@ -57,6 +56,11 @@ if TYPE_CHECKING:
     metavar="FILE",
     shell_complete=complete_files,
     help="Read the values of ${VARIABLES} from this file instead of .env.",
+)
+@click.option(
+    "--keep-variables",
+    is_flag=True,
+    help="Give variables that are not set the values that they have in the stack's last revision.",
 )
 @click.option(
     "--prune", "--remove-orphans", is_flag=True, help="Remove services that are not in the Compose files."
@@ -139,10 +143,12 @@ def deploy_command(
     routing: str | None = None,
     share_networks: tuple[str, ...] = (),
     harmless_middlewares: str | None = None,
+    keep_variables: bool = False,
 ) -> None:
     """Create or update a stack, and wait until its services are up.
 
-    All changes are made together, or none is. Stopped services are started.
+    All changes are made together, or none is. Stopped services are started. The stack stores its files
+    and variables as a new revision: see `howbectl stack history`.
 
     Without STACK, the name is the file's `name`, or that of its folder. The stack remembers --docker-socket,
     --routing, --share-networks and --harmless-middlewares until you give them again.
@@ -163,19 +169,17 @@ def deploy_command(
     """
     from h9s import compose
     from h9s._pb.docker_view_pb2 import StackOptions
-    from h9s.cli.reporter import TerminalReporter
-    from h9s.cli.stacks.deployment import StackDeployment
-    from h9s.stacks.deploy_plan import verb_of
-    from h9s.stacks.deployed import read_externals
-    from h9s.stacks.deploying.volumes import StackVolumes
-    from h9s.stacks.proxies import read_surroundings
+    from h9s.cli.stacks.deploying import Output, run_deploy
+    from h9s.stacks.deploying.request import DeployRequest
 
-    needs_cluster = plan or if_revision or pull
-    if only_print and needs_cluster:
+    if only_print and (plan or if_revision or pull):
         raise UsageError("--print asks no cluster: leave out --plan, --if-revision and --pull")
-    # A Question asks for a plan instead of a deploy. `howbectl plan` passes its own for a Compose file.
-    question = Question() if plan else question
-    project = _read_project(name, files, profiles, env_files)
+    if only_print and keep_variables:
+        raise UsageError("--print asks no cluster: leave out --keep-variables")
+    require_stack_name(name)
+    read = project_reader(name, files, profiles, env_files)
+    kept = _stored_variables(session, name or read({}).name) if keep_variables else {}
+    project = read(kept)
     stack = named_stack(session, project.name if name is None else name)
     builds = compose.builds(project, stack=stack.name) if build else []
     options = StackOptions(
@@ -187,58 +191,44 @@ def deploy_command(
     if only_print:
         _print_manifests(project, stack, builds, options, with_namespace=not session.explicit_namespace)
         return
+    request = DeployRequest(
+        stack,
+        project,
+        options=options,
+        builds=builds,
+        dry_run=dry_run,
+        prune=prune,
+        unmount_volumes=unmount_volumes,
+        pull=pull,
+        if_store_revision=if_revision,
+        folder=printable(Path(project.directory).name.encode(errors="replace").decode()),
+    )
+    # A Question asks for a plan instead of a deploy. `howbectl plan` passes its own for a Compose file.
+    output = Output(quiet, detach, timeout, Question() if plan else question)
+    click.get_current_context().exit(session.run(lambda client: run_deploy(client, request, output)))
 
-    async def work(client: Client) -> int:
-        volumes = await StackVolumes.read(client, stack, timeout=timeout, reporter=TerminalReporter(quiet))
-        surroundings = await read_surroundings(client, stack, options)
-        deployment = StackDeployment(
-            client,
-            stack,
-            project,
-            builds,
-            prune,
-            quiet,
-            volumes,
-            unmount_volumes,
-            if_revision,
-            pull,
-            surroundings,
-            externals=await read_externals(client, stack, project),
+
+def require_stack_name(name: str | None) -> None:
+    """Raise UsageError if the argument STACK is the name of a Compose file."""
+    if name is not None and (name.lower().endswith((".yaml", ".yml")) or "/" in name):
+        raise UsageError(
+            f"{name} looks like a file, and not like the name of a stack: use -c {shlex.quote(name)}"
         )
-        # The map of built images is empty, because none is built yet. This conversion of the project into
-        # objects gives the warnings and the order of the services.
-        conversion = deployment.conversion({})
-        _print_warnings(conversion)
-        volumes.warn_of_changes(conversion)
-        if question is not None:
-            return await question.answer(client, deployment.preview)
-        claims_before = set(volumes.claims)
-        done = await (deployment.check() if dry_run else deployment.run())
-        if not quiet:
-            # Claims that get files are created before the final plan is made. The plan sees them as existing,
-            # but the user must see them as created.
-            early = [(PersistentVolumeClaim, each) for each in volumes.claims.keys() - claims_before]
-            reports = [
-                (s.message, "created" if (type(s.message), s.message.metadata.name) in early else verb_of(s))
-                for s in done.steps
-            ]
-            print_reports(reports, dry_run="server" if dry_run else "none")
-            for note in done.ties.notes:
-                click.echo(printable(note), err=True)
-        if done.orphans:
-            print_warning(
-                f"services that the files do not have stay without --prune: {', '.join(done.orphans)}"
-            )
-        if not (dry_run or detach):
-            await wait_for_services(
-                client, stack, conversion.order, timeout=timeout, has_changed=done.has_changes, quiet=quiet
-            )
-            await volumes.tell_of_unnamed()
-            if conversion.losses and not quiet:
-                print_warning(f"the stack does less than in Docker: see the lines with {compose.LOST} above")
-        return 0
 
-    click.get_current_context().exit(session.run(work))
+
+def _stored_variables(session: Session, name: str) -> dict[str, str]:
+    """Return the variables of the stack's last revision, for --keep-variables."""
+    from h9s.stacks.history.storage import read_content, read_history
+
+    async def read(client: Client) -> dict[str, str]:
+        history = await read_history(client, named_stack(session, name))
+        if history.latest is None:
+            print_warning(f"--keep-variables has no effect: stack {name} has no stored variables yet")
+            return {}
+        content = await read_content(client, history.stack, history.latest)
+        return {key: each.value.decode(errors="surrogateescape") for key, each in content.variables.items()}
+
+    return session.run(read)
 
 
 def _print_manifests(
@@ -247,18 +237,17 @@ def _print_manifests(
     """Print the stack's manifests for --print, and warn of everything that only a deploy would do."""
     from h9s import compose
     from h9s.api.manifests.codec import to_yaml
+    from h9s.cli.reporter import TerminalReporter
     from h9s.compose.files import is_empty, shown
+    from h9s.stacks.deploying.converting import convert_stack
+    from h9s.stacks.deploying.deploy import warn_of_conversion
     from h9s.stacks.host_folders import written_paths
     from h9s.stacks.proxies import assumed_surroundings
-    from h9s.stacks.writing import namespace_of
 
-    conversion = compose.convert(
-        project,
-        stack=stack.name,
-        namespace=stack.namespace,
-        deployed=compose.Deployed(surroundings=assumed_surroundings(options)),
-    )
-    _print_warnings(conversion)
+    conversion = convert_stack(
+        stack, project, compose.Deployed(surroundings=assumed_surroundings(options))
+    ).conversion
+    warn_of_conversion(conversion, TerminalReporter())
     if filled := [each for each in conversion.folders if not is_empty(each.path)]:
         pairs = ", ".join(f"{each.claim} {shown(each.path)}" for each in filled)
         print_warning(f"--print moves no files: first run `howbectl volume push` for {pairs}")
@@ -276,16 +265,6 @@ def _print_manifests(
         )
     namespaces = [namespace_of(stack)] if with_namespace else []
     click.echo("---\n".join(to_yaml(each) for each in (*namespaces, *conversion.objects)), nl=False)
-
-
-def _print_warnings(conversion: Conversion) -> None:
-    """Print the warnings of a conversion. Those about lost functions come last, where the user sees them."""
-    from h9s.compose import LOST
-
-    for note in conversion.notes:
-        print_warning(note)
-    for loss in conversion.losses:
-        print_warning(f"{LOST}: {loss}")
 
 
 @command("check")
@@ -334,20 +313,28 @@ def check_command(
     click.get_current_context().exit(print_check(check_installation(found), skipped, output, notes=notes))
 
 
-def _read_project(
+def project_reader(
     name: str | None, files: Sequence[str], profiles: Sequence[str], env_files: Sequence[str]
-) -> Project:
+) -> Callable[[Mapping[str, str]], Project]:
+    """Return a function that reads the project that these options name. It takes the values for variables
+    that are not set. It can be called again, even if the project comes from standard input."""
     from h9s import compose
 
     if files.count("-") > 1:
         raise UsageError("standard input can be read only once")
     if "" in files:
         raise UsageError("-c names no file")
-    return compose.read_project(
-        files or compose.default_files(Path.cwd(), os.environ),
-        environment=os.environ,
-        env_files=env_files,
-        profiles=profiles,
-        name=name or "",
-        stdin=sys.stdin.buffer.read() if "-" in files else b"",
-    )
+    stdin = sys.stdin.buffer.read() if "-" in files else b""
+
+    def read(kept: Mapping[str, str]) -> Project:
+        return compose.read_project(
+            files or compose.default_files(Path.cwd(), os.environ),
+            environment=os.environ,
+            env_files=env_files,
+            profiles=profiles,
+            name=name or "",
+            stdin=stdin,
+            kept=kept,
+        )
+
+    return read

@@ -13,7 +13,7 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.images_pb2 import LoadedImage
 from h9s.api.images.loaded_images import object_name
-from h9s.cli.stacks import images
+from h9s.cli.stacks import builder
 from h9s.client.client import Client
 from h9s.errors import CommandError
 from tests.builders.nodes import node
@@ -57,8 +57,8 @@ def loads(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     async def allow(_client: Client, _service: str) -> None:
         """The fake cluster has no roles."""
 
-    monkeypatch.setattr(images, "load_and_wait", load)
-    monkeypatch.setattr(images, "require_permission_to_load", allow)
+    monkeypatch.setattr(builder, "load_and_wait", load)
+    monkeypatch.setattr(builder.DockerBuilder, "require_permission", allow)
     return archives
 
 

@@ -15,7 +15,7 @@ from h9s.errors import RefusedError
 from h9s.kubelet.volumes.smb import smb_export
 from h9s.kubelet.volumes.smb_mount import request_for
 from h9s.stacks.data import require_data_kept
-from h9s.stacks.deployed import deployed_of
+from h9s.stacks.deploying.existing import deployed_of
 from h9s.stacks.members import Stack
 from tests.unit.compose.projects import read, refusal, web
 

@@ -14,11 +14,12 @@ import pytest
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks import stack_volumes
 from h9s.client.reporter import Reporter
-from h9s.compose import convert
-from h9s.compose.project import Places
-from h9s.compose.reading.pasted import rewrite_pasted
+from h9s.compose import Deployed, convert
+from h9s.compose.stored.editing import new_content
+from h9s.compose.stored.source import read_stored
 from h9s.errors import InvalidError
-from h9s.stacks.deployed import deployed_of
+from h9s.stacks.deploying.converting import convert_stack
+from h9s.stacks.deploying.existing import deployed_of
 from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.members import Workload
 from h9s.transfers import transfer
@@ -132,8 +133,10 @@ def test_a_relative_device_is_a_path_of_the_machine_unless_the_file_is_pasted():
     found = Converted(web("volumes: [data:/d]", top=f"volumes: {{data: {volume}}}"))
     assert found.volume_at("/d")["hostPath"] == {"path": os.path.abspath("d"), "type": "Directory"}
     assert "has to exist on a node" in found.warnings[0]
-    rewrite_pasted(model := {"volumes": {"data": volume}}, {}, Places())
-    assert model["volumes"]["data"]["driver_opts"]["device"] == "./d"
+    text = web("volumes: [data:/d]", top=f"volumes: {{data: {volume}}}")
+    project, source = read_stored(new_content(text), "shop", "prefix")
+    with pytest.raises(InvalidError, match="exists on no node"):
+        convert_stack(SHOP, project, Deployed(), source=source)
 
 
 def test_a_folder_as_a_secret_is_refused_with_the_way_out():

@@ -20,7 +20,7 @@ from h9s._pb.services_pb2 import Endpoints, Service
 from h9s.backups.isolation import policy_of
 from h9s.backups.objects import renewed
 from h9s.clock import SystemClock
-from h9s.compose import convert, read_pasted
+from h9s.compose import convert
 from h9s.proxy.dns.resolver import Resolver
 from h9s.proxy.dns.server import DnsServer
 from h9s.proxy.dns.stack_networks import SharedNames
@@ -28,6 +28,7 @@ from h9s.proxy.dns.upstream import Server, Upstream
 from h9s.proxy.dns.zone import Zone
 from h9s.proxy.policy.pods import reduce_pod
 from tests.builders.services import endpoint, endpoint_slice
+from tests.unit.compose.projects import pasted
 from tests.unit.proxy.dns.objects import all_records
 
 ON = "networks: [t2_proxy]"
@@ -65,7 +66,7 @@ class SharedNameResolver:
         namespace = namespace or stack
         self.shared.namespace_changed(None, Namespace(metadata=ObjectMeta(name=namespace)))
         lines = "".join(f"  {name}: {{image: a, {keys}}}\n" for name, keys in services.items())
-        project = read_pasted(f"services:\n{lines}networks: {NETWORKS}", default_name=stack)
+        project = pasted(f"services:\n{lines}networks: {NETWORKS}", name=stack)
         for each in map(change, convert(project, stack=stack, namespace=namespace).objects):
             name, number = f"{each.metadata.name}.{namespace}", next(self._numbers)
             if isinstance(each, Deployment):

@@ -8,16 +8,11 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from h9s.compose import Project
 from h9s.compose.conversion.context import PASSWORD_LABELS
 from h9s.compose.conversion.hosts import HOST_KEY
-from h9s.compose.project import KeyPath, Model, Reference, refuse
-from h9s.sync.checkout import FolderSource
+from h9s.compose.decrypting_source import ADVICE, DecryptingSource
+from h9s.compose.project import KeyPath, Model, Project, Reference, refuse
 
-ADVICE = (
-    "only Secrets get encrypted values: if it is not secret, leave it readable with sops' --encrypted-regex, "
-    "or move it to a file that is not encrypted"
-)
 #: Names the variables of a container that hold parts of its commands.
 _VARIABLE = "_ENCRYPTED_{}"
 _CHECK = _VARIABLE.format("HEALTHCHECK")
@@ -33,7 +28,7 @@ _SHELLS = {"sh", "ash", "bash", "dash", "fish", "ksh", "mksh", "zsh", "su", "run
 _SILENTLY = ("/bin/sh", "-c", 'exec "$@" >/dev/null 2>&1', "sh")
 
 
-def move_to_secrets(project: Project, source: FolderSource) -> None:
+def move_to_secrets(project: Project, source: DecryptingSource) -> None:
     """Rewrite the services so that their encrypted values come from the Secret that `env_file` gives them.
     Raises InvalidError for each value that cannot.
 
@@ -74,14 +69,14 @@ def _add_to_secret(service: Model, variable: str, value: str) -> None:
     service["file_variables"] = service.get("file_variables", {}) | {variable: value}
 
 
-def _move_variables(service: Model, source: FolderSource) -> None:
+def _move_variables(service: Model, source: DecryptingSource) -> None:
     given = service.get("environment", {})
     for variable in list(given):
         if source.hidden_in(given[variable] or ""):
             _add_to_secret(service, variable, given.pop(variable))
 
 
-def _move_arguments(service: Model, source: FolderSource) -> None:
+def _move_arguments(service: Model, source: DecryptingSource) -> None:
     for key in ("entrypoint", "command"):
         for index, word in enumerate(service.get(key) or ()):
             if source.hidden_in(word):
@@ -92,7 +87,7 @@ def _move_arguments(service: Model, source: FolderSource) -> None:
                 service[key][index] = Reference(f"{option}$({variable})")
 
 
-def _move_health_check(service: Model, source: FolderSource) -> str:
+def _move_health_check(service: Model, source: DecryptingSource) -> str:
     """Hide the command and the output of a check that uses an encrypted value. Return the form that it had,
     or "" if it stays as it is."""
     form, *words = service.get("healthcheck", {}).get("test") or [""]
@@ -107,7 +102,7 @@ def _move_health_check(service: Model, source: FolderSource) -> str:
     return str(form)
 
 
-def _silence_hooks(service: Model, source: FolderSource) -> None:
+def _silence_hooks(service: Model, source: DecryptingSource) -> None:
     for hook in (*service.get("post_start", ()), *service.get("pre_stop", ())):
         words = hook.get("command") or ()
         # Without a shell, `$NAME` stays as it is, and the image may have no /bin/sh.
@@ -116,14 +111,14 @@ def _silence_hooks(service: Model, source: FolderSource) -> None:
             hook["command"] = [*_SILENTLY, *hook["command"]]
 
 
-def _reads_encrypted_variable(words: Sequence[str], service: Model, source: FolderSource) -> bool:
+def _reads_encrypted_variable(words: Sequence[str], service: Model, source: DecryptingSource) -> bool:
     """Whether a command has `$NAME` for a variable of the container whose value is encrypted."""
     variables = service.get("file_variables", {})
     names = _SHELL_VARIABLE.findall(" ".join(words))
     return any(source.hidden_in(variables.get(name, "")) for name in names)
 
 
-def _reveal_passwords(service: Model, source: FolderSource) -> None:
+def _reveal_passwords(service: Model, source: DecryptingSource) -> None:
     """The conversion reads the users of Traefik's basic authentication, and puts them only into Secrets."""
     for labels in (service.get("labels", {}), service.get("deploy", {}).get("labels", {})):
         for key, value in labels.items():
@@ -131,7 +126,7 @@ def _reveal_passwords(service: Model, source: FolderSource) -> None:
                 labels[key] = _revealed(value, source)
 
 
-def _revealed(text: str, source: FolderSource) -> str:
+def _revealed(text: str, source: DecryptingSource) -> str:
     return source.reveal(text.encode()).decode()
 
 

@@ -1,0 +1,108 @@
+"""Converts a stack's project. Deploys, dry runs, plans, `--print` and `stack check` all come through here."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.stack_history_pb2 import RevisionContent
+from h9s.api.objects import object_name
+from h9s.api.workloads import pods
+from h9s.compose import Conversion, Deployed, Project, convert, files
+from h9s.compose.conversion.secret_names import SecretNames, content_key, highest_number
+from h9s.compose.stored.capture import capture
+from h9s.errors import InvalidError
+from h9s.stacks.deploying.existing import Existing
+from h9s.stacks.deploying.object_steps import keeps_pods, step_for
+from h9s.stacks.members import Stack, Workload, service_of, services_in
+from h9s.stacks.new_images import current_marks, with_marks
+
+
+@dataclass(frozen=True)
+class Converted:
+    """What a project becomes: its objects, and the content of its revision."""
+
+    conversion: Conversion
+    content: RevisionContent
+    #: The services that have the values of variables in their pods' spec.
+    plain_services: frozenset[str]
+
+
+def convert_stack(
+    stack: Stack,
+    project: Project,
+    deployed: Deployed,
+    images: Mapping[str, str] | None = None,
+    source: files.Source | None = None,
+) -> Converted:
+    """Convert the project. This asks no cluster. Raises InvalidError.
+
+    `images` has the images that replace those in the files, by service. `source` is the one that the project
+    was read from, unless that is this machine.
+    """
+    source = source or files.Source()
+    with files.using(source):
+        try:
+            with files.recording() as files_read:
+                conversion = convert(
+                    project, stack=stack.name, namespace=stack.namespace, images=images, deployed=deployed
+                )
+            source.check(conversion)
+            content = capture(project, conversion, files_read)
+        except InvalidError as error:
+            error.message = source.readable(error.message)
+            raise
+    conversion = replace(
+        conversion,
+        warnings=[source.readable(each) for each in conversion.warnings],
+        losses=[source.readable(each) for each in conversion.losses],
+    )
+    return Converted(
+        conversion, content, frozenset(conversion.services_with_values & {*deployed.plain_services})
+    )
+
+
+def secret_names(existing: Existing, last_revision: int, preferred: Mapping[str, str]) -> SecretNames:
+    """Return how the Secrets of the next revision are named. `preferred` has the names of a rollback."""
+    secrets = [each for each in existing.members if isinstance(each, Secret) and each.immutable]
+    in_templates: set[str] = set()
+    for workload in existing.workloads:
+        spec = workload.spec.template.spec
+        in_templates.update(
+            pods.references_in((*spec.init_containers, *spec.containers), spec.volumes).secrets
+        )
+    known = {}
+    # If several have the same content, the one that a workload uses comes last and wins.
+    for secret in sorted(secrets, key=lambda each: each.metadata.name in in_templates):
+        stem = secret.metadata.name.rpartition("-")[0]
+        known[content_key(stem, service_of(secret), secret.data)] = secret.metadata.name
+    # Secrets can have higher numbers than the history, if that was deleted or restored.
+    number = max(last_revision, highest_number(known.values())) + 1
+    return SecretNames(number, known | dict(preferred))
+
+
+def services_that_may_be_plain(workloads: Sequence[Workload]) -> set[str]:
+    """Return the running services that get no variable from a Secret, as an earlier release deploys them."""
+    found: set[str] = set()
+    for workload in workloads:
+        spec = workload.spec.template.spec
+        variables = [
+            each for container in (*spec.init_containers, *spec.containers) for each in container.env
+        ]
+        if not any(each.value_from.HasField("secret_key_ref") for each in variables):
+            found |= services_in(workload)
+    return found
+
+
+def services_that_keep_their_pods(
+    conversion: Conversion, workloads: Sequence[Workload], now: float
+) -> set[str]:
+    """Return the services whose running pods would stay if this conversion were deployed."""
+    current = {object_name(each): each for each in workloads}
+    found: set[str] = set()
+    for manifest in with_marks(conversion.objects, current_marks(conversion.objects, workloads)):
+        running = current.get(object_name(manifest))
+        if running is not None and keeps_pods(step_for(manifest, running, now)):
+            found |= services_in(running)
+    return found

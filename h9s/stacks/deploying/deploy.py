@@ -1,0 +1,298 @@
+"""The one way to deploy a stack.
+
+1. Read the stack and its history, and refuse to lose a variable.
+2. Convert the project, and let the cluster check the result in a dry run. A dry run or a plan ends here.
+3. Build images, and check again with them. Load them onto the nodes.
+4. Fill new claims with their files.
+5. Commit the objects and the new revision together.
+6. Clean up.
+
+Until step 5 nothing that runs is changed, with one exception: `unnamed_volumes` stops the pods of an older
+release to copy their data. New claims and loaded images can stay behind after a failure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from h9s._pb.core_pb2 import Namespace
+from h9s._pb.docker_view_pb2 import FindProxiesResponse
+from h9s._pb.stack_history_pb2 import StackHistory
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.client.objects.unchanged import require_unchanged
+from h9s.client.objects.updates import read_merge_write
+from h9s.client.reporter import Reporter, ReporterWithoutRepeats
+from h9s.compose import LOST, Conversion, files
+from h9s.compose.conversion.traefik.proxy import Proxy
+from h9s.errors import H9sError
+from h9s.stacks.deploying import service_images
+from h9s.stacks.deploying.checks import check_plan
+from h9s.stacks.deploying.converting import secret_names
+from h9s.stacks.deploying.existing import (
+    Existing,
+    deployed_of,
+    read_author,
+    read_claims,
+    read_existing,
+    read_externals,
+)
+from h9s.stacks.deploying.plan import DeployPlan
+from h9s.stacks.deploying.planning import make_plan
+from h9s.stacks.deploying.preparing import Preparation, Wanted
+from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
+from h9s.stacks.deploying.revision_writer import OvertakenError, RevisionWriter
+from h9s.stacks.deploying.unnamed_volumes import UnnamedVolumes
+from h9s.stacks.deploying.volumes import StackVolumes
+from h9s.stacks.history.revisions import pods_for_rollback
+from h9s.stacks.images import built_images, remove_unused_images
+from h9s.stacks.members import WORKLOAD_KINDS
+from h9s.stacks.proxies import read_surroundings
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+#: How often a deploy begins again because another one has finished first.
+_MAX_ATTEMPTS = 5
+
+
+async def deploy(client: Client, request: DeployRequest, caller: Caller) -> DeployResult:
+    """Deploy a stack with the client's rights, and return without waiting for its pods. Raises H9sError."""
+    caller = replace(caller, reporter=ReporterWithoutRepeats(caller.reporter))
+    with files.using(request.source):
+        for _ in range(_MAX_ATTEMPTS - 1):
+            with suppress(OvertakenError):
+                return await _deploy_once(client, request, caller)
+        return await _deploy_once(client, request, caller)
+
+
+def warn_of_conversion(conversion: Conversion, reporter: Reporter) -> None:
+    """Report the warnings of a conversion. Those about lost functions come last, where the user sees them."""
+    for note in conversion.notes:
+        reporter.warn(note)
+    for loss in conversion.losses:
+        reporter.warn(f"{LOST}: {loss}")
+
+
+async def _deploy_once(client: Client, request: DeployRequest, caller: Caller) -> DeployResult:
+    attempt = await _begin(client, request, caller)
+    images = await attempt.images_before_building()
+    checked = await attempt.check(images)
+    if request.dry_run:
+        return attempt.result(checked, checked.plan)
+    if request.builds and caller.builder is not None:
+        built = await caller.builder.build(request.builds)
+        # Builds take long, and somebody may have taken a port meanwhile.
+        attempt = await _begin(client, request, caller)
+        checked = await attempt.check(service_images.with_shared_builds(request, built))
+    return attempt.result(checked, await attempt.carry_out(checked))
+
+
+async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Attempt:
+    """Read all that the conversion depends on. Raises H9sError if the deploy cannot go on."""
+    stack = request.stack
+    surroundings = await _read_surroundings(client, request)
+    existing = await read_existing(client, stack)
+    claims = await read_claims(client, stack)
+    author = await read_author(client, stack)
+    externals = await read_externals(client, stack, request.project)
+    writer = await RevisionWriter.begin(client, request, caller, existing, author)
+    deployed = replace(
+        deployed_of(stack, claims, existing.workloads, surroundings, externals),
+        unmounts=request.unmount_volumes,
+        secret_names=secret_names(existing, writer.last_number, request.secret_names),
+    )
+    return _Attempt(
+        client,
+        request,
+        caller,
+        existing,
+        writer,
+        Preparation(client, request, caller, existing, author, deployed),
+        StackVolumes(client, stack, claims, existing.workloads, request.transfer_timeout, caller.reporter),
+        earlier_claims=frozenset(claims),
+    )
+
+
+async def _read_surroundings(client: Client, request: DeployRequest) -> FindProxiesResponse:
+    surroundings = await read_surroundings(client, request.stack, request.options)
+    if request.restored is not None:
+        surroundings.options.CopyFrom(request.restored.options)
+    if request.expects_proxy and not any(each.runs for each in surroundings.proxies):
+        surroundings.proxies.append(Proxy().running())
+    return surroundings
+
+
+@dataclass(frozen=True)
+class _Checked:
+    """What has passed the dry run."""
+
+    wanted: Wanted
+    plan: DeployPlan
+
+
+@dataclass(frozen=True)
+class _Attempt:
+    """One attempt at a deploy, with what it has read at its beginning."""
+
+    client: Client
+    request: DeployRequest
+    caller: Caller
+    existing: Existing
+    writer: RevisionWriter
+    preparation: Preparation
+    volumes: StackVolumes
+    earlier_claims: frozenset[str]
+
+    async def images_before_building(self) -> dict[str, str]:
+        """Return the images for the first dry run, in which each build is taken to give the image that
+        runs."""
+        request, builder, reporter = self.request, self.caller.builder, self.caller.reporter
+        images = service_images.images_without_building(request, self.existing)
+        if request.basis is not None:
+            await service_images.require_built_images(self.client, request.basis, self.existing)
+        elif builder is None:
+            service_images.require_images_without_builder(request, images, reporter)
+        elif request.builds:
+            await builder.require_permission(request.builds)
+            if request.dry_run:
+                names = ", ".join(each.service for each in request.builds)
+                reporter.warn(
+                    f"a plan builds nothing: if their sources have changed, these get new pods: {names}"
+                )
+        return images
+
+    async def check(self, images: Mapping[str, str]) -> _Checked:
+        """Convert the project, and try the result in a dry run. This changes nothing."""
+        reporter = self.caller.reporter
+        wanted = await self.preparation.wanted(images)
+        if (restored := self.request.restored) is not None:
+            history = self.writer.before.history
+            objects = service_images.with_earlier_images(
+                wanted.objects, restored, history, self.existing, reporter
+            )
+            wanted = replace(wanted, objects=objects)
+        warn_of_conversion(wanted.converted.conversion, reporter)
+        self.volumes.require_files(wanted.converted.conversion)
+
+        async def try_out(plan: DeployPlan) -> DeployPlan:
+            await self._require_unchanged(plan.steps)
+            return await self.writer.try_out(wanted, plan)
+
+        first = await self._plan(wanted, self.existing)
+        plan = await self._until_no_race(wanted, first, try_out)
+        await check_plan(self.client, self.existing, wanted.objects, plan, reporter)
+        return _Checked(wanted, plan)
+
+    async def carry_out(self, checked: _Checked) -> DeployPlan:
+        """Load images, fill claims, commit, and clean up. Return the plan that was committed."""
+        request, builder = self.request, self.caller.builder
+        conversion = checked.wanted.converted.conversion
+        unnamed = UnnamedVolumes(
+            self.client,
+            request.stack,
+            self.volumes.claims,
+            self.existing.workloads,
+            request.transfer_timeout,
+            self.caller.reporter,
+        )
+        carries = await unnamed.to_carry(checked.wanted.objects, may_lose=request.unmount_volumes)
+        # This deploy changes objects of these kinds before it commits, so `if_store_revision` ignores them.
+        own_kinds = (PersistentVolumeClaim, Namespace, *(WORKLOAD_KINDS if carries else ()))
+
+        async def commit(plan: DeployPlan) -> DeployPlan:
+            await self._require_unchanged(
+                [step for step in plan.steps if not isinstance(step.message, own_kinds)]
+            )
+            return await self.writer.commit(plan)
+
+        try:
+            if builder is not None:
+                await builder.load()
+            for each in carries:
+                await unnamed.carry(each)
+            is_outdated = bool(request.builds or carries or self.volumes.to_push(conversion))
+            await self.volumes.push(conversion, checked.plan.ties.nodes)
+            first = await self._plan_again(checked.wanted) if is_outdated else checked.plan
+            done = await self._until_no_race(checked.wanted, first, commit)
+        except H9sError:
+            if builder is not None and request.builds:
+                await self._remove_unused_images(self.writer.before.history)
+            raise
+
+        for each in carries:
+            await unnamed.release(each)
+        await self.volumes.mark_replaced(conversion)
+        if done.has_changes or request.prune:
+            await self._remove_unused_images(self.writer.history or self.writer.before.history)
+        return done
+
+    def result(self, checked: _Checked, plan: DeployPlan) -> DeployResult:
+        """Return what the caller learns of a plan that was tried out or committed."""
+        conversion = checked.wanted.converted.conversion
+        created_early = self.volumes.claims.keys() - self.earlier_claims
+        steps = []
+        for step in plan.stored_steps():
+            # A claim that gets files is created before the last plan is made, which then finds it existing.
+            is_new = (
+                isinstance(step.message, PersistentVolumeClaim)
+                and step.message.metadata.name in created_early
+            )
+            steps.append(Step(Action.CREATE, step.message) if is_new else step)
+        changed = (
+            self.volumes.changed_folders(conversion, self.earlier_claims)
+            if self.request.basis is None
+            else ()
+        )
+        return DeployResult(
+            steps=steps,
+            conversion=conversion,
+            orphans=plan.orphans,
+            notes=plan.ties.notes,
+            changed_folders=list(changed),
+            known_claims=frozenset(self.volumes.claims),
+            content=checked.wanted.converted.content,
+            history=self.writer.history,
+            has_new_revision=self.writer.has_new_revision,
+            has_changes=plan.has_changes,
+        )
+
+    async def _until_no_race(
+        self, wanted: Wanted, first: DeployPlan, write: Callable[[DeployPlan], Awaitable[DeployPlan]]
+    ) -> DeployPlan:
+        """Write the plan. If an object has changed in between, as a status often does, plan and write
+        again."""
+        unused = [first]
+
+        async def next_plan() -> DeployPlan:
+            return unused.pop() if unused else await self._plan_again(wanted)
+
+        return await read_merge_write(self.client, next_plan, write)
+
+    async def _plan_again(self, wanted: Wanted) -> DeployPlan:
+        existing = await read_existing(self.client, self.request.stack)
+        await self.writer.read_again()
+        return await self._plan(wanted, existing)
+
+    async def _plan(self, wanted: Wanted, existing: Existing) -> DeployPlan:
+        return await make_plan(
+            self.client,
+            self.request,
+            wanted,
+            existing,
+            self.writer.before,
+            self.caller.compute_objects,
+        )
+
+    async def _require_unchanged(self, steps: Sequence[Step]) -> None:
+        if self.request.if_store_revision is not None:
+            await require_unchanged(self.client, steps, self.request.if_store_revision)
+
+    async def _remove_unused_images(self, history: StackHistory) -> None:
+        stack = self.request.stack
+        if await built_images(self.client, stack):
+            in_use = [*(await read_existing(self.client, stack)).pods_in_use(), *pods_for_rollback(history)]
+            await remove_unused_images(self.client, stack, in_use, self.caller.reporter.warn)

@@ -1,0 +1,133 @@
+"""Works out the objects that a deploy wants, from the project and from what the stack has now.
+
+Two things keep a service's pods from being replaced without need:
+
+- A service that an earlier release has deployed has the values of variables in its pods' spec. It stays
+  *plain* for as long as nothing else replaces its pods, and then gets them from a Secret.
+- A service keeps the mark with which a new image once replaced its pods (see `h9s.stacks.new_images`).
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from h9s.api.kinds import ApiObject
+from h9s.api.stacks import syncs
+from h9s.compose import Deployed
+from h9s.compose.conversion.context import label_value
+from h9s.stacks.deploying import converting
+from h9s.stacks.deploying.converting import Converted
+from h9s.stacks.deploying.existing import Author, Existing
+from h9s.stacks.deploying.request import Caller, DeployRequest
+from h9s.stacks.members import Workload, service_of, services_in
+from h9s.stacks.new_images import current_marks, find_new_images, with_marks
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+@dataclass(frozen=True)
+class Wanted:
+    """What a deploy is going to write."""
+
+    converted: Converted
+    #: The converted objects, with the marks and annotations that the deploy adds.
+    objects: list[ApiObject]
+
+
+@dataclass(frozen=True)
+class Preparation:
+    """The conversions of one deploy."""
+
+    client: Client
+    request: DeployRequest
+    caller: Caller
+    existing: Existing
+    author: Author
+    deployed: Deployed
+
+    async def wanted(self, images: Mapping[str, str]) -> Wanted:
+        """Return the objects. `images` has those that replace the images in the files, by service."""
+        if (restored := self.request.restored) is not None:
+            plain = [name for name, service in restored.services.items() if service.plain]
+            converted = await self._convert(images, plain)
+            marks = {name: service.new_image_at for name, service in restored.services.items()}
+        else:
+            converted, new_marks = await self._convert_with_few_restarts(images)
+            marks = current_marks(converted.conversion.objects, self.existing.workloads) | new_marks
+        if self.author.secrets_denial and converted.plain_services:
+            self.caller.reporter.warn(
+                f"whoever may see the pods of {', '.join(sorted(converted.plain_services))} sees the values"
+                " of"
+                f" their variables, because you may not write Secrets: {self.author.secrets_denial}"
+            )
+        objects = with_marks(converted.conversion.objects, marks)
+        return Wanted(converted, [self._with_origin(each) for each in objects])
+
+    async def _convert_with_few_restarts(self, images: Mapping[str, str]) -> tuple[Converted, dict[str, str]]:
+        """Return the conversion in which only those services are plain that keep their pods, and the marks of
+        the services that get a new image."""
+        workloads = self.existing.workloads
+        converted = await self._convert(images, converting.services_that_may_be_plain(workloads))
+        new_marks = await self._new_marks(converted)
+        if not converted.plain_services or self.author.secrets_denial:
+            return converted, new_marks
+        keeping = await self.caller.compute_objects(
+            partial(
+                converting.services_that_keep_their_pods,
+                converted.conversion,
+                workloads,
+                self.client.clock.wall(),
+            )
+        )
+        for workload in workloads:
+            if service_of(workload) in new_marks:
+                keeping -= services_in(workload)
+        if not converted.plain_services <= keeping:
+            converted = await self._convert(images, converted.plain_services & keeping)
+        return converted, new_marks
+
+    async def _convert(self, images: Mapping[str, str], plain_services: Collection[str]) -> Converted:
+        request = self.request
+        if self.author.secrets_denial:
+            # Such a user could deploy with earlier releases, and still can.
+            plain_services = {label_value(name) for name in request.project.services}
+        deployed = replace(self.deployed, plain_services=plain_services)
+        return await self.caller.compute_files(
+            partial(
+                converting.convert_stack, request.stack, request.project, deployed, images, request.source
+            )
+        )
+
+    async def _new_marks(self, converted: Converted) -> dict[str, str]:
+        request, reporter = self.request, self.caller.reporter
+        if request.basis is not None:
+            # A redeploy updates no image.
+            return {}
+        found = await find_new_images(
+            self.client,
+            converted.conversion.objects,
+            self.existing.workloads,
+            self.existing.own_pods,
+            pull=request.pull,
+        )
+        if not request.pull:
+            for warning in found.changes():
+                reporter.warn(warning)
+        if not request.dry_run:
+            for warning in found.doubts():
+                reporter.warn(warning)
+        return found.marks
+
+    def _with_origin(self, obj: ApiObject) -> ApiObject:
+        """Return a workload from Git with the annotation that names its commit. That restarts no pod."""
+        git = self.request.git
+        if git is None or not isinstance(obj, Workload):
+            return obj
+        workload = copy.deepcopy(obj)
+        workload.metadata.annotations[syncs.ORIGIN] = syncs.origin_text(git.sync, git.commit)
+        return workload

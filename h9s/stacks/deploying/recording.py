@@ -1,0 +1,67 @@
+"""Decides whether a deploy is a new revision, and what the stack's history then says. Pure.
+
+A deploy is a new revision if it changes an object, a file, a variable or an option, or if the stack was
+changed since its last revision. So deploying the same files again adds nothing to the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision
+from h9s.api.kinds import ApiObject
+from h9s.api.stacks.stack_history import Change, Difference
+from h9s.stacks.deploying.plan import DeployPlan
+from h9s.stacks.deploying.preparing import Wanted
+from h9s.stacks.history import revisions
+
+
+@dataclass(frozen=True)
+class Before:
+    """The stack before a deploy."""
+
+    #: Its history, with the outcome of the last revision.
+    history: StackHistory
+    #: The content of the last revision, or None if there is none or it is gone.
+    content: RevisionContent | None
+    members: Sequence[ApiObject]
+    #: What was changed since the last revision.
+    gap: Sequence[Difference]
+
+
+def next_history(
+    before: Before, wanted: Wanted, plan: DeployPlan, header: StackRevision, namespace: str
+) -> StackHistory | None:
+    """Return the history with the deploy's revision, or None if the deploy is no new revision.
+
+    `plan` has the answer of a dry run. `header` has what the deploy knows of its revision beforehand, such as
+    its number and its author.
+    """
+    converted, conversion = wanted.converted, wanted.converted.conversion
+    steps = plan.stored_steps()
+    changes = revisions.service_changes(before.members, steps)
+    last = before.history.revisions[-1] if before.history.revisions else None
+    if last is not None and before.content is not None:
+        changes += revisions.content_changes(before.content, converted.content)
+        if last.options != conversion.record.options:
+            changes.append("options")
+        is_changed_outside = any(each.change is not Change.SCALED for each in before.gap)
+        has_other_origin = (last.git.sync, last.git.folder) != (header.git.sync, header.git.folder)
+        if not (changes or plan.has_changes or is_changed_outside or has_other_origin):
+            return None
+
+    revision = StackRevision(
+        changes=revisions.shortened(changes),
+        gap=revisions.shortened([str(each) for each in before.gap]),
+        services=revisions.services_of(wanted.objects, converted.plain_services),
+        orphans=plan.orphans,
+        options=conversion.record.options,
+        copies=[folder.claim for folder in conversion.folders if folder.is_copy],
+    )
+    revision.MergeFrom(header)
+    history = revisions.appended(before.history, revision, revisions.members_after(before.members, steps))
+    history.namespace = namespace
+    warnings = [*conversion.losses, *conversion.notes, *plan.ties.warnings]
+    history.warnings[:] = revisions.without_values(warnings, converted.content)
+    return history

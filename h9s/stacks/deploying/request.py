@@ -1,0 +1,128 @@
+"""What a caller passes to `deploy`, and what it gets back."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol, TypeVar
+
+from h9s._pb.docker_view_pb2 import StackOptions
+from h9s._pb.stack_history_pb2 import GitOrigin, RevisionContent, StackHistory, StackRevision
+from h9s.api.managed_fields.steps import Step
+from h9s.api.stacks.stack_history import DEPLOY, ROLL_BACK
+from h9s.client.reporter import Reporter
+from h9s.compose import Build, Conversion, Folder, Project
+from h9s.compose.files import Source
+from h9s.stacks.members import Stack
+
+R = TypeVar("R")
+
+
+@dataclass(frozen=True)
+class DeployRequest:
+    """What to deploy, and how."""
+
+    stack: Stack
+    project: Project
+    #: The source that the project was read from.
+    source: Source = field(default_factory=Source)
+    #: The options that were given. They go on top of those that the stack remembers.
+    options: StackOptions = field(default_factory=StackOptions)
+    #: The images to build. If the caller has no builder, these services keep the image that they have.
+    builds: Sequence[Build] = ()
+    #: Check everything, and change nothing.
+    dry_run: bool = False
+    #: Remove the services that the files do not have.
+    prune: bool = False
+    #: Let services lose volumes that the files no longer mount.
+    unmount_volumes: bool = False
+    #: Ask the registries which images the tags stand for now.
+    pull: bool = False
+    #: Refuse if one of the stack's objects has changed since this revision of the cluster's store.
+    if_store_revision: int | None = None
+    #: Refuse unless this is the stack's last revision. With 0, the stack must have none.
+    if_stack_revision: int | None = None
+    #: Convert as if a Traefik ran, because the caller is about to deploy one.
+    expects_proxy: bool = False
+    #: How long a pod that takes a folder's files may need to start, in seconds. 0 means no limit.
+    transfer_timeout: float = 180.0
+
+    #: One of the actions in `h9s.api.stacks.stack_history`.
+    action: str = DEPLOY
+    #: Where the files come from, for the history: a commit, or the name of a folder.
+    git: GitOrigin | None = None
+    folder: str = ""
+    #: For a rollback or a redeploy: the revision whose files these are. The services get its images.
+    basis: StackRevision | None = None
+    #: For a rollback: the names that its Secrets had, so that the pods become exactly what they were.
+    secret_names: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def restored(self) -> StackRevision | None:
+        """The revision that a rollback brings back."""
+        return self.basis if self.action == ROLL_BACK else None
+
+
+class Compute(Protocol):
+    """Runs pure work that can take seconds. A server does that in another process, within limits."""
+
+    def __call__(self, work: Callable[[], R], /) -> Awaitable[R]: ...
+
+
+async def compute_here(work: Callable[[], R], /) -> R:
+    """Run the work at once, in this process."""
+    return work()
+
+
+class Builder(Protocol):
+    """Builds images on the caller's machine, and hands them to the nodes."""
+
+    async def require_permission(self, builds: Sequence[Build]) -> None:
+        """Raise H9sError before a long build if its result could not be handed out."""
+
+    async def build(self, builds: Sequence[Build]) -> dict[str, str]:
+        """Build the images, and return the name that each service's image will have in the cluster."""
+
+    async def load(self) -> None:
+        """Hand those of the built images to the nodes that the cluster lacks."""
+
+
+@dataclass(frozen=True)
+class Caller:
+    """What differs between howbectl, the gateway and a sync. None of it changes the objects."""
+
+    reporter: Reporter
+    #: For work on the user's files.
+    compute_files: Compute = compute_here
+    #: For work on the converted objects.
+    compute_objects: Compute = compute_here
+    builder: Builder | None = None
+
+
+@dataclass(frozen=True)
+class DeployResult:
+    """What a deploy has done, or in a dry run would do."""
+
+    #: For each object, with the object as the cluster stores it. The history is not among them.
+    steps: Sequence[Step]
+    conversion: Conversion
+    #: The services that stay although the files do not have them.
+    orphans: Sequence[str]
+    #: Remarks about the machines that host folders tie services to.
+    notes: Sequence[str]
+    #: The mounted folders that differ from what their volumes once got, each with a sentence that says so.
+    changed_folders: Sequence[tuple[Folder, str]]
+    #: The claims that existed before the deploy, or that it has created to fill them.
+    known_claims: frozenset[str]
+    #: The files and variables that were deployed.
+    content: RevisionContent
+    #: The history after the deploy, or None if the deploy could not be stored in it.
+    history: StackHistory | None
+    has_new_revision: bool
+    #: Whether any of the stack's objects is written or deleted.
+    has_changes: bool
+
+    @property
+    def revision(self) -> StackRevision | None:
+        """The stack's revision after the deploy."""
+        return self.history.revisions[-1] if self.history else None

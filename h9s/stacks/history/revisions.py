@@ -1,0 +1,188 @@
+"""Works out a stack's next revision, and the one that a rollback returns to. Pure."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from h9s._pb.core_pb2 import Pod
+from h9s._pb.stack_history_pb2 import RevisionContent, RevisionService, StackHistory, StackRevision
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.objects import object_name
+from h9s.api.stacks.stack_history import (
+    COMPARED_KINDS,
+    KEPT_REVISIONS,
+    NOT_UP,
+    Change,
+    Difference,
+    deployed_object,
+)
+from h9s.api.volumes import host_folders
+from h9s.diagnosis.verdict import listed
+from h9s.stacks.images import BUILT_PREFIX
+from h9s.stacks.members import Workload, images_of, service_of
+from h9s.stacks.new_images import mark_of
+
+#: How many lines a revision keeps of its changes and its gap, and the history of its warnings.
+_MAX_LINES = 20
+_MAX_LINE_LENGTH = 500
+#: A shorter value, such as `1` or `on`, is no password, and would be found in many words.
+_SHORTEST_SECRET = 3
+
+
+def appended(history: StackHistory, revision: StackRevision, members: Iterable[ApiObject]) -> StackHistory:
+    """Return the history with a further revision. `members` are the stack's objects once that is stored."""
+    result = copy.deepcopy(history)
+    result.revisions.append(revision)
+    del result.revisions[:-KEPT_REVISIONS]
+    result.objects.clear()
+    result.ties.clear()
+    for each in members:
+        if isinstance(each, COMPARED_KINDS):
+            result.objects[object_name(each)].CopyFrom(deployed_object(each))
+        elif isinstance(each, PersistentVolumeClaim) and host_folders.is_tie(each):
+            result.ties[host_folders.folder_of(each)] = host_folders.node_of(each)
+    return result
+
+
+def members_after(members: Iterable[ApiObject], steps: Iterable[Step]) -> list[ApiObject]:
+    """Return the stack's objects once the steps are carried out."""
+    by_name = {object_name(each): each for each in members}
+    for step in steps:
+        if step.action is Action.PRUNE:
+            by_name.pop(object_name(step.message), None)
+        else:
+            by_name[object_name(step.message)] = step.message
+    return list(by_name.values())
+
+
+def services_of(objects: Iterable[ApiObject], plain_services: Collection[str]) -> dict[str, RevisionService]:
+    """Return what a revision notes of the services among these objects."""
+    services = {}
+    for workload in objects:
+        if isinstance(workload, Workload):
+            for name, image in images_of(workload.spec.template, service_of(workload)).items():
+                services[name] = RevisionService(
+                    image=image,
+                    built=image.startswith(BUILT_PREFIX),
+                    new_image_at=mark_of(workload),
+                    plain=name in plain_services,
+                )
+    return services
+
+
+def service_changes(members: Sequence[ApiObject], steps: Sequence[Step]) -> list[str]:
+    """Return what the steps do to the stack's services, in words that have no variable's value."""
+    before = services_of(members, ())
+    after = services_of(members_after(members, steps), ())
+    touched = {service_of(step.message) for step in steps if step.action in (Action.CREATE, Action.UPDATE)}
+    # Deleting a Secret that an old pod has used is no change of its service.
+    touched |= {
+        service_of(step.message)
+        for step in steps
+        if step.action is Action.PRUNE and isinstance(step.message, COMPARED_KINDS)
+    }
+    changes = []
+    if added := sorted(after.keys() - before.keys()):
+        changes.append(f"added {listed(added)}")
+    if removed := sorted(before.keys() - after.keys()):
+        changes.append(f"removed {listed(removed)}")
+    otherwise_changed = []
+    for name in sorted(before.keys() & after.keys()):
+        if before[name].image != after[name].image:
+            changes.append(f"{name}: {_image_change(before[name], after[name])}")
+        elif before[name].new_image_at != after[name].new_image_at:
+            changes.append(f"{name}: another version of {after[name].image}")
+        elif name in touched:
+            otherwise_changed.append(name)
+    if otherwise_changed:
+        changes.append(f"changed {listed(otherwise_changed)}")
+    return changes
+
+
+def _image_change(before: RevisionService, after: RevisionService) -> str:
+    return "another build" if before.built and after.built else f"{before.image} -> {after.image}"
+
+
+def content_changes(before: RevisionContent, after: RevisionContent) -> list[str]:
+    """Return which files, variables and profiles differ. The folder that they come from does not count."""
+    changes = []
+    if files := _differing(
+        {path: file.content for path, file in before.files.items()},
+        {path: file.content for path, file in after.files.items()},
+    ):
+        changes.append(f"files: {listed(files)}")
+    elif before.compose_files != after.compose_files:
+        changes.append("the order of the Compose files")
+    if variables := _differing(
+        {name: variable.value for name, variable in before.variables.items()},
+        {name: variable.value for name, variable in after.variables.items()},
+    ):
+        changes.append(f"variables: {listed(variables)}")
+    if before.profiles != after.profiles:
+        changes.append(f"profiles: {listed(list(after.profiles)) if after.profiles else 'none'}")
+    return changes
+
+
+def _differing(before: Mapping[str, bytes], after: Mapping[str, bytes]) -> list[str]:
+    return sorted(key for key in before.keys() | after.keys() if before.get(key) != after.get(key))
+
+
+def shortened(lines: Sequence[str]) -> list[str]:
+    """Return as much of these lines as a history keeps."""
+    kept = [line[:_MAX_LINE_LENGTH].encode(errors="replace").decode() for line in lines[:_MAX_LINES]]
+    if len(lines) > _MAX_LINES:
+        kept.append(f"and {len(lines) - _MAX_LINES} more")
+    return kept
+
+
+def without_values(lines: Sequence[str], content: RevisionContent) -> list[str]:
+    """Return `shortened` lines with `${NAME}` in place of each variable's value, since viewers read them."""
+    values = {variable.value.decode(errors="replace"): name for name, variable in content.variables.items()}
+    # Longer values come first, because they may contain shorter ones.
+    longest_first = sorted((each for each in values if len(each) >= _SHORTEST_SECRET), key=len, reverse=True)
+    cleaned = list(lines)
+    for index, line in enumerate(lines[:_MAX_LINES]):
+        cleaned[index] = line
+        for value in longest_first:
+            cleaned[index] = cleaned[index].replace(value, f"${{{values[value]}}}")
+    return shortened(cleaned)
+
+
+def rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRevision | None:
+    """Return the revision that a rollback returns to unless the user names one, or None if there is none.
+
+    1. A revision that was not up is passed over. One whose outcome is unknown is not.
+    2. If the stack was changed since its last revision (`gap`), the rollback takes back only that change.
+    3. After a rollback, the next one goes further back, and not to the revision that was just left.
+    """
+    if not history.revisions:
+        return None
+    latest = history.revisions[-1]
+    # An autoscaler changes replicas all the time.
+    if latest.outcome != NOT_UP and any(each.change is not Change.SCALED for each in gap):
+        return latest
+    limit = latest.restored or latest.number
+    for revision in reversed(history.revisions):
+        if revision.number == limit and revision.restored:
+            limit = revision.restored
+        elif revision.number < limit and revision.outcome != NOT_UP:
+            return revision
+    return None
+
+
+def pods_for_rollback(history: StackHistory) -> list[Pod]:
+    """Return pods that stand for the built images and copies of folders that must be kept: those of the last
+    revision, and of the one that a rollback would return to."""
+    pods = []
+    for revision in (*history.revisions[-1:], rollback_target(history, ())):
+        if revision is not None:
+            pod = Pod()
+            for service in revision.services.values():
+                pod.spec.containers.add(image=service.image)
+            for claim in revision.copies:
+                pod.spec.volumes.add().persistent_volume_claim.claim_name = claim
+            pods.append(pod)
+    return pods
