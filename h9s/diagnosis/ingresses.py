@@ -173,6 +173,14 @@ def _held(ingress: Ingress) -> Verdict:
     )
 
 
+def sends_requests_on(ingress: Ingress) -> bool:
+    """Return whether any request can get to the pods: the Ingress is not closed, and does not redirect."""
+    from h9s.api.ingress.routing.annotations import annotations_of
+
+    options = annotations_of(ingress, ()).backend
+    return not (options.is_closed or options.redirect or _denies_everybody(options))
+
+
 def _denies_everybody(options: BackendOptions) -> bool:
     """Return whether the denied address ranges cover all allowed ones. Without allowed ranges, only IPv4 is
     considered. Allowed IPv6 ranges count as covered only if `::/0` is denied."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from h9s._pb.apps_pb2 import DaemonSet, ReplicaSet
 from h9s._pb.batch_pb2 import Job
@@ -16,22 +17,23 @@ from h9s._pb.networking_pb2 import (
     NetworkPolicyPeer,
     NetworkPolicyPort,
 )
-from h9s._pb.services_pb2 import Endpoint, EndpointSlice, EndpointSlicePort, Service
+from h9s._pb.services_pb2 import Endpoint, EndpointSlice, EndpointSlicePort, Service, ServicePort
 from h9s.api.fields import FieldRequirement
 from h9s.api.ingress import ingress_classes
-from h9s.api.ingress.ingress_backends import NOT_FOLLOWED, backends_of, find_port
+from h9s.api.ingress.ingress_backends import NOT_FOLLOWED, backends_of, endpoint_port, find_port
+from h9s.api.ingress.ingress_secrets import NGINX_PREFIX
 from h9s.api.labels import Selector
 from h9s.api.network import services
 from h9s.api.objects import controller_of
 from h9s.api.stacks import stack_labels
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.workloads import pods
-from h9s.diagnosis.ingresses import ingress_problem
+from h9s.diagnosis.ingresses import ingress_problem, sends_requests_on
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import trouble_of
 from h9s.diagnosis.readiness import no_match_hint
 from h9s.diagnosis.snapshot import Query, Snapshot
-from h9s.diagnosis.verdict import STATELESS, State, Verdict, command, is_deleted, listed, worst
+from h9s.diagnosis.verdict import STATELESS, Level, State, Verdict, command, is_deleted, listed, worst
 from h9s.diagnosis.workloads import REPLICATED, Replicated, counts_of, of_workload, pods_of
 from h9s.errors import InvalidError
 
@@ -185,11 +187,7 @@ def _of_unmatched_selector(service: Service, snapshot: Snapshot) -> Verdict:
 def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snapshot: Snapshot) -> Verdict:
     """Judge a Service by the network policies of its pods. Only a port that no client may reach is reported.
     Whether the right clients may reach it is for the user to say, so the policies are given as evidence."""
-    policies = [
-        (Selector.from_label_selector(each.spec.pod_selector), each)
-        for each in snapshot.find(NetworkPolicy, service.metadata.namespace)
-        if "Ingress" in (each.spec.policy_types or ["Ingress"])
-    ]
+    policies = _incoming_policies(service, snapshot)
     selected = _selected(service, snapshot) if policies else ()
     selecting: dict[str, NetworkPolicy] = {}
     # A Service that also forwards unlisted ports may be in use even if the listed ones are closed.
@@ -215,6 +213,15 @@ def _behind_policies(service: Service, ports: Sequence[EndpointSlicePort], snaps
     )
     step = f"add an ingress rule for {port}: {command('edit', first)}"
     return Verdict("warning", "Blocked", cause, step, evidence).through(first)
+
+
+def _incoming_policies(service: Service, snapshot: Snapshot) -> list[tuple[Selector, NetworkPolicy]]:
+    """Return the policies for incoming connections in the Service's namespace, with their selectors."""
+    return [
+        (Selector.from_label_selector(each.spec.pod_selector), each)
+        for each in snapshot.find(NetworkPolicy, service.metadata.namespace)
+        if "Ingress" in (each.spec.policy_types or ["Ingress"])
+    ]
 
 
 def _rule_opens(allowed: Sequence[NetworkPolicyPort], port: EndpointSlicePort, pod: Pod) -> bool:
@@ -293,6 +300,7 @@ def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -
     title = f"the Service “{backend.service.name}”"
     if not (service := snapshot.get(Service, ingress.metadata.namespace, backend.service.name)):
         return Verdict("error", "No Service", f"{title} does not exist", f"create it, or {step}")
+    port = find_port(service, wanted)
     if service.spec.type == "ExternalName":
         cause = f"{title} {NOT_FOLLOWED}"
         if not snapshot.sees(Query(IngressClass), Query(Node)):
@@ -301,7 +309,11 @@ def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -
             )
         if ingress_classes.is_ours(ingress, snapshot.find(IngressClass), snapshot.find(Node)):
             return Verdict("error", "Bad backend", cause, step).through(service)
-    elif find_port(service, wanted) is None:
+    elif stack_labels.has_all_ports(service) and (port is None or _is_placeholder(port)):
+        cause = f"{title} forwards all ports, but {wanted.name or wanted.number} names no port of its program"
+        step = f"use the number of the port at which the program listens: {command('edit', ingress)}"
+        return Verdict("error", "Port missing", cause, step).through(service)
+    elif port is None:
         ports = [
             f"{(wanted.name and each.name) or each.port}/{each.protocol or 'TCP'}"
             for each in service.spec.ports
@@ -309,9 +321,133 @@ def _of_backend(ingress: Ingress, backend: IngressBackend, snapshot: Snapshot) -
         cause = f"{title} has no TCP port {wanted.name or wanted.number}"
         evidence = (f"its ports: {listed(ports, 10) or 'none'}",)
         return Verdict("error", "Port missing", cause, step, evidence).through(service)
-    if (verdict := _of_endpoints(service, snapshot)).level == "ok":
-        return _READY._replace(evidence=verdict.evidence)
-    return verdict.through(service, cause=verdict.cause and f"at {title}, {verdict.cause}")
+    verdict = _of_endpoints(service, snapshot)
+    if verdict.level != "ok":
+        return verdict.through(service, cause=verdict.cause and f"at {title}, {verdict.cause}")
+    if port is not None:
+        if dropped := _dropped_requests(ingress, service, port, snapshot):
+            return dropped.through(service, evidence=verdict.evidence)
+        if port not in service.spec.ports:
+            remark = (
+                f"{title} forwards port {port.port} without listing it: if requests get 503, check that the "
+                "program listens at that port, on 0.0.0.0"
+            )
+            return _READY._replace(evidence=(*verdict.evidence, remark))
+    return _READY._replace(evidence=verdict.evidence)
+
+
+def _is_placeholder(port: ServicePort) -> bool:
+    return (port.name, port.port) == stack_labels.PLACEHOLDER_PORT
+
+
+def _dropped_requests(
+    ingress: Ingress, service: Service, port: ServicePort, snapshot: Snapshot
+) -> Verdict | None:
+    """Return a verdict if network policies drop the requests of howbe-ingress to a pod of the Service.
+
+    These requests come from a machine's address, which no selector matches. Only the pod's own machine is
+    always admitted.
+    """
+    closed = _closed_to_machines(service, port, snapshot)
+    if not closed or not sends_requests_on(ingress):
+        return None
+    if snapshot.sees(Query(IngressClass), Query(Node)):
+        closed = _away_from_a_controller(closed, ingress, snapshot)
+        level: Level = "warning"
+    elif ingress_classes.class_of(ingress) in ("", ingress_classes.DEFAULT_CLASS):
+        # The user may not see whether there is another machine.
+        level = "idle"
+    else:
+        return None
+    if not closed:
+        return None
+    _, number, policy = closed[0]
+    cause = (
+        f"the NetworkPolicy “{policy.metadata.name}” does not open port {number} to other machines, so "
+        "requests fail if they arrive at a machine that does not run the pod"
+    )
+    step = _how_to_open(number, policy, ingress)
+    return Verdict(level, "Blocked" if level == "warning" else State.UNKNOWN, cause, step).through(policy)
+
+
+def _how_to_open(port: int, policy: NetworkPolicy, ingress: Ingress) -> str:
+    if stack_labels.STACK_LABEL not in policy.metadata.labels:
+        return (
+            f"add an ingress rule for port {port} without `from`, or with an ipBlock for the machines: "
+            f"{command('edit', policy)}"
+        )
+    # The next deploy would undo a change to the stack's own policy.
+    step = f"create another NetworkPolicy that allows port {port} from everywhere"
+    # The key has no counterpart of annotations, which may ask for a password.
+    if any(key.startswith(NGINX_PREFIX) for key in ingress.metadata.annotations):
+        return step
+    host = next((each.host for each in ingress.spec.rules if each.host and "*" not in each.host), "HOST")
+    return (
+        f"replace this Ingress with `x-h9s-host: {host}:{port}` on the service in the Compose file, which "
+        f"opens the port; or {step}"
+    )
+
+
+class _ClosedPort(NamedTuple):
+    """A port of a pod that other machines cannot reach, and one of the policies that select the pod."""
+
+    pod: Pod
+    number: int
+    policy: NetworkPolicy
+
+
+def _closed_to_machines(service: Service, port: ServicePort, snapshot: Snapshot) -> list[_ClosedPort]:
+    """Return the pods at which this port of the Service is closed to other machines.
+
+    Any ipBlock counts as open, because the machines' addresses depend on the network's transport.
+    """
+    policies = _incoming_policies(service, snapshot)
+    if not policies:
+        return []
+    namespace, name = service.metadata.namespace, service.metadata.name
+    slices = snapshot.find(EndpointSlice, namespace, ("label", services.SERVICE_NAME_LABEL, name))
+    numbers = {endpoint_port(service, port, each) for each in slices} - {0}
+    closed = []
+    for pod in _selected(service, snapshot):
+        own = [each for selector, each in policies if selector.matches(pod.metadata.labels)]
+        if not own or pod.spec.host_network or not pod.spec.node_name:
+            continue
+        rules = [
+            rule for each in own for rule in each.spec.ingress if _admits_machines(getattr(rule, "from"))
+        ]
+        # A named target port may have another number in each pod, so one open number is enough.
+        is_open = any(
+            _rule_opens(rule.ports, EndpointSlicePort(port=number), pod)
+            for rule in rules
+            for number in numbers
+        )
+        if numbers and not is_open:
+            closed.append(_ClosedPort(pod, min(numbers), own[0]))
+    return closed
+
+
+def _admits_machines(peers: Sequence[NetworkPolicyPeer]) -> bool:
+    return not peers or any(peer.ip_block.cidr for peer in peers)
+
+
+def _away_from_a_controller(
+    closed: list[_ClosedPort], ingress: Ingress, snapshot: Snapshot
+) -> list[_ClosedPort]:
+    """Return those of the ports to which howbe-ingress sends the Ingress's requests from another machine."""
+    classes, nodes = snapshot.find(IngressClass), snapshot.find(Node)
+    machines = {each.metadata.name: _machine_of(each) for each in nodes}
+    serving = {
+        machines[each.metadata.name]
+        for each in nodes
+        if ingress_classes.serves(each) and ingress_classes.is_ours(ingress, classes, [each])
+    }
+    return [each for each in closed if serving - {machines.get(each.pod.spec.node_name)}]
+
+
+def _machine_of(node: Node) -> str:
+    """Return what tells the node's machine from others. Nodes that share a machine have the same address."""
+    addresses = (each.address for each in node.status.addresses if each.type == "InternalIP")
+    return next(addresses, node.metadata.name)
 
 
 def of_secret(secret: Secret, snapshot: Snapshot) -> Verdict:

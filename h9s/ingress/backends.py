@@ -10,7 +10,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from h9s._pb import services_pb2
+from h9s._pb import networking_pb2, services_pb2
+from h9s.api.ingress.ingress_backends import endpoint_port, find_port
 from h9s.api.rules.check import is_ip_address
 
 #: The appProtocol of programs that use HTTP/2 without TLS.
@@ -46,14 +47,13 @@ def backend_of(
 ) -> Backend:
     """Return the backend of the Service's TCP port `number`. If no endpoint is ready, it has those that are
     terminating but still serving."""
-    tcp = (port for port in service.spec.ports if port.protocol in ("", "TCP"))
-    port = next((port for port in tcp if port.port == number), None)
+    port = find_port(service, networking_pb2.ServiceBackendPort(number=number))
     if port is None:
         return Backend()
     ready: dict[Address, None] = {}
     terminating: dict[Address, None] = {}
     for endpoint_slice in slices:
-        target_port = next((each.port for each in endpoint_slice.ports if each.name == port.name), 0)
+        target_port = endpoint_port(service, port, endpoint_slice)
         if not target_port or endpoint_slice.address_type == "FQDN":
             continue
         for endpoint in endpoint_slice.endpoints:

@@ -65,3 +65,26 @@ def test_a_restore_that_would_replace_something_is_recognized_from_both_releases
     program += f"console.log(JSON.stringify({json.dumps(statuses)}.map((each) => wouldReplace(each))));"
     printed = subprocess.check_output(["node", "--input-type=module"], input=program, text=True)
     assert json.loads(printed) == ["it would replace pod/a", "it would replace pod/a", ""]
+
+
+def test_a_route_leads_to_any_port_of_a_stacks_service():
+    state = """
+    const backend = { service: { name: "web", port: { number: 3000 } } };
+    const ingress = { metadata: { namespace: "a" }, spec: { defaultBackend: backend } };
+    const slice = { ports: [{ name: "any", port: 65535 }], endpoints: [{ addresses: ["10.0.0.1"] }] };
+    const cluster = { all: () => [ingress], slicesOf: () => [slice] };
+    const memoized = (kinds, compute) => compute;
+    // Node 20 lacks this. All routes here lead to one Service.
+    Map.groupBy ??= (items, keyOf) => new Map([[keyOf(items[0]), items]]);
+    """
+    check = """
+    const metadata = { namespace: "a", name: "web", annotations: { "h9s.io/all-ports": "true" } };
+    const service = { metadata, spec: { ports: slice.ports } };
+    const reached = (each) => portsOf(each).flatMap((port) => endpointsOf(each, port).map((it) => it.port));
+    console.log(`${reached(service)} ${reached({ ...service, metadata: { ...metadata, annotations: {} } })}`);
+    """
+    module = re.sub(r"^import .*", "", (STATIC / "cluster/traffic.js").read_text(), flags=re.MULTILINE)
+    printed = subprocess.check_output(
+        ["node", "--input-type=module"], input=state + module + check, text=True
+    )
+    assert printed.strip() == "65535,3000 65535"

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from h9s._pb import networking_pb2, services_pb2
+from h9s._pb import networking_pb2
+from h9s.api.ingress.ingress_backends import endpoint_port, find_port
 from h9s.api.network.services import SERVICE_NAME_LABEL
 from h9s.cli.describe.description import Description, Section
 from h9s.cli.describe.endpoints import ready_text
@@ -71,10 +72,7 @@ def _backend_endpoints(backend: networking_pb2.IngressBackend, related: Related)
         return "there is no such Service"
     if service.spec.type == "ExternalName":
         return "the Service is only an alias for another name"
-    port = next(
-        (each for each in service.spec.ports if wanted.port in _port_references(each)),
-        None,
-    )
+    port = find_port(service, wanted.port)
     if port is None:
         return "the Service has no such port"
     addresses: list[str] = []
@@ -86,18 +84,9 @@ def _backend_endpoints(backend: networking_pb2.IngressBackend, related: Related)
             for each in endpoint_slice.endpoints
             if each.addresses and ready_text(each.conditions) == "yes"
         ]
-        for served in endpoint_slice.ports:
-            if served.name == port.name:
-                addresses += [f"{endpoint.addresses[0]}:{served.port}" for endpoint in ready]
+        if number := endpoint_port(service, port, endpoint_slice):
+            addresses += [f"{endpoint.addresses[0]}:{number}" for endpoint in ready]
     return shortened(addresses) if addresses else "no ready endpoints"
-
-
-def _port_references(port: services_pb2.ServicePort) -> list[networking_pb2.ServiceBackendPort]:
-    """Return the ways in which a backend can refer to this port: by its number, and by its name."""
-    return [
-        networking_pb2.ServiceBackendPort(number=port.port),
-        *([networking_pb2.ServiceBackendPort(name=port.name)] if port.name else []),
-    ]
 
 
 def describe_network_policy(description: Description, policy: networking_pb2.NetworkPolicy) -> None:

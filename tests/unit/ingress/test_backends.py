@@ -1,5 +1,6 @@
 from h9s._pb import networking_pb2, services_pb2
 from h9s.api.ingress.ingress_backends import find_port
+from h9s.api.stacks.stack_labels import ALL_PORTS
 from h9s.ingress.backends import Address, backend_of
 from tests.builders.services import endpoint, endpoint_slice, port, service
 
@@ -63,3 +64,12 @@ def test_the_protocol_and_affinity_come_from_the_service():
 def test_addresses_that_haproxy_cannot_parse_are_ignored():
     odd = endpoint_slice(endpoint("fe80::1%eth0"), endpoint("10.0.0.1\n    server x"), endpoint("10.0.0.2"))
     assert hosts(backend_of(service(), 80, [odd])) == ["10.0.0.2"]
+
+
+def test_the_service_of_a_stack_has_every_port_by_its_number():
+    of = service(ports=[port("http", 80)])
+    of.metadata.annotations[ALL_PORTS] = "true"
+    slices = [endpoint_slice(endpoint("10.0.0.1"), ports=ports(http=8080))]
+    assert backend_of(of, 80, slices).addresses == (Address("10.0.0.1", 8080),)
+    assert backend_of(of, 3000, slices).addresses == (Address("10.0.0.1", 3000),)
+    assert find_port(of, networking_pb2.ServiceBackendPort(name="admin")) is None

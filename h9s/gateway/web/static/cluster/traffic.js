@@ -7,9 +7,9 @@ export const isClusterDns = ({ metadata }) => metadata.namespace === "kube-syste
 /** Whether the control plane itself keeps this Service. */
 export const isBuiltIn = (service) =>
   isClusterDns(service) || (service.metadata.namespace === "default" && service.metadata.name === "kubernetes");
+const hasAllPorts = ({ metadata }) => metadata.annotations?.["h9s.io/all-ports"] === "true";
 /** Whether a Service lists this port only since it must list one: it forwards all. */
-export const isPlaceholder = ({ metadata }, port) =>
-  metadata.annotations?.["h9s.io/all-ports"] === "true" && port?.name === "any" && port.port === 65535;
+export const isPlaceholder = (service, port) => hasAllPorts(service) && port?.name === "any" && port.port === 65535;
 
 const known = new WeakMap();
 
@@ -38,10 +38,12 @@ function describeEndpoint({ addresses, conditions = {}, nodeName, targetRef }, p
  */
 export function endpointsOf(service, port) {
   const name = (port ?? service.spec.ports?.[0])?.name ?? "";
+  const numberAt = ({ ports }) =>
+    port?.isUnlisted ? port.port : ports.find((each) => (each.name ?? "") === name)?.port;
   const all = cluster
     .slicesOf(service)
     .flatMap(endpointsIn)
-    .map((endpoint) => ({ ...endpoint, port: endpoint.ports.find((each) => (each.name ?? "") === name)?.port }))
+    .map((endpoint) => ({ ...endpoint, port: numberAt(endpoint) }))
     .filter((endpoint) => !port || endpoint.port);
   // For a moment, two slices may have the same endpoint. The ready one counts.
   const ordered = [...all.filter((each) => !each.isReady), ...all.filter((each) => each.isReady)];
@@ -77,3 +79,18 @@ export const routesTo = ({ metadata }) => routesByService().get(`${metadata.name
 export const leadsTo = (route, port) =>
   (port.protocol ?? "TCP") === "TCP" &&
   (route.port.name ? route.port.name === port.name : route.port.number === port.port);
+
+/** The port of the Service that a route leads to. A stack's Service also forwards the ports that it does not list. */
+export function portOf(route, service) {
+  const listed = service.spec.ports?.find((each) => leadsTo(route, each));
+  if (listed || !route.port.number || !hasAllPorts(service)) return listed;
+  return { port: route.port.number, isUnlisted: true };
+}
+
+/** The ports that a Service lists, and then the others that routes lead to. */
+export function portsOf(service) {
+  const unlisted = routesTo(service)
+    .map((route) => portOf(route, service))
+    .filter((port) => port?.isUnlisted);
+  return [...(service.spec.ports ?? []), ...new Map(unlisted.map((port) => [port.port, port])).values()];
+}

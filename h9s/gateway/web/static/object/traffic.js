@@ -4,7 +4,16 @@ import { podsSelectedBy } from "../cluster/relations.js";
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import { containersOf } from "../cluster/status.js";
-import { endpointsOf, isClusterDns, isPlaceholder, leadsTo, routesOf, routesTo } from "../cluster/traffic.js";
+import {
+  endpointsOf,
+  isClusterDns,
+  isPlaceholder,
+  leadsTo,
+  portOf,
+  portsOf,
+  routesOf,
+  routesTo,
+} from "../cluster/traffic.js";
 import { card, status, text } from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";
 import { count, percent } from "../core/format.js";
@@ -104,7 +113,7 @@ function flow(sources, middle, targets) {
 }
 
 function serviceFlows(service) {
-  const ports = service.spec.ports?.length ? service.spec.ports : [undefined];
+  const ports = service.spec.ports?.length ? portsOf(service) : [undefined];
   return ports
     .slice(0, LIMIT)
     .map((port) => flow(waysIn(service, port), serviceBox(service, port), destinations(service, port)));
@@ -116,7 +125,7 @@ function ingressFlows(ingress) {
     const service = cluster.get("Service", ingress.metadata.namespace, route.serviceName);
     if (service?.spec.type === "ExternalName")
       return flow(routeBox(route), box(text(route.serviceName), "An ExternalName: howbe-ingress answers with 503"));
-    const port = service?.spec.ports?.find((each) => leadsTo(route, each));
+    const port = service && portOf(route, service);
     if (port) return flow(routeBox(route), serviceBox(service, port), destinations(service, port));
     if (cluster.isForbidden("Service"))
       return flow(routeBox(route), box(text(route.serviceName), "You may not see Services"));
