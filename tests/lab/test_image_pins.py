@@ -136,6 +136,30 @@ async def test_stack_pull_updates_the_image_and_a_restart_or_a_start_does_not(sh
         assert await shop.version() == version
 
 
+@pytest.mark.parametrize("mode", ["replicated", "global"])
+async def test_a_rollback_brings_back_the_image_that_has_lost_its_tag(shop: Shop, mode: str) -> None:
+    image = await shop.publish(1)
+    node = (await shop.client.list(Node)).items[0].metadata.name
+    deploy = {"mode": mode, "placement": {"constraints": [f"node.hostname == {node}"]}}
+
+    async def version() -> str:
+        return await shop.howbectl("stack", "exec", "-T", shop.name, "app", "cat", "/version")
+
+    await shop.deploy(image, deploy=deploy)
+    await shop.publish(2)
+    await shop.howbectl("stack", "pull", "--yes", shop.name)
+    await shop.publish(3)
+    await shop.deploy(image, "--pull", deploy=deploy, environment={"NEW": "1"})
+    assert await version() == "3"
+    shop.registry.switch("off")
+    try:
+        for expected in "21":
+            await shop.howbectl("stack", "rollback", shop.name)
+            assert await version() == expected
+    finally:
+        shop.registry.switch("on")
+
+
 async def test_a_stack_keeps_its_version_until_it_is_told_to_pull(shop: Shop) -> None:
     shop.registry.requests.clear()
     image = await shop.publish(1)

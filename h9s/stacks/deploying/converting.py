@@ -72,14 +72,19 @@ def secret_names(existing: Existing, last_revision: int, preferred: Mapping[str,
         in_templates.update(
             pods.references_in((*spec.init_containers, *spec.containers), spec.volumes).secrets
         )
-    known = {}
+    keys_by_name = {}
     # If several have the same content, the one that a workload uses comes last and wins.
     for secret in sorted(secrets, key=lambda each: each.metadata.name in in_templates):
         stem = secret.metadata.name.rpartition("-")[0]
-        known[content_key(stem, service_of(secret), secret.data)] = secret.metadata.name
+        keys_by_name[secret.metadata.name] = content_key(stem, service_of(secret), secret.data)
+    known = {key: name for name, key in keys_by_name.items()}
     # Secrets can have higher numbers than the history, if that was deleted or restored.
-    number = max(last_revision, highest_number(known.values())) + 1
-    return SecretNames(number, known | dict(preferred))
+    number = max(last_revision, highest_number(each.metadata.name for each in secrets)) + 1
+    for key, name in preferred.items():
+        # In that case a name can also have been given to another content since.
+        if keys_by_name.get(name, key) == key:
+            known[key] = name
+    return SecretNames(number, known)
 
 
 def services_that_may_be_plain(workloads: Sequence[Workload]) -> set[str]:

@@ -43,13 +43,13 @@ from h9s.stacks.deploying.existing import (
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.deploying.planning import make_plan
 from h9s.stacks.deploying.preparing import Preparation, Wanted
-from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
-from h9s.stacks.deploying.revision_writer import OvertakenError, RevisionWriter
+from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult, OvertakenError
+from h9s.stacks.deploying.revision_writer import RevisionWriter
 from h9s.stacks.deploying.unnamed_volumes import UnnamedVolumes
 from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.history.revisions import pods_for_rollback
 from h9s.stacks.images import built_images, remove_unused_images
-from h9s.stacks.members import WORKLOAD_KINDS
+from h9s.stacks.members import WORKLOAD_KINDS, advising_own_namespace
 from h9s.stacks.proxies import read_surroundings
 
 if TYPE_CHECKING:
@@ -95,11 +95,12 @@ async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Att
     """Read all that the conversion depends on. Raises H9sError if the deploy cannot go on."""
     stack = request.stack
     surroundings = await _read_surroundings(client, request)
-    existing = await read_existing(client, stack)
-    claims = await read_claims(client, stack)
     author = await read_author(client, stack)
+    with advising_own_namespace(client, stack):
+        writer = await RevisionWriter.begin(client, request, caller, author)
+    existing = writer.before.existing
+    claims = await read_claims(client, stack)
     externals = await read_externals(client, stack, request.project)
-    writer = await RevisionWriter.begin(client, request, caller, existing, author)
     deployed = replace(
         deployed_of(stack, claims, existing.workloads, surroundings, externals),
         unmounts=request.unmount_volumes,

@@ -19,7 +19,7 @@ from h9s.api.workloads.pod_templates import own_replica_sets
 from h9s.compose import Deployed, Project
 from h9s.compose.conversion.keys import Keys
 from h9s.errors import ForbiddenError, NotFoundError
-from h9s.stacks.members import Stack, Workload, advising_own_namespace, read_members, stack_of
+from h9s.stacks.members import Stack, Workload, read_members, stack_of
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -63,8 +63,7 @@ class Existing:
 
 async def read_existing(client: Client, stack: Stack) -> Existing:
     """Return what the stack has now. Raises ForbiddenError."""
-    with advising_own_namespace(client, stack):
-        members = await read_members(client, stack)
+    members = await read_members(client, stack)
     replica_sets = await client.list(ReplicaSet, stack.namespace, label_selector=stack.selector)
     pods = await client.list(Pod, stack.namespace)
     return Existing(stack, members, replica_sets.items, pods.items)

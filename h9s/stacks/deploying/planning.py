@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.rbac_pb2 import ClusterRoleBinding
 from h9s.api.kinds import ApiObject, kind_of
@@ -21,10 +22,10 @@ from h9s.stacks.deploying.object_steps import with_entry_points
 from h9s.stacks.deploying.plan import DeployPlan, Present, plan_deploy
 from h9s.stacks.deploying.preparing import Wanted
 from h9s.stacks.deploying.recording import Before
-from h9s.stacks.deploying.request import Compute, DeployRequest
+from h9s.stacks.deploying.request import Compute, DeployRequest, OvertakenError
 from h9s.stacks.history.revisions import pods_for_rollback
 from h9s.stacks.host_folders import HostFolders
-from h9s.stacks.members import advising_own_namespace, namespace_of, service_of
+from h9s.stacks.members import advising_own_namespace, namespace_of, service_of, stack_of
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -43,6 +44,9 @@ async def make_plan(
     manifests = [namespace_of(stack), *wanted.objects]
     with advising_own_namespace(client, stack):
         named = await _objects_of_the_same_names(client, manifests, members)
+    for manifest, current in zip(manifests, named, strict=True):
+        if _has_other_content(manifest, current):
+            raise OvertakenError(stack)
     if not request.unmount_volumes:
         data.require_data_kept(members, manifests)
 
@@ -97,6 +101,13 @@ async def _objects_of_the_same_names(
         return found
 
     return list(await gather_bounded(map(look_up, manifests)))
+
+
+def _has_other_content(manifest: ApiObject, current: ApiObject | None) -> bool:
+    """Return whether another deploy has meanwhile given the name of a new Secret to one of its own."""
+    if not isinstance(manifest, Secret) or not isinstance(current, Secret):
+        return False
+    return manifest.immutable and stack_of(current) == stack_of(manifest) and manifest.data != current.data
 
 
 def _require_within_namespace(steps: Sequence[Step]) -> None:

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision
-from h9s.api.kinds import ApiObject
 from h9s.api.stacks.stack_history import Change, Difference
+from h9s.stacks.deploying.existing import Existing
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.deploying.preparing import Wanted
 from h9s.stacks.history import revisions
@@ -25,7 +25,7 @@ class Before:
     history: StackHistory
     #: The content of the last revision, or None if there is none or it is gone.
     content: RevisionContent | None
-    members: Sequence[ApiObject]
+    existing: Existing
     #: What was changed since the last revision.
     gap: Sequence[Difference]
 
@@ -40,7 +40,7 @@ def next_history(
     """
     converted, conversion = wanted.converted, wanted.converted.conversion
     steps = plan.stored_steps()
-    changes = revisions.service_changes(before.members, steps)
+    changes = revisions.service_changes(before.existing.members, steps)
     last = before.history.revisions[-1] if before.history.revisions else None
     if last is not None and before.content is not None:
         changes += revisions.content_changes(before.content, converted.content)
@@ -60,7 +60,9 @@ def next_history(
         copies=[folder.claim for folder in conversion.folders if folder.is_copy],
     )
     revision.MergeFrom(header)
-    history = revisions.appended(before.history, revision, revisions.members_after(before.members, steps))
+    history = revisions.appended(
+        before.history, revision, revisions.members_after(before.existing.members, steps)
+    )
     history.namespace = namespace
     warnings = [*conversion.losses, *conversion.notes, *plan.ties.warnings]
     history.warnings[:] = revisions.without_values(warnings, converted.content)

@@ -13,6 +13,7 @@ from h9s.api.stacks.stack_history import DEPLOY, ROLL_BACK
 from h9s.client.reporter import Reporter
 from h9s.compose import Build, Conversion, Folder, Project
 from h9s.compose.files import Source
+from h9s.errors import RefusedError
 from h9s.stacks.members import Stack
 
 R = TypeVar("R")
@@ -61,6 +62,13 @@ class DeployRequest:
     def restored(self) -> StackRevision | None:
         """The revision that a rollback brings back."""
         return self.basis if self.action == ROLL_BACK else None
+
+
+class OvertakenError(RefusedError):
+    """Another deploy of the stack has finished since this one began."""
+
+    def __init__(self, stack: Stack) -> None:
+        super().__init__(f"others are deploying stack {stack.name} too: try again")
 
 
 class Compute(Protocol):

@@ -20,22 +20,18 @@ from h9s.client.reporter import Reporter
 from h9s.diagnosis.verdict import listed
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError, RefusedError
 from h9s.stacks.deploying.committing import commit_operations
-from h9s.stacks.deploying.existing import Author, Existing
+from h9s.stacks.deploying.existing import Author, Existing, read_existing
 from h9s.stacks.deploying.lost_variables import require_variables
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.deploying.preparing import Wanted
 from h9s.stacks.deploying.recording import Before, next_history
-from h9s.stacks.deploying.request import Caller, DeployRequest
+from h9s.stacks.deploying.request import Caller, DeployRequest, OvertakenError
 from h9s.stacks.history import storage
 from h9s.stacks.history.outcome import judged, read_pins
 from h9s.stacks.history.storage import History
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-
-
-class OvertakenError(RefusedError):
-    """Another deploy of the stack has stored a revision since this one began."""
 
 
 class RevisionWriter:
@@ -61,15 +57,18 @@ class RevisionWriter:
 
     @classmethod
     async def begin(
-        cls, client: Client, request: DeployRequest, caller: Caller, existing: Existing, author: Author
+        cls, client: Client, request: DeployRequest, caller: Caller, author: Author
     ) -> RevisionWriter:
-        """Read the history. Raises RefusedError if the request does not fit the stack's last revision."""
+        """Read the history and the stack. Raises RefusedError if the request does not fit its last
+        revision."""
         stack, damage = request.stack, ""
         try:
             stored = await storage.read_history(client, stack)
         except InvalidError as error:
             stored, damage = History(stack, StackHistory()), error.message
-        before = Before(stored.record, None, existing.members, ())
+        # The objects are read after the history. If another deploy comes in between, this one is overtaken.
+        existing = await read_existing(client, stack)
+        before = Before(stored.record, None, existing, ())
         if stored.latest is not None:
             before = await _read_before(client, stored, existing, caller)
         writer = cls(client, request, caller, author, stored, before)
@@ -124,7 +123,7 @@ class RevisionWriter:
         last_number = self.last_number
         self._stored = await storage.read_history(self._client, self._request.stack)
         if self.last_number != last_number:
-            raise OvertakenError(f"others are deploying stack {self._request.stack.name} too: try again")
+            raise OvertakenError(self._request.stack)
 
     def _require_expected_revision(self) -> None:
         request = self._request
@@ -220,4 +219,4 @@ def _before(
     now: float,
 ) -> Before:
     history = judged(record, existing.members, existing.own_pods, pins, now)
-    return Before(history, content, existing.members, differences(record, existing.members))
+    return Before(history, content, existing, differences(record, existing.members))

@@ -19,11 +19,12 @@ from dataclasses import dataclass, field
 
 from h9s._pb.docker_view_pb2 import FindProxiesResponse, StackOptions
 from h9s._pb.services_pb2 import Service
-from h9s.compose import Conversion, Deployed, Project, convert
+from h9s.compose import Conversion, Deployed, Project
 from h9s.compose.conversion.docker_view_mounts import only_reads_labels
 from h9s.compose.conversion.traefik.proxy import Proxy, find_proxy, has_socket
 from h9s.compose.files import shown
 from h9s.errors import H9sError, InvalidError, UsageError
+from h9s.stacks.deploying.converting import convert_stack
 from h9s.stacks.installation.assumptions import doubts, prerequisites
 from h9s.stacks.installation.search import Found
 from h9s.stacks.installation.sharing import Converted, given_names, prefixed_name, sharing_losses
@@ -183,7 +184,7 @@ class _Cluster:
 
         self._surroundings.options.CopyFrom(checked.options)
         deployed = Deployed(surroundings=self._surroundings)
-        conversion = convert(project, stack=stack.name, namespace=stack.namespace, deployed=deployed)
+        conversion = convert_stack(stack, project, deployed).conversion
         checked.conversion = conversion
         checked.losses = list(conversion.losses)
         checked.notes = conversion.notes
