@@ -56,6 +56,8 @@ nav:
   - Compose stacks:
       - stacks/deploy.md
       - stacks/updates.md
+      - stacks/history.md
+      - stacks/variables.md
       - stacks/data.md
       - stacks/host-folders.md
       - stacks/hosts.md

@@ -80,10 +80,8 @@ def secret_names(existing: Existing, last_revision: int, preferred: Mapping[str,
     known = {key: name for name, key in keys_by_name.items()}
     # Secrets can have higher numbers than the history, if that was deleted or restored.
     number = max(last_revision, highest_number(each.metadata.name for each in secrets)) + 1
-    for key, name in preferred.items():
-        # In that case a name can also have been given to another content since.
-        if keys_by_name.get(name, key) == key:
-            known[key] = name
+    # In that case a preferred name can also have been given to another content since.
+    known |= {key: name for key, name in preferred.items() if keys_by_name.get(name, key) == key}
     return SecretNames(number, known)
 
 
