@@ -1,4 +1,9 @@
-"""Removes a stack."""
+"""Removes a stack.
+
+1. Its objects and its built images are deleted. The claims with data stay, unless the user asks otherwise.
+2. Its history stays for as long as any claim does, because the data there may need the stored passwords.
+3. Its namespace is deleted if the stack has created it, and nothing else is in it.
+"""
 
 from __future__ import annotations
 
@@ -95,42 +100,38 @@ async def remove_stack(
     dry_run: bool = False,
     if_checksum: str = "",
 ) -> Removal:
-    """Delete the objects of a stack and its built images. Its namespace is deleted too, if the stack has
-    created it and nothing else is in it. Its history stays for as long as any of its volumes does, because
-    the data there may need the stored passwords. Raises RefusedError if there is no such stack.
+    """Remove a stack. Raises RefusedError if there is no such stack, or if it is not as the user has seen it.
 
     `volumes` says whether the claims are deleted. If it names them, it must name exactly those that the stack
-    has, so that none is deleted which the user has not seen. With `is_pruning`, the namespace stays, and so
-    do the claims of copied folders. With `dry_run`, `commit` must make a dry run too. `if_checksum`: that of
-    an earlier dry run, which must still hold.
+    has. `if_checksum` is the checksum of an earlier dry run, which must still hold. With `is_pruning`, the
+    namespace stays, and so do the claims of copied folders. With `dry_run`, `commit` must make a dry run too.
     """
     members = await read_members(client, stack)
     history = await history_objects(client, stack)
     if not (members or history):
         raise await no_such_stack(client, stack)
-    checksum = hashlib.sha256(" ".join(sorted(it.metadata.uid for it in members)).encode()).hexdigest()[:16]
-    data = [it for it in members if isinstance(it, PersistentVolumeClaim) and (is_pruning or is_data(it))]
-    names = sorted(each.metadata.name for each in data)
-    if volumes and volumes is not True and sorted(volumes) != names:
-        raise RefusedError(
-            f"nothing was removed, because the volumes to delete are not those of stack {stack.name}, which"
-            f" has {', '.join(names) or 'none'}"
-        )
+    claims = [each for each in members if isinstance(each, PersistentVolumeClaim)]
+    data = claims if is_pruning else [each for each in claims if is_data(each)]
+    checksum = _checksum(members)
+    if not isinstance(volumes, bool) and volumes:
+        _require_all_volumes(stack, volumes, data)
     if if_checksum not in ("", checksum):
         raise RefusedError(f"nothing was removed, because stack {stack.name} has changed: look at it again")
+
     kept = [] if volumes else data
     doomed = [each for each in members if each not in kept]
     doomed += await _own_volumes(client, stack, doomed)
     doomed += await ended_grant(client, stack, members, ())
     doomed += await _transfer_pods(client, stack, doomed)
-    ended_history = [] if kept else await _deletable(client, history, warn)
-    if not (kept or is_pruning) and (
-        namespace := await _unused_namespace(client, stack, [*doomed, *ended_history], custom_kinds)
-    ):
-        doomed.append(namespace)
+    doomed_history = [] if kept else await _deletable(client, history, warn)
+    if not (kept or is_pruning):
+        namespace = await _unused_namespace(client, stack, [*doomed, *doomed_history], custom_kinds)
+        if namespace is not None:
+            doomed.append(namespace)
+
     warnings = [] if is_pruning else await sync_warnings(client, stack, members, "deploys the stack again")
     await commit(
-        [operations.delete(each, propagation_policy="Background") for each in (*ended_history, *doomed)]
+        [operations.delete(each, propagation_policy="Background") for each in (*doomed_history, *doomed)]
     )
     warnings += await effects_on_others(client, stack, [Step(Action.PRUNE, it, before=it) for it in doomed])
     for warning in warnings:
@@ -138,6 +139,23 @@ async def remove_stack(
     if not dry_run:
         await remove_unused_images(client, stack, (), warn)
     return Removal(doomed, [each.metadata.name for each in kept], checksum, forgetful_services(members))
+
+
+def _checksum(members: Sequence[ApiObject]) -> str:
+    uids = sorted(each.metadata.uid for each in members)
+    return hashlib.sha256(" ".join(uids).encode()).hexdigest()[:16]
+
+
+def _require_all_volumes(
+    stack: Stack, named: Collection[str], claims: Sequence[PersistentVolumeClaim]
+) -> None:
+    """Refuse unless the user has named exactly the stack's volumes, so that none is deleted unseen."""
+    names = sorted(each.metadata.name for each in claims)
+    if sorted(named) != names:
+        raise RefusedError(
+            f"nothing was removed, because the volumes to delete are not those of stack {stack.name}, which"
+            f" has {', '.join(names) or 'none'}"
+        )
 
 
 async def _deletable(
@@ -174,6 +192,7 @@ async def _own_volumes(client: Client, stack: Stack, doomed: Sequence[ApiObject]
 async def _unused_namespace(
     client: Client, stack: Stack, doomed: Sequence[ApiObject], custom_kinds: Sequence[Kind]
 ) -> Namespace | None:
+    """Return the stack's namespace if the stack has created it, and it is empty without `doomed`."""
     kinds = [kind for kind in (*KINDS, *custom_kinds) if kind.namespaced and kind.message is not Event]
     try:
         namespace = await client.get(Namespace, stack.namespace)
@@ -189,9 +208,9 @@ async def _unused_namespace(
     if any(isinstance(each, Pod) and is_on_lost_node(each) for each in present):
         # It would be neither gone nor usable until that node is back.
         return None
-    return (
-        namespace if all(each.metadata.uid in going or _is_derived(each, stack) for each in present) else None
-    )
+    if all(each.metadata.uid in going or _is_derived(each, stack) for each in present):
+        return namespace
+    return None
 
 
 def _is_derived(message: ApiObject, stack: Stack) -> bool:

@@ -6,6 +6,7 @@ To *push* is to upload a folder. Each folder is pushed once: from then on, its v
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -108,12 +109,16 @@ class StackVolumes:
                 placement.node_selector[storage.HOSTNAME_LABEL] = nodes[folder.claim]
             for name in storage.claim_names(Pod(spec=placement)):
                 if name not in self.claims:
-                    claim = self._applied(manifests[name])
-                    claim.metadata.annotations.update({CONTENT: PENDING} if name in pending else {})
-                    await self.client.create(claim)
-                    self.claims[name] = manifests[name]
+                    await self._create_claim(manifests[name], is_pending=name in pending)
             with files.or_empty_file(folder.path) if folder.is_file else nullcontext(folder.path) as path:
                 await self._transfer(folder.claim, placement).push(path, folder.holes)
+
+    async def _create_claim(self, manifest: PersistentVolumeClaim, *, is_pending: bool) -> None:
+        claim = self._applied(manifest)
+        if is_pending:
+            claim.metadata.annotations[CONTENT] = PENDING
+        await self.client.create(claim)
+        self.claims[manifest.metadata.name] = manifest
 
     async def mark_replaced(self, conversion: Conversion) -> None:
         """Mark the claims that have given way to SMB shares, so that no later deploy mounts them again."""
@@ -157,28 +162,54 @@ class StackVolumes:
         """
         # The claims that may join the group: those that exist, and new ones that name no volume.
         local = self.claims.keys() | {name for name, each in manifests.items() if not each.spec.volume_name}
-        waiting = [each for each in objects if isinstance(each, Workload)]
+        group, workloads = _group_around(
+            claim, [each for each in objects if isinstance(each, Workload)], local
+        )
         running = {service_of(each) for each in self.workloads}
-        group = {claim}
         spec = PodSpec()
-        resources = spec.containers.add().resources
-        while joined := [each for each in waiting if _claims_of(each) & group]:
-            waiting = [each for each in waiting if each not in joined]
-            for workload in joined:
-                group |= _claims_of(workload) & local
-                own = workload.spec.template.spec
-                for term in _node_terms(own):
-                    terms = _node_terms(spec)
-                    (terms[0] if terms else terms.add()).match_expressions.extend(term.match_expressions)
-                # A running service already holds its devices, so the helper pod could not get them.
-                if service_of(workload) not in running:
-                    for container in own.containers:
-                        # The names of device resources have a slash, as in `nvidia.com/gpu`.
-                        devices = {k: v for k, v in container.resources.limits.items() if "/" in k}
-                        resources.limits.update(devices)
+        limits = spec.containers.add().resources.limits
+        for workload in workloads:
+            own = workload.spec.template.spec
+            _add_node_requirements(spec, own)
+            # A running service already holds its devices, so the helper pod could not get them.
+            if service_of(workload) not in running:
+                limits.update(_devices_of(own))
         for name in sorted(group):
             spec.volumes.add().persistent_volume_claim.claim_name = name
         return spec
+
+
+def _group_around(
+    claim: str, workloads: Sequence[Workload], local: AbstractSet[str]
+) -> tuple[set[str], list[Workload]]:
+    """Return the `local` claims that must be on the same machine as this one, and the workloads that use
+    them."""
+    group = {claim}
+    users: list[Workload] = []
+    waiting = list(workloads)
+    while joining := [each for each in waiting if _claims_of(each) & group]:
+        for workload in joining:
+            waiting.remove(workload)
+            users.append(workload)
+            group |= _claims_of(workload) & local
+    return group, users
+
+
+def _add_node_requirements(spec: PodSpec, other: PodSpec) -> None:
+    """Let the pod run only where the other one can. A converted service has at most one term."""
+    for term in _node_terms(other):
+        terms = _node_terms(spec)
+        if not terms:
+            terms.add()
+        terms[0].match_expressions.extend(term.match_expressions)
+
+
+def _devices_of(spec: PodSpec) -> dict[str, str]:
+    """Return the limits for devices, whose names have a slash, as in `nvidia.com/gpu`."""
+    devices = {}
+    for container in spec.containers:
+        devices.update({name: count for name, count in container.resources.limits.items() if "/" in name})
+    return devices
 
 
 def push_advice(stack: Stack, folder: Folder) -> str:
