@@ -58,6 +58,7 @@ nav:
       - stacks/updates.md
       - stacks/history.md
       - stacks/variables.md
+      - stacks/logs-and-commands.md
       - stacks/data.md
       - stacks/host-folders.md
       - stacks/hosts.md

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from h9s.cli.session import Session
-from h9s.errors import H9sError
+from h9s.errors import ForbiddenError, H9sError
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -26,24 +26,28 @@ _TIMEOUT_SECONDS = 1.0
 def complete_objects(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Complete `KIND NAME`, `KIND/NAME` and `KIND,KIND`."""
     from h9s.api.kinds import KINDS
+    from h9s.cli.resources.stack_kind import means_stacks
 
-    known = _quick_session(ctx).kinds
+    known = quick_session(ctx).kinds
     given: list[str] = list(ctx.params.get(param.name or "") or ())
+
+    def names_of(kind_name: str, prefix: str) -> list[str]:
+        if means_stacks(kind_name, known):
+            return complete_stacks(ctx, param, prefix)
+        return _object_names(ctx, known.find_without_schema(kind_name), prefix)
+
     try:
         if "/" in incomplete:
-            kind_name = incomplete.partition("/")[0]
-            return [
-                f"{kind_name}/{name}"
-                for name in _object_names(
-                    ctx, known.find_without_schema(kind_name), incomplete.partition("/")[2]
-                )
-            ]
+            kind_name, _, prefix = incomplete.partition("/")
+            return [f"{kind_name}/{name}" for name in names_of(kind_name, prefix)]
         if given and "/" not in given[0]:
-            return _object_names(ctx, known.find_without_schema(given[0]), incomplete)
+            return names_of(given[0], incomplete)
     except H9sError:
         return []
     before, comma, last = incomplete.rpartition(",")
     plurals = [kind.plural for kind in KINDS if not kind.internal]
+    if ctx.command.name == "get" and not comma:
+        plurals.append("stacks")
     with suppress(H9sError, OSError):
         plurals += [kind.resource for kind in known.custom_kinds()]
     return [before + comma + plural for plural in plurals if plural.startswith(last.lower())]
@@ -54,6 +58,22 @@ def complete_pods(ctx: click.Context, param: click.Parameter, incomplete: str) -
     if "/" in incomplete:
         return complete_objects(ctx, param, incomplete)
     return _names_of_kind(ctx, "pod", incomplete)
+
+
+def complete_stacks(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    """Complete the name of a stack. Without -n, all namespaces count, or else the user's own."""
+    from h9s.stacks.listing import list_stacks
+
+    session = quick_session(ctx)
+
+    async def work(client: Client) -> list[str]:
+        try:
+            stacks = await list_stacks(client, session.explicit_namespace or "")
+        except ForbiddenError:
+            stacks = await list_stacks(client, session.namespace)
+        return sorted({each.name for each in stacks})
+
+    return names_with_prefix(session, work, incomplete)
 
 
 def complete_nodes(ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
@@ -99,7 +119,7 @@ def complete_containers(ctx: click.Context, _param: click.Parameter, incomplete:
 
     # While -c has no value, click does not parse the arguments before it.
     argument = next(iter(ctx.args), "")
-    session = _quick_session(ctx)
+    session = quick_session(ctx)
 
     async def work(client: Client) -> list[str]:
         pods = await find_pods(client, parse_pod_argument(argument), session.namespace)
@@ -107,7 +127,7 @@ def complete_containers(ctx: click.Context, _param: click.Parameter, incomplete:
             return []
         return [each.name for each in (*pods[0].spec.containers, *pods[0].spec.init_containers)]
 
-    return _names_with_prefix(session, work, incomplete) if argument else []
+    return names_with_prefix(session, work, incomplete) if argument else []
 
 
 def _names_of_kind(ctx: click.Context, kind: str, prefix: str) -> list[str]:
@@ -117,16 +137,16 @@ def _names_of_kind(ctx: click.Context, kind: str, prefix: str) -> list[str]:
 
 
 def _object_names(ctx: click.Context, kind: Kind, prefix: str) -> list[str]:
-    session = _quick_session(ctx)
+    session = quick_session(ctx)
 
     async def work(client: Client) -> list[str]:
         listing = await client.list(kind, session.namespace, stale_ok=True, metadata_only=True)
         return [message.metadata.name for message in listing.items]
 
-    return _names_with_prefix(session, work, prefix)
+    return names_with_prefix(session, work, prefix)
 
 
-def _quick_session(ctx: click.Context) -> Session:
+def quick_session(ctx: click.Context) -> Session:
     """Return the session, with a timeout that is short enough for a person who has pressed Tab."""
     session = ctx.find_object(Session)
     assert session is not None
@@ -134,7 +154,7 @@ def _quick_session(ctx: click.Context) -> Session:
     return session
 
 
-def _names_with_prefix(
+def names_with_prefix(
     session: Session, work: Callable[[Client], Coroutine[Any, Any, list[str]]], prefix: str
 ) -> list[str]:
     """Return the names from `work` that begin with `prefix`. Errors give no names, because a message would

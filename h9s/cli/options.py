@@ -6,7 +6,7 @@ again, and the last one given wins.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any
 
 import click
@@ -143,7 +143,12 @@ class HowbectlCommand(click.Command):
             # are changes. Their usage errors exit with 1, so these commands are recognized before parsing.
             is_named = "plan" in args if ctx.parent is None else self.name == "plan"
             session.plans = is_named or ("--plan" in args and self.name in ("howbectl", "stack", "deploy"))
-        return super().parse_args(ctx, _normalize(self, ctx, args))
+        own, others = self.split_arguments(args)
+        return super().parse_args(ctx, [*_normalize(self, ctx, own), *others])
+
+    def split_arguments(self, args: list[str]) -> tuple[list[str], list[str]]:
+        """Split a command line into the part that may have options of this command, and the rest."""
+        return args, []
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, with a field manager that is named after it."""
@@ -159,10 +164,47 @@ class HowbectlGroup(HowbectlCommand, click.Group):
 
     command_class = HowbectlCommand
 
+    def split_arguments(self, args: list[str]) -> tuple[list[str], list[str]]:
+        """Leave all from the subcommand's name on to that subcommand."""
+        position = position_of_argument(self, args, 1)
+        return args[:position], args[position:]
+
     def add(self, subcommand: click.Command, *aliases: str) -> None:
         """Add a subcommand under its own name and these others."""
         for name in (subcommand.name, *aliases):
             self.add_command(subcommand, name)
+
+
+def position_of_argument(command: click.Command, args: Sequence[str], number: int) -> int:
+    """Return the index of the first, second or a later word that is neither an option nor an option's value.
+    If `--` comes before it, return the index of that. If there is neither, return the length of `args`."""
+    options = (each for each in command.params if isinstance(each, click.Option) and not each.is_flag)
+    with_value = {name for each in options for name in each.opts}
+    found = 0
+    is_value = False
+    for position, word in enumerate(args):
+        if is_value:
+            is_value = False
+        elif word == "--":
+            return position
+        elif word.startswith("-"):
+            is_value = _lacks_value(word, with_value)
+        else:
+            found += 1
+            if found == number:
+                return position
+    return len(args)
+
+
+def _lacks_value(word: str, with_value: Container[str]) -> bool:
+    """Return whether the word ends with an option whose value is the next word, as `--env` and `-ie` do."""
+    if word.startswith("--"):
+        return word in with_value
+    for position in range(1, len(word)):
+        # All that follows the first letter which takes a value is that value, as in `-eA=1`.
+        if f"-{word[position]}" in with_value:
+            return position == len(word) - 1
+    return False
 
 
 def _normalize(command: click.Command, ctx: click.Context, args: list[str]) -> list[str]:

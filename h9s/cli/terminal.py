@@ -7,7 +7,8 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from concurrent.futures import CancelledError
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -80,6 +81,8 @@ def read_chunks(descriptor: int) -> asyncio.Queue[bytes]:
                 asyncio.run_coroutine_threadsafe(handover, loop).result()
             except RuntimeError:  # the loop is closed
                 handover.close()
+                return
+            except CancelledError:  # the loop has ended while the queue was full
                 return
 
     threading.Thread(target=read, name="stdin", daemon=True).start()
@@ -192,6 +195,29 @@ async def _running_in_background(work: Coroutine[Any, Any, None]) -> AsyncIterat
         (result,) = await asyncio.gather(task, return_exceptions=True)
         if isinstance(result, Exception) and not isinstance(result, H9sError):
             raise result
+
+
+async def execute(
+    client: Client, pod: core_pb2.Pod, container: str, command: Sequence[str], *, tty: bool, interactive: bool
+) -> int:
+    """Run a command in a container, pass input and output on, and return its exit code. Raises CommandError
+    if the connection breaks."""
+    start = api_pb2.ExecRequest.Start(
+        namespace=pod.metadata.namespace,
+        pod=pod.metadata.name,
+        container=container,
+        command=command,
+        stdin=interactive,
+        tty=tty,
+        size=local_terminal_size() if tty else None,
+        # The command may end while input is still being sent, which must not lose its output.
+        keep_open=interactive,
+    )
+    try:
+        call = await client.exec(start)
+    except UnavailableError as error:
+        raise CommandError(f"the command could not be started: {error.message}") from error
+    return await stream_until_exit(call, tty=tty, interactive=interactive)
 
 
 async def attach(

@@ -6,14 +6,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from h9s._pb import api_pb2
 from h9s.cli.completion import complete_pods
 from h9s.cli.options import command, container_option, pass_session
 from h9s.cli.resources.object_arguments import parse_pod_argument
 from h9s.cli.resources.pods import choose_container, find_pods
 from h9s.cli.session import Session
-from h9s.cli.terminal import can_use_tty, exit_with, local_terminal_size, stream_until_exit
-from h9s.errors import CommandError, UnavailableError, UsageError
+from h9s.cli.terminal import can_use_tty, execute, exit_with
+from h9s.errors import UsageError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -48,19 +47,7 @@ def exec_command(
 
     async def work(client: Client) -> int:
         pod = (await find_pods(client, parse_pod_argument(argument), session.namespace))[0]
-        start = api_pb2.ExecRequest.Start(
-            namespace=session.namespace,
-            pod=pod.metadata.name,
-            container=choose_container(pod, container),
-            command=words,
-            stdin=interactive,
-            tty=tty,
-            size=local_terminal_size() if tty else None,
-        )
-        try:
-            call = await client.exec(start)
-        except UnavailableError as error:
-            raise CommandError(f"the command could not be started: {error.message}") from error
-        return await stream_until_exit(call, tty=tty, interactive=interactive)
+        chosen = choose_container(pod, container)
+        return await execute(client, pod, chosen, words, tty=tty, interactive=interactive)
 
     exit_with(session.run(work), "command", quiet=quiet)

@@ -28,9 +28,10 @@ from h9s.cli.printers.objects import print_objects, print_watch_event
 from h9s.cli.printers.table_printer import TableOptions, TablePrinter
 from h9s.cli.resources.object_arguments import ObjectArgument, parse_object_arguments
 from h9s.cli.resources.read import Query, ReadResult, check_query, nothing_found, read_argument_or_error
+from h9s.cli.resources.stack_kind import means_stacks
 from h9s.cli.session import Session
 from h9s.concurrency.bounded import gather_bounded
-from h9s.errors import NotFoundError, UsageError
+from h9s.errors import H9sError, NotFoundError, UsageError
 from h9s.presentation.columns.events import event_order
 
 if TYPE_CHECKING:
@@ -102,9 +103,27 @@ def get_command(
     howbectl get deploy,rs,pods -l a=b   several kinds, by label
     howbectl get pods -w                 list them, then watch for changes
     howbectl get pods --at 10m           as they were ten minutes ago
+    howbectl get stacks                  the stacks of all namespaces
     howbectl get pods -o jsonpath='{.items[*].metadata.name}'
     howbectl get pods -o custom-columns=NAME:.metadata.name,NODE:.spec.nodeName
     """
+    stacks = None if filenames else _stack_names(arguments, session)
+    if stacks is not None:
+        # This is imported here, because other kinds are listed sooner without it.
+        from h9s.cli.commands.stack.get import print_stacks, read_stacks
+
+        if watch or watch_only or output_watch_events:
+            raise UsageError("stacks cannot be watched; watch their pods: howbectl get pods -n STACK -w")
+        if selector or field_selector or show_labels or label_columns:
+            raise UsageError("stacks have no labels, and are selected only by their names and with -n")
+        point = parse_past_options(at_revision, at, now=session.now)
+        found = read_stacks(session, stacks, point, all_namespaces=all_namespaces)
+        if sort_by:
+            found.documents.sort(key=_sort_key_at(sort_by))
+        print_stacks(found, given_format, headers=not no_headers)
+        if not ignore_not_found:
+            _fail_if_any(found.missing)
+        return
     query = Query("" if all_namespaces else session.namespace, selector, field_selector)
     # `places` pairs each argument with the query that says where to look for its objects.
     if filenames:
@@ -141,10 +160,8 @@ def get_command(
         if not watch_only:
             # The second argument is `final`: these results are the whole output.
             show(objects, not watch and not missing, "ADDED" if output_watch_events else "")
-        if missing and not ignore_not_found:
-            for error in missing:
-                click.echo(format_error(error), err=True)
-            raise click.exceptions.Exit(1)
+        if not ignore_not_found:
+            _fail_if_any(missing)
         if watch and objects:
             from h9s.cli.resources.read import watch_query
 
@@ -158,6 +175,28 @@ def get_command(
             )
 
     session.run(work)
+
+
+def _stack_names(arguments: Sequence[str], session: Session) -> list[str] | None:
+    """Return the names in `stacks [NAME]...` or `stack/NAME...`, or None if the arguments are others."""
+    if not arguments:
+        return None
+    if not any("/" in argument for argument in arguments):
+        return list(arguments[1:]) if means_stacks(arguments[0], session.kinds) else None
+    names = []
+    for argument in arguments:
+        kind, _, name = argument.partition("/")
+        if not name or not means_stacks(kind, session.kinds):
+            return None
+        names.append(name)
+    return names
+
+
+def _fail_if_any(errors: Sequence[H9sError]) -> None:
+    for error in errors:
+        click.echo(format_error(error), err=True)
+    if errors:
+        raise click.exceptions.Exit(1)
 
 
 async def _read(
@@ -229,12 +268,16 @@ def sort_objects(objects: Sequence[ApiObject], path: str) -> tuple[ApiObject, ..
     """
     from h9s.api.manifests.codec import to_dict
 
+    key = _sort_key_at(path)
+    return tuple(sorted(objects, key=lambda message: key(to_dict(message))))
+
+
+def _sort_key_at(path: str) -> Callable[[Any], tuple[int, float, str]]:
+    """Return the function that gives a document its place in the order of `sort_objects`."""
     match = _PATH.fullmatch(path)
     if match is None:
         raise UsageError(f"--sort-by takes the path of a field, such as .metadata.name, not {path!r}")
-    return tuple(
-        sorted(objects, key=lambda message: _sort_key(_value(to_dict(message), match[1].split("."))))
-    )
+    return lambda document: _sort_key(_value(document, match[1].split(".")))
 
 
 def _value(document: Any, names: Sequence[str]) -> Any:

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import asyncio
-import re
-import sys
 from collections.abc import Sequence
-from datetime import datetime
-from functools import lru_cache
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
 
 from h9s._pb import api_pb2
-from h9s._pb.saved_logs_pb2 import ReadSavedLogRequest, SavedLog
+from h9s._pb.saved_logs_pb2 import SavedLog
 from h9s.cli.completion import complete_pods
 from h9s.cli.errors import print_warning
 from h9s.cli.options import DURATION, command, container_option, pass_session, selector_option
 from h9s.cli.resources.log_sources import Source, Wanted, find_sources
+from h9s.cli.resources.log_streams import LogLines, follow_log, read_log, read_saved_log, write_lines
 from h9s.cli.resources.object_arguments import parse_pod_argument
+from h9s.cli.resources.stack_kind import is_stack_kind
 from h9s.cli.session import Session
 from h9s.errors import CommandError, H9sError, UnavailableError, UsageError
 from h9s.presentation.history import parse_time
@@ -27,14 +26,8 @@ from h9s.syntax.control_characters import printable
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-#: The pause before a broken log stream is opened again, in seconds.
-_RETRY_SECONDS = 0.25
 #: With --since-time, ask the node for this many seconds more: its clock may differ.
 _CLOCK_SKEW = 60.0
-#: The timestamp at the start of a line. Its groups are the second, its fraction, and the time zone.
-_STAMPED = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d:\d\d) ")
-#: How long before the last line a resumed stream starts, in seconds: the clocks of machines differ.
-_OVERLAP = 60.0
 
 
 @command("logs")
@@ -86,6 +79,7 @@ def logs_command(
     howbectl logs deploy/web --since=2h   also from pods that were replaced
     howbectl logs cronjob/sync --since=24h
     howbectl logs -l app=web --tail=20
+    howbectl logs stack/shop              as `howbectl stack logs shop`; -c names a service
     """
     container = _chosen_container(arguments, selector, container, all_containers=all_containers)
     if since is not None and since_time is not None:
@@ -99,19 +93,33 @@ def logs_command(
         since = session.now - start + _CLOCK_SKEW
     if tail is None and selector:
         tail = 10
+    if tail is not None and tail < 0:
+        tail = None
+    earliest = None
+    if since is not None:
+        earliest = start or session.now - since
+    if stack := _stack_name(arguments):
+        # This is imported here, because the logs of pods start sooner without it.
+        from h9s.cli.commands.stack.logs import print_stack_logs
+        from h9s.cli.stacks.log_options import LogOptions
+
+        if previous:
+            raise UsageError(
+                "--previous is for a pod; a stack's logs include the runs before the last restart"
+            )
+        options = LogOptions(follow=follow, tail=tail, since=earliest, timestamps=timestamps)
+        print_stack_logs(session, stack, [container] if container else [], options)
+        return
     request = api_pb2.LogsRequest(
         namespace=session.namespace,
         follow=follow,
         previous=previous,
         timestamps=timestamps,
-        tail_lines=tail if tail is not None and tail >= 0 else None,
+        tail_lines=tail,
         since_seconds=None if since is None else max(1, round(since)),
     )
 
     async def work(client: Client) -> None:
-        earliest = None
-        if since is not None:
-            earliest = start or session.now - since
         wanted = Wanted(
             session.namespace,
             parse_pod_argument(arguments[0]) if arguments else None,
@@ -148,6 +156,14 @@ def _chosen_container(
     if all_containers and container:
         raise UsageError("--all-containers and the name of a container do not go together")
     return container
+
+
+def _stack_name(arguments: Sequence[str]) -> str:
+    """Return the NAME of a first argument `stack/NAME`, or "" for any other."""
+    if not arguments:
+        return ""
+    kind, _, name = arguments[0].partition("/")
+    return name if is_stack_kind(kind) else ""
 
 
 class _Printer:
@@ -194,13 +210,13 @@ class _Printer:
         if self._has_headings:
             click.echo(printable(f"==> pod/{source.pod}, container {source.container} <=="), err=True)
         request = self._request_for(source)
-        if request.follow:
-            await self._follow(request, self._prefix(source))
-        else:
-            try:
+        try:
+            if request.follow:
+                await self._follow(request, self._prefix(source))
+            else:
                 await self._print_once(request, self._prefix(source))
-            except UnavailableError as error:
-                raise _connection_error(error) from error
+        except UnavailableError as error:
+            raise CommandError(f"the connection to the log broke: {error.message}") from error
 
     def _request_for(self, source: Source) -> api_pb2.LogsRequest:
         request = api_pb2.LogsRequest()
@@ -215,130 +231,21 @@ class _Printer:
         options = self._request
         # This is the time of --since-time or of --since, or 0 if neither was given.
         since = self._start or (options.since_seconds and self._session.now - options.since_seconds)
-        request = ReadSavedLogRequest(
-            namespace=options.namespace,
-            pod=saved.pod,
-            node_name=saved.node_name,
-            id=saved.id,
-            timestamps=options.timestamps,
-            tail_lines=options.tail_lines if options.HasField("tail_lines") else None,
-            since_ms=int(1000 * since),
-        )
-        if data := (await self._client.read_saved_log(request)).data:
-            # End every line with a newline. A crash may have cut the last one, and the next log must not
-            # continue it.
-            _write(self._prefix(source), [line + b"\n" for line in data.removesuffix(b"\n").split(b"\n")])
+        text = await read_saved_log(self._client, saved, options, since)
+        write_lines(self._prefix(source), LogLines(keep_timestamps=True).feed(text))
 
     async def _print_once(self, request: api_pb2.LogsRequest, prefix: bytes) -> None:
         if not prefix and not self._start:
             async for response in self._client.logs(request):
-                _write(b"", [response.data])
+                write_lines(b"", [response.data])
             return
         # To drop the lines before `_start`, timestamps are requested, and removed again unless the user wants
         # them. Without `_start` none are added, so nothing must be removed.
         lines = LogLines(keep_timestamps=request.timestamps or not self._start, since=self._start)
         request.timestamps |= bool(self._start)
-        async for response in self._client.logs(request):
-            _write(prefix, lines.feed(response.data))
-        _write(prefix, lines.end())
+        await read_log(self._client, request, lines, partial(write_lines, prefix))
 
     async def _follow(self, request: api_pb2.LogsRequest, prefix: bytes) -> None:
-        """Follow a log. If the connection breaks, continue through another replica without losing or
-        repeating a line."""
         lines = LogLines(keep_timestamps=request.timestamps, since=self._start)
-        # The timestamps tell which lines of a resumed stream were printed already.
-        request.timestamps = True
-        clock = self._session.clock
-        broken_since: float | None = None
-        while True:
-            try:
-                async for response in self._client.logs(request):
-                    broken_since = None
-                    _write(prefix, lines.feed(response.data))
-            except UnavailableError as error:
-                now = clock.monotonic()
-                broken_since = now if broken_since is None else broken_since
-                if now - broken_since > self._session.request_timeout:
-                    raise _connection_error(error) from error
-                self._resume(request, lines)
-                await asyncio.sleep(_RETRY_SECONDS)
-            else:
-                _write(prefix, lines.end())
-                return
-
-    def _resume(self, request: api_pb2.LogsRequest, lines: LogLines) -> None:
-        back = lines.resume(self._session.now)
-        if back is not None:
-            request.ClearField("tail_lines")
-            request.since_seconds = back
-
-
-def _connection_error(error: UnavailableError) -> CommandError:
-    return CommandError(f"the connection to the log broke: {error.message}")
-
-
-def _write(prefix: bytes, lines: Sequence[bytes]) -> None:
-    if lines:
-        sys.stdout.buffer.write(b"".join(prefix + line for line in lines))
-        sys.stdout.buffer.flush()
-
-
-class LogLines:
-    """Splits a log stream with timestamps into lines, and drops lines that were printed before the stream
-    broke.
-
-    Only whole lines are printed: a stream may break anywhere.
-    """
-
-    def __init__(self, *, keep_timestamps: bool, since: float = 0.0) -> None:
-        """Leave out the lines before `since`, which is in seconds since 1970."""
-        self._keep_timestamps = keep_timestamps
-        self._partial = b""
-        #: The time of the last returned line, in nanoseconds since 1970; 0 before the first.
-        self._last = 0
-        #: Lines up to this time are dropped.
-        self._resumed_at = int(since * 1e9) - 1
-
-    def feed(self, data: bytes) -> list[bytes]:
-        """Return the lines that this chunk completes, each with its line end."""
-        *lines, self._partial = (self._partial + data).split(b"\n")
-        return [line for raw in lines if (line := self._accept(raw + b"\n")) is not None]
-
-    def end(self) -> list[bytes]:
-        """Return what is left of an incomplete line at the end of the log."""
-        rest, self._partial = self._partial, b""
-        line = self._accept(rest) if rest else None
-        return [] if line is None else [line]
-
-    def resume(self, now: float) -> int | None:
-        """Prepare for a new stream after one broke at `now` (seconds since 1970).
-
-        Returns how many seconds back the new stream must begin. None means that no line was printed yet, so
-        the original request can be repeated.
-        """
-        self._partial = b""
-        self._resumed_at = max(self._resumed_at, self._last)
-        if not self._last:
-            return None
-        return int(max(0.0, now - self._last / 1e9) + _OVERLAP)
-
-    def _accept(self, line: bytes) -> bytes | None:
-        match = _STAMPED.match(line)
-        if match is None:
-            return line
-        moment = _nanoseconds(match)
-        if moment <= self._resumed_at:
-            return None
-        self._last = max(self._last, moment)
-        return line if self._keep_timestamps else line[match.end() :]
-
-
-def _nanoseconds(match: re.Match[bytes]) -> int:
-    return _second(match[1], match[3]) * 1_000_000_000 + int((match[2] or b"0").ljust(9, b"0"))
-
-
-@lru_cache(maxsize=16)
-def _second(moment: bytes, zone: bytes) -> int:
-    """Convert a timestamp to seconds since 1970. The result is cached, because many lines have the same
-    second."""
-    return int(datetime.fromisoformat((moment + zone.replace(b"Z", b"+00:00")).decode("ascii")).timestamp())
+        write = partial(write_lines, prefix)
+        await follow_log(self._client, request, lines, write, patience=self._session.request_timeout)

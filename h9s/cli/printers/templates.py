@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 import click
 
 from h9s.api.manifests.codec import list_to_dict, to_dict
-from h9s.cli.printers.tables import ColumnWidths
+from h9s.cli.printers.tables import ColumnWidths, align
 from h9s.cli.resources.files import decode_text
 from h9s.cli.resources.read import ReadResult
 from h9s.errors import UsageError
@@ -75,6 +75,18 @@ def _read(path: str) -> str:
         return decode_text(File(path).read_bytes(), path).rstrip("\r\n")
     except OSError as error:
         raise UsageError(f"-o jsonpath-file: cannot read {path}: {error}") from error
+
+
+def print_with_template(
+    template: OutputTemplate, document: Any, items: Sequence[Any], *, headers: bool
+) -> None:
+    """Print a document that is not a stored object. `items` are its items if it is a list, or else the
+    document itself. Custom columns have a row for each of them."""
+    if isinstance(template, Template):
+        click.echo(template.render(document), nl=False)
+    else:
+        titles = [template.titles] if headers else []
+        click.echo(align([*titles, *map(template.row, items)]), nl=False)
 
 
 def template_printer(

@@ -123,10 +123,9 @@ async def _since(client: Client, wanted: Wanted, since: float) -> tuple[list[Sou
                 continue
             if status.restart_count and status.last_state.terminated.finished_at.seconds >= int(since):
                 past.append(Source(source.pod, source.container, is_required=False))
-            has_run = status.restart_count or status.last_state.HasField("terminated") or _has_started(status)
             # Reading the log of a container that has never run fails. If there are saved logs, only warn,
             # so that a replacement that cannot start does not fail the command.
-            if has_run or not saved:
+            if has_run(status) or not saved:
                 live.append(source)
             else:
                 print_warning(
@@ -135,7 +134,10 @@ async def _since(client: Client, wanted: Wanted, since: float) -> tuple[list[Sou
     return past, live
 
 
-def _has_started(status: core_pb2.ContainerStatus) -> bool:
+def has_run(status: core_pb2.ContainerStatus) -> bool:
+    """Return whether a container has started at least once, so that it has a log."""
+    if status.restart_count or status.last_state.HasField("terminated"):
+        return True
     return status.state.HasField("running") or status.state.HasField("terminated")
 
 
@@ -162,6 +164,11 @@ async def _of_deleted_pod(client: Client, wanted: Wanted) -> list[Source]:
 
 async def _find(client: Client, request: FindSavedLogsRequest, wanted: Wanted) -> Sequence[SavedLog]:
     request.namespace, request.since_ms = wanted.namespace, int(1000 * (wanted.since or 0))
+    return await find_saved_logs(client, request)
+
+
+async def find_saved_logs(client: Client, request: FindSavedLogsRequest) -> Sequence[SavedLog]:
+    """Return the saved logs that can be found, the oldest first, and warn about those that cannot."""
     try:
         found = await client.find_saved_logs(request)
     except NotFoundError:

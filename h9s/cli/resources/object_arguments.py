@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from h9s.api.kinds import Kind
+from h9s.cli.resources.stack_kind import refuse_stacks
 from h9s.client.objects.discovery import Discovery
 from h9s.errors import UsageError
 
@@ -75,6 +76,7 @@ def _parse_pair(argument: str, known: Discovery) -> ObjectArgument:
         raise UsageError(f"{argument!r} is not of the form KIND/NAME")
     if "," in kind:
         raise UsageError(f"{argument!r}: only one kind may be before the slash")
+    refuse_stacks(kind, known)
     return ObjectArgument(known.find(kind), name)
 
 
@@ -83,6 +85,7 @@ def _parse_kinds(argument: str, known: Discovery) -> list[Kind]:
     for name in argument.split(","):
         if not name:
             raise UsageError(f"{argument!r}: a kind is missing before or after the comma")
+        refuse_stacks(name, known)
         kinds += known.expand(name)
     return kinds
 

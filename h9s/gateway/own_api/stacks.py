@@ -8,10 +8,7 @@ from collections.abc import Sequence
 from aiohttp import web
 
 from h9s._pb import api_pb2
-from h9s._pb.volumes_pb2 import PersistentVolumeClaim
-from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.client.objects.history import Point
-from h9s.concurrency.bounded import gather_bounded
 from h9s.diagnosis.reading import Reader
 from h9s.errors import FieldCode, H9sError
 from h9s.gateway.custom.definitions import Definitions
@@ -25,7 +22,8 @@ from h9s.gateway.responses import respond
 from h9s.gateway.status import not_found, status_of
 from h9s.stacks.controls import Control, control_services
 from h9s.stacks.data import unnamed_volumes_warning
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, stack_of
+from h9s.stacks.listing import list_stacks
+from h9s.stacks.members import Stack
 from h9s.stacks.removal import remove_stack
 from h9s.stacks.summary import describe
 from h9s.syntax.names import label_value_problem
@@ -47,12 +45,8 @@ async def _read(request: ApiRequest) -> web.StreamResponse:
     fields = selected_fields(request, ("at",))
     # Without `at`, revision and time are 0, which means now.
     point = await find_point(client, fields["at"]) if "at" in fields else Point(0, 0.0)
-    listings = await gather_bounded(
-        client.list(kind, request.namespace, label_selector=STACK_LABEL, revision=point.revision)
-        for kind in (*WORKLOAD_KINDS, PersistentVolumeClaim)
-    )
-    places = {(each.metadata.namespace, stack_of(each)) for listing in listings for each in listing.items}
-    stacks = [Stack(name, space) for space, name in sorted(places) if name and request.name in ("", name)]
+    stacks = await list_stacks(client, request.namespace, revision=point.revision)
+    stacks = [each for each in stacks if request.name in ("", each.name)]
     reader = Reader(client, revision=point.revision, now=point.time, run=asyncio.to_thread)
     items = [each for each in await reader.ask_each(describe, stacks) if each and matches(each)]
     if request.name and not items:

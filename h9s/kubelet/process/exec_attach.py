@@ -9,7 +9,7 @@ import signal
 import struct
 import termios
 from collections.abc import AsyncGenerator, Callable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
@@ -35,7 +35,7 @@ _CANNOT_RUN = 127
 #: This script makes its standard input the controlling terminal, and then becomes the given command.
 _TERMINAL = Path(__file__).resolve().parent / "terminal.py"
 #: Runs in the new process, before its program.
-_Prepare = Callable[[], object] | None
+_Prepare = Callable[[], object]
 
 
 class ProcessExec:
@@ -58,7 +58,7 @@ class ProcessExec:
         """Run the command. If it cannot run, the session's output says so, and its exit code is 127, as in a
         shell. Without `oom_score`, the command inherits the howbelet's score."""
         session = cls()
-        prepare = None if oom_score is None else partial(OWN_FILE.write_bytes, b"%d" % oom_score)
+        prepare = partial(_prepare_child, oom_score)
         try:
             await session._launch(options, env, cwd, prepare)
         except OSError as error:
@@ -215,6 +215,19 @@ class ProcessExec:
                 data = data[os.write(self._terminal, data) :]
             except BlockingIOError:
                 await _ready(self._terminal, write=True)
+
+
+def _prepare_child(oom_score: int | None) -> None:
+    """Run in the child process, before it becomes the command."""
+    if oom_score is not None:
+        OWN_FILE.write_bytes(b"%d" % oom_score)
+    # uvloop leaves further copies of the standard streams open. A background process would inherit them even
+    # if its output is redirected, and the session would last as long as that process.
+    for descriptor in map(int, os.listdir("/dev/fd")):
+        if descriptor > 2:
+            # The list includes the descriptor with which it was read.
+            with suppress(OSError):
+                os.set_inheritable(descriptor, False)
 
 
 async def _write_pipe(pipe: asyncio.StreamWriter, data: bytes) -> None:

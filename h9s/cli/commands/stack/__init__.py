@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
@@ -12,8 +13,9 @@ from h9s._pb.services_pb2 import Service
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.cli.commands.stack import controls, deploy, stored
-from h9s.cli.commands.stack.arguments import existing_stack
-from h9s.cli.errors import print_warning
+from h9s.cli.commands.stack.arguments import existing_stack, in_listed_namespaces, stack_argument
+from h9s.cli.commands.stack.exec import exec_command
+from h9s.cli.commands.stack.logs import logs_command
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.tables import align
@@ -22,7 +24,6 @@ from h9s.cli.stacks import tables
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import is_up
 from h9s.diagnosis.verdict import one_line
-from h9s.errors import ForbiddenError
 from h9s.programs.command_line import combined
 from h9s.stacks.members import (
     WORKLOAD_KINDS,
@@ -70,6 +71,8 @@ for _command in (
     controls.restart_command,
     controls.pull_command,
     controls.remove_command,
+    logs_command,
+    exec_command,
 ):
     stack_command.add_command(_command)
 
@@ -85,21 +88,12 @@ def _list(session: Session, quiet: bool, output: str) -> None:
         workloads = [each for each in found if isinstance(each, Workload) and was_deployed(each)]
         return tables.stack_rows(workloads, await Reader(client).ask_each(is_up, workloads), session.now)
 
-    async def work(client: Client) -> list[list[str]]:
-        try:
-            return await read(client, session.explicit_namespace or "")
-        except ForbiddenError:
-            if session.explicit_namespace:
-                raise
-        rows = await read(client, session.namespace)
-        print_warning(f"you may not list all namespaces: these are the stacks in {session.namespace}")
-        return rows
-
-    _print_rows(session.run(work), quiet=quiet, output=output)
+    rows = session.run(lambda client: in_listed_namespaces(session, partial(read, client)))
+    _print_rows(rows, quiet=quiet, output=output)
 
 
 @stack_command.command("services")
-@click.argument("name", metavar="STACK")
+@stack_argument
 @_table_options
 @pass_session
 def _services(session: Session, name: str, quiet: bool, output: str) -> None:
@@ -116,7 +110,7 @@ def _services(session: Session, name: str, quiet: bool, output: str) -> None:
 
 
 @stack_command.command("ps")
-@click.argument("name", metavar="STACK")
+@stack_argument
 @_table_options
 @pass_session
 def _ps(session: Session, name: str, quiet: bool, output: str) -> None:

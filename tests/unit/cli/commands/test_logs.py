@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from h9s._pb.saved_logs_pb2 import SavedLog
-from h9s.cli.commands.logs import LogLines
+from h9s.cli.resources.log_streams import LogLines
 from h9s.errors import NotFoundError, UnavailableError
 from tests.builders.metadata import START
 from tests.builders.pods import reported_pod
@@ -114,7 +114,7 @@ def test_following_with_timestamps(cluster: FakeCluster, howbectl: Howbectl) -> 
 def test_an_unreachable_howbelet_is_one_message(
     cluster: FakeCluster, howbectl: Howbectl, follow: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("h9s.cli.commands.logs._RETRY_SECONDS", 0.01)
+    monkeypatch.setattr("h9s.cli.resources.log_streams._RETRY_SECONDS", 0.01)
     cluster.put(reported_pod("web"))
     gone = UnavailableError("the howbelet of node 'n1' does not answer")
     cluster.logs["web", "app"] = [[gone] for _ in range(99)]

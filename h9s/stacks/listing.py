@@ -1,0 +1,24 @@
+"""Finds the stacks of a namespace, or of the whole cluster."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.concurrency.bounded import gather_bounded
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, stack_of
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+
+async def list_stacks(client: Client, namespace: str, *, revision: int = 0) -> list[Stack]:
+    """Return the stacks that the labels of workloads and claims name, ordered by namespace and name. An empty
+    namespace means all, and the revision 0 means now."""
+    listings = await gather_bounded(
+        client.list(kind, namespace, label_selector=STACK_LABEL, revision=revision)
+        for kind in (*WORKLOAD_KINDS, PersistentVolumeClaim)
+    )
+    places = {(each.metadata.namespace, stack_of(each)) for listing in listings for each in listing.items}
+    return [Stack(name, space) for space, name in sorted(places) if name]
