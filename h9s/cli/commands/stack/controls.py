@@ -12,7 +12,13 @@ import click
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.volumes import host_folders
-from h9s.cli.commands.stack.arguments import existing_stack, waiting_options
+from h9s.cli.commands.stack.arguments import (
+    complete_stacks,
+    existing_stack,
+    services_argument,
+    stack_argument,
+    waiting_options,
+)
 from h9s.cli.errors import print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import print_reports
@@ -37,8 +43,8 @@ _yes_option = click.option(
     "-y", "--yes", is_flag=True, help="Do not ask for confirmation, even if unnamed volumes would be deleted."
 )
 _control_options = combined(
-    click.argument("name", metavar="STACK"),
-    click.argument("services", nargs=-1, metavar="[SERVICE...]"),
+    stack_argument,
+    services_argument,
     waiting_options,
     pass_session,
 )
@@ -142,7 +148,7 @@ def _control(
 
 @command("rm")
 @_yes_option
-@click.argument("names", nargs=-1, required=True, metavar="STACK...")
+@click.argument("names", nargs=-1, required=True, metavar="STACK...", shell_complete=complete_stacks)
 @click.option("-v", "--volumes", is_flag=True, help="Also delete the stack's volumes and their data.")
 @waiting_options
 @pass_session

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from h9s.cli.commands.stack.arguments import existing_stack, waiting_options
+from h9s.cli.commands.stack.arguments import complete_stacks, existing_stack, stack_argument, waiting_options
 from h9s.cli.errors import format_error
 from h9s.cli.options import command, pass_session
 from h9s.cli.plans import Question
@@ -30,7 +30,7 @@ _deploy_options = combined(
 
 
 @command("rollback")
-@click.argument("name", metavar="STACK")
+@stack_argument
 @click.option(
     "--to",
     "number",
@@ -79,7 +79,7 @@ def rollback_command(
 
 
 @command("redeploy")
-@click.argument("names", nargs=-1, metavar="[STACK...]")
+@click.argument("names", nargs=-1, metavar="[STACK...]", shell_complete=complete_stacks)
 @click.option(
     "--all", "every", is_flag=True, help="Deploy the stacks of all namespaces, or of the one that -n names."
 )
