@@ -20,7 +20,7 @@ from h9s.client.events import EventRecorder
 from h9s.clock import SystemClock, system_random
 from h9s.monitoring.metrics import try_to_serve_metrics
 from h9s.programs.daemon import Daemon, DaemonCommand
-from h9s.sync.coordinator import Coordinator as SyncCoordinator
+from h9s.sync.server.coordinator import Coordinator as SyncCoordinator
 
 COMPONENT = "backups"
 

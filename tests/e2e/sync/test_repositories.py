@@ -15,7 +15,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from h9s import pki
-from h9s.sync.git import MAX_BYTES, MAX_FILES
+from h9s.sync.unprivileged.reading.git import MAX_BYTES, MAX_FILES
 from tests.e2e.sync.conftest import HIDDEN, config_map, stack
 from tests.waiting import block_until
 

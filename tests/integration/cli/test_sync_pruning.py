@@ -17,8 +17,8 @@ from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.errors import UnavailableError
 from h9s.stacks.members import Stack
 from h9s.stacks.synced_objects import entry_of
-from h9s.sync.owned_data import OwnedData
-from h9s.sync.pruning import prune, stacks_to_prune
+from h9s.sync.unprivileged.deploying.owned_data import OwnedData
+from h9s.sync.unprivileged.deploying.pruning import prune, stacks_to_prune
 from tests.builders.access import granted, rule
 from tests.builders.metadata import meta
 from tests.integration.apiserver.serving import serving

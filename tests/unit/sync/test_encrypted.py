@@ -14,9 +14,9 @@ from h9s.compose.disk import Disk
 from h9s.compose.files import SOURCE
 from h9s.compose.reading.encrypted import move_to_secrets
 from h9s.errors import InvalidError
-from h9s.sync import sops
-from h9s.sync.checkout import FolderSource
-from h9s.sync.encrypted_manifests import checked_manifests
+from h9s.sync.unprivileged.reading import sops
+from h9s.sync.unprivileged.reading.encrypted_manifests import checked_manifests
+from h9s.sync.unprivileged.reading.folder_source import FolderSource
 from tests.unit.compose.projects import write
 
 VALUE = "made-up-secret"

@@ -15,9 +15,10 @@ import h9s
 from h9s.compose import convert, default_files, files, read_project
 from h9s.errors import InvalidError
 from h9s.programs.forked_job import run_forked
-from h9s.sync import landlock
-from h9s.sync.budget import Budget
-from h9s.sync.checkout import Checkout, FolderSource
+from h9s.sync.unprivileged import landlock
+from h9s.sync.unprivileged.reading.budget import Budget
+from h9s.sync.unprivileged.reading.checkout import Checkout
+from h9s.sync.unprivileged.reading.folder_source import FolderSource
 from h9s.transfers.leftovers import ClaimListing
 from tests.landlock import has_landlock
 from tests.unit.compose.projects import web, write
@@ -139,14 +140,15 @@ _LOOKS_AT_FILES = {
 }
 #: The two that do it for all others, and those that have only files of their own.
 _OWN_FILES = {
-    *("compose/disk.py", "sync/checkout_disk.py"),
-    *("compose/reading/schema.py", "sync/child.py", "sync/git.py", "sync/landlock.py", "sync/process.py"),
+    *("compose/disk.py", "sync/unprivileged/reading/checkout_disk.py"),
+    *("compose/reading/schema.py", "sync/child.py", "sync/server/scratch_folders.py"),
+    *("sync/unprivileged/reading/git.py", "sync/unprivileged/landlock.py"),
 }
 
 
 def test_the_files_of_a_project_are_opened_in_one_place():
     root, found = Path(h9s.__file__).parent, set()
-    for module in (*root.glob("compose/**/*.py"), *root.glob("sync/*.py")):
+    for module in (*root.glob("compose/**/*.py"), *root.glob("sync/**/*.py")):
         for node in ast.walk(ast.parse(module.read_text())):
             if isinstance(node, ast.Call):
                 owner, _, name = ast.unparse(node.func).rpartition(".")

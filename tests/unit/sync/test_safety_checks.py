@@ -13,7 +13,7 @@ from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.client.reporter import CollectingReporter
 from h9s.errors import ForbiddenError
 from h9s.stacks.members import Stack
-from h9s.sync import safety_checks
+from h9s.sync.unprivileged.deploying import safety_checks
 from tests.unit.compose.projects import read, web
 
 ACCOUNTS = {

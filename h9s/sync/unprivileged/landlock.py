@@ -12,7 +12,7 @@ import os
 import shutil
 import struct
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 import h9s
@@ -24,7 +24,7 @@ _READ_FILE = 1 << 2
 #: The kernel is older than 5.13, has Landlock turned off, or a container's filter forbids the call.
 _UNAVAILABLE = (errno.ENOSYS, errno.EOPNOTSUPP, errno.EPERM)
 #: Programs and libraries, and what they read to find servers by name. /proc is not among them.
-_OF_THE_SYSTEM = (
+_SYSTEM_FILES = (
     *("/usr", "/bin", "/lib", "/lib64", "/nix/store", "/gnu/store", "/etc/ld.so.cache"),
     *("/etc/hosts", "/etc/resolv.conf", "/etc/nsswitch.conf", "/etc/host.conf", "/etc/gai.conf"),
     *("/etc/passwd", "/etc/group", "/etc/localtime", "/etc/ssl/openssl.cnf"),
@@ -33,46 +33,57 @@ _OF_THE_SYSTEM = (
 
 
 def read_only_from(scratch: Path, *, private: Path) -> None:
-    """From now on, this thread and all that it starts can read only files in `scratch`, and software.
-    `private`: a folder with the cluster's keys. Does nothing without Landlock. Raises OSError."""
+    """Let this thread, and all that it starts, read only software and the files in `scratch` from now on.
+
+    `private` is a folder with the cluster's keys. Without Landlock, this does nothing. Raises OSError.
+    """
     if sys.platform == "linux":
-        _restrict([scratch, *_OF_THE_SYSTEM, *_software(keep_closed=(private, scratch))])
+        _restrict([scratch, *_SYSTEM_FILES, *_software(keep_closed=(private, scratch))])
 
 
-def _software(keep_closed: Iterable[Path]) -> Iterator[str]:
+def _software(keep_closed: Sequence[Path]) -> Iterator[str]:
+    """Yield the paths of h9s, sops, Python and its libraries, except those around a folder in
+    `keep_closed`."""
     yield from h9s.__path__
     if sops := shutil.which("sops"):
         yield sops
     for folder in (sys.base_prefix, *sys.path):
         # `python -m` puts the current folder among the modules, and that may be the user's home.
-        if not any(each.is_relative_to(os.path.realpath(folder)) for each in keep_closed):
+        real_folder = os.path.realpath(folder)
+        if not any(closed.is_relative_to(real_folder) for closed in keep_closed):
             yield folder
 
 
 def _restrict(readable: Iterable[str | Path]) -> None:
-    handled = struct.pack("=Q", _READ_FILE)
+    """Forbid reading any file that is not at or below these paths."""
+    forbidden_access = struct.pack("=Q", _READ_FILE)
     try:
-        ruleset = _call(_CREATE_RULESET, handled, len(handled), 0)
+        ruleset = _system_call(_CREATE_RULESET, forbidden_access, len(forbidden_access), 0)
     except OSError as error:
         if error.errno in _UNAVAILABLE:
             return
         raise
     try:
         for path in readable:
-            try:
-                opened = os.open(path, os.O_PATH)
-            except (FileNotFoundError, PermissionError):
-                continue
-            try:
-                _call(_ADD_RULE, ruleset, _RULE_PATH_BENEATH, struct.pack("=Qi", _READ_FILE, opened), 0)
-            finally:
-                os.close(opened)
-        _call(_RESTRICT_SELF, ruleset, 0)
+            _allow(ruleset, path)
+        _system_call(_RESTRICT_SELF, ruleset, 0)
     finally:
         os.close(ruleset)
 
 
-def _call(*arguments: int | bytes) -> int:
+def _allow(ruleset: int, path: str | Path) -> None:
+    """Add the rule that a path may be read, unless it is missing or closed anyway."""
+    try:
+        opened = os.open(path, os.O_PATH)
+    except (FileNotFoundError, PermissionError):
+        return
+    try:
+        _system_call(_ADD_RULE, ruleset, _RULE_PATH_BENEATH, struct.pack("=Qi", _READ_FILE, opened), 0)
+    finally:
+        os.close(opened)
+
+
+def _system_call(*arguments: int | bytes) -> int:
     words = [each if isinstance(each, bytes) else ctypes.c_long(each) for each in arguments]
     result: int = ctypes.CDLL(None, use_errno=True).syscall(*words)
     if result < 0:

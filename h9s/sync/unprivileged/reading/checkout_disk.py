@@ -22,8 +22,20 @@ _FOLDER = _FILE | os.O_DIRECTORY
 
 
 def is_in_home(path: str | Path) -> bool:
-    """Whether a path is below `~`, where a sync has nothing. So `~/data` becomes an empty volume."""
+    """Return whether a path is below `~`. A sync has nothing there, so `~/data` becomes an empty volume."""
     return Path(path).is_relative_to(Path.home()) and ".." not in Path(path).parts
+
+
+def _real_path(path: str | Path) -> Path:
+    """Return the path with its links resolved. If that cannot be done, return `/`, which is in no
+    checkout."""
+    try:
+        # Without `strict`, links behind a path that is too long would stay unresolved.
+        return Path(os.path.realpath(path, strict=True))
+    except (FileNotFoundError, NotADirectoryError):
+        return Path(os.path.realpath(path))
+    except (OSError, ValueError, RecursionError):
+        return Path("/")
 
 
 class CheckoutDisk(Disk):
@@ -34,31 +46,24 @@ class CheckoutDisk(Disk):
 
     def resolve(self, path: str | Path) -> Path:
         """Return what the path leads to, relative to the checkout. That need not exist."""
-        try:
-            # Without `strict`, links behind a path that is too long would stay unresolved.
-            real = os.path.realpath(path, strict=True)
-        except (FileNotFoundError, NotADirectoryError):
-            real = os.path.realpath(path)
-        except (OSError, ValueError, RecursionError):
-            real = "/"
-        if not Path(real).is_relative_to(self._root):
-            is_near = Path(path).is_relative_to(self._root.parents[1])
-            shown = os.path.relpath(path, self._root) if is_near else path
-            raise InvalidError(
-                f"{shown} points outside the repository, and a sync can read only files inside it"
-            )
-        return Path(real).relative_to(self._root)
+        real = _real_path(path)
+        if real.is_relative_to(self._root):
+            return real.relative_to(self._root)
+        # The scratch folder has another name in each run, which must not get into the status.
+        scratch = self._root.parents[1]
+        shown = os.path.relpath(path, self._root) if Path(path).is_relative_to(scratch) else path
+        raise InvalidError(f"{shown} points outside the repository, and a sync can read only files inside it")
 
     def open(self, path: str | Path) -> BinaryIO:
-        with self._place(path, follow_link=True) as (folder, name):
+        with self._open_parent(path, follow_link=True) as (folder, name):
             return open(name, "rb", opener=lambda *_: os.open(name, _FILE, dir_fd=folder))
 
     def status(self, path: str | Path, *, follow_link: bool = True) -> os.stat_result:
-        with self._place(path, follow_link=follow_link) as (folder, name):
+        with self._open_parent(path, follow_link=follow_link) as (folder, name):
             return os.stat(name, dir_fd=folder, follow_symlinks=False)
 
     def names(self, path: str | Path) -> list[str]:
-        with self._place(path, follow_link=True) as (folder, name):
+        with self._open_parent(path, follow_link=True) as (folder, name):
             listed = os.open(name, _FOLDER, dir_fd=folder)
             try:
                 return sorted(os.listdir(listed))
@@ -66,11 +71,11 @@ class CheckoutDisk(Disk):
                 os.close(listed)
 
     def link_target(self, path: str | Path) -> str:
-        with self._place(path, follow_link=False) as (folder, name):
+        with self._open_parent(path, follow_link=False) as (folder, name):
             return os.readlink(name, dir_fd=folder)
 
     @contextmanager
-    def _place(self, path: str | Path, *, follow_link: bool) -> Iterator[tuple[int, str]]:
+    def _open_parent(self, path: str | Path, *, follow_link: bool) -> Iterator[tuple[int, str]]:
         """Open the folder that has the file, and yield it with the file's name."""
         path = Path(path)
         if is_in_home(path):
@@ -82,11 +87,12 @@ class CheckoutDisk(Disk):
         folder = os.open(self._root, _FOLDER)
         try:
             for step in inside.parent.parts:
-                outer, folder = folder, os.open(step, _FOLDER, dir_fd=folder)
-                os.close(outer)
+                inner = os.open(step, _FOLDER, dir_fd=folder)
+                os.close(folder)
+                folder = inner
             yield folder, inside.name or "."
         except OSError as error:
-            # It would name only the last step.
+            # The error would name only the last step of the path.
             error.filename = str(path)
             raise
         finally:

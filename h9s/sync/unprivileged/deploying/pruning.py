@@ -19,9 +19,9 @@ from h9s.errors import H9sError
 from h9s.stacks.members import Stack, Workload, read_members, service_of
 from h9s.stacks.removal import remove_stack_in_batches
 from h9s.stacks.synced_objects import entry_of, has_changed, read_entries
-from h9s.sync.ledger import Ledger
-from h9s.sync.owned_data import OwnedData
-from h9s.sync.work import keep_orphans
+from h9s.sync.unprivileged.deploying.ledger import Ledger
+from h9s.sync.unprivileged.deploying.owned_data import OwnedData
+from h9s.sync.unprivileged.deploying.work import keep_orphans
 
 _MOVED = "it may have moved to {}"
 _KEEPS_CHANGE = (
@@ -60,7 +60,7 @@ async def prune(ledger: Ledger, client: Client) -> None:
         reasons, kept = defaultdict(list), []
         for orphan in (each for each in entry.orphans if identity(each) not in wanted):
             heir = awaited.get((orphan.kind, orphan.name)) or next(
-                (it.folder.path for it in unread if it.folder.problem or orphan.name in it.words), ""
+                (it.folder.path for it in unread if it.folder.options_error or orphan.name in it.words), ""
             )
             try:
                 obstacle = general or (heir and _MOVED.format(heir))

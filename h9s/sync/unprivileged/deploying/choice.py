@@ -8,9 +8,9 @@ from pathlib import Path
 
 from h9s._pb.sync_pb2 import SyncFolder
 from h9s.api.stacks import syncs
-from h9s.sync.folders import Folder
-from h9s.sync.ledger import Ledger
-from h9s.sync.work import Work, release
+from h9s.sync.unprivileged.deploying.ledger import Ledger
+from h9s.sync.unprivileged.deploying.work import Work, release
+from h9s.sync.unprivileged.reading.folders import Folder
 
 #: For the warnings of all folders together. A status has room for about a megabyte.
 _TEXT_CHARACTERS = 200_000
@@ -35,7 +35,7 @@ def choose(
             continue
         entry.awaits_request = False
         ledger.works.append(work := Work(folder, entry, ledger.checkout, _TEXT_CHARACTERS // len(folders)))
-        if not folder.skipped:
+        if not folder.skip_reason:
             read(work)
     _skip(ledger)
 
@@ -65,18 +65,24 @@ def _skip(ledger: Ledger) -> None:
     """Take out what is not deployed by itself. A folder that only has files for others is not even listed."""
     inputs = {name for it in ledger.entries.values() for name in it.inputs}
     inputs.update(*(it.inputs for it in ledger.works))
-    unread = [it for it in ledger.works if not (it.content or it.folder.skipped) and "include" in it.words]
+    unread = [
+        it for it in ledger.works if not (it.content or it.folder.skip_reason) and "include" in it.words
+    ]
     for work in list(ledger.works):
-        if why := work.folder.skipped or _whole_of(ledger, work, unread):
+        if why := work.folder.skip_reason or _whole_of(ledger, work, unread):
             work.end(syncs.SKIPPED, why)
             ledger.works.remove(work)
-            unnamed = {*map(ledger.checkout.name, work.folder.unnamed)}
+            unnamed = {*map(ledger.checkout.name, work.folder.other_compose_files)}
             if unnamed and unnamed <= inputs and not (work.entry.objects or work.entry.orphans):
                 del ledger.entries[work.folder.path]
 
 
 def _release_missing(ledger: Ledger, folders: Sequence[Folder]) -> None:
-    skipped = {Path(each.path): each.skipped for each in folders if each.skipped and not each.unnamed}
+    skipped = {
+        Path(each.path): each.skip_reason
+        for each in folders
+        if each.skip_reason and not each.other_compose_files
+    }
     for path in ledger.entries.keys() - {each.path for each in folders}:
         entry = ledger.entries[path]
         if entry.objects and (why := next(filter(None, map(skipped.get, Path(path).parents)), "")):

@@ -38,12 +38,12 @@ from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
 from h9s.stacks.installation.search import data_folders
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, plain_name, service_of
 from h9s.stacks.synced_objects import digest_of, entry_of
-from h9s.sync import sops
-from h9s.sync.checkout import FolderSource
-from h9s.sync.cluster_access import ClusterAccess
-from h9s.sync.encrypted_manifests import checked_manifests
-from h9s.sync.folders import Folder, rough_text
-from h9s.sync.owned_data import OwnedData
+from h9s.sync.unprivileged.cluster_access import ClusterAccess
+from h9s.sync.unprivileged.deploying.owned_data import OwnedData
+from h9s.sync.unprivileged.reading import sops
+from h9s.sync.unprivileged.reading.encrypted_manifests import checked_manifests
+from h9s.sync.unprivileged.reading.folder_source import FolderSource
+from h9s.sync.unprivileged.reading.folders import Folder
 from h9s.transfers.transfer import Transfer
 
 R = TypeVar("R")
@@ -183,7 +183,7 @@ class StackFolder:
                 continue
             if file in self._folder.manifests:
                 yield f"{file} is not applied: manifests need a folder without a Compose file"
-            elif syncs.SOPS_MARK in rough_text(checkout, file):
+            elif syncs.SOPS_MARK in checkout.rough_text(file):
                 yield (
                     f"nothing reads {file}: for ${{VARIABLES}}, list it under `env-file` in"
                     f" {syncs.OPTIONS_FILE}"

@@ -28,9 +28,10 @@ class ClusterAccess:
     def run(
         self, work: Callable[[Client], Coroutine[Any, Any, T]], runner: asyncio.Runner | None = None
     ) -> T:
-        """Return the result of `work`, which runs in the runner's event loop, or else in a new one. Raises
-        H9sError."""
-        return (runner or asyncio).run(self._with_client(work))
+        """Return the result of `work`. Without a runner, it gets a new event loop. Raises H9sError."""
+        if runner is None:
+            return asyncio.run(self._with_client(work))
+        return runner.run(self._with_client(work))
 
     def kinds(self, reporter: Reporter) -> Discovery:
         """Return the cluster's kinds, which are read when they are first needed."""

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from h9s._pb.sync_pb2 import Sync, SyncStatus
 from h9s.api.stacks import syncs
-from h9s.sync.checkout import Checkout
-from h9s.sync.work import Work
+from h9s.sync.unprivileged.deploying.work import Work
+from h9s.sync.unprivileged.reading.checkout import Checkout
 
 _MOST_PRUNED = 200
 

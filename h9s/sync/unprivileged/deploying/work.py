@@ -24,10 +24,11 @@ from h9s.programs.forked_job import internal_error
 from h9s.programs.worker_processes import WorkerLimitError
 from h9s.stacks.deploying.plan import verb_of
 from h9s.stacks.members import Stack
-from h9s.sync.checkout import Checkout, FolderSource
-from h9s.sync.cluster_access import ClusterAccess
-from h9s.sync.deploys import ManifestFolder, StackFolder
-from h9s.sync.folders import Folder, rough_text
+from h9s.sync.unprivileged.cluster_access import ClusterAccess
+from h9s.sync.unprivileged.deploying.deploys import ManifestFolder, StackFolder
+from h9s.sync.unprivileged.reading.checkout import Checkout
+from h9s.sync.unprivileged.reading.folder_source import FolderSource
+from h9s.sync.unprivileged.reading.folders import Folder
 from h9s.syntax.caches import cached_property
 
 
@@ -63,8 +64,8 @@ class Work:
         self.content, self.twin = None, None
         self.reporter.warnings.clear()
         with self.attempt():
-            if self.folder.problem:
-                raise InvalidError(self.folder.problem)
+            if self.folder.options_error:
+                raise InvalidError(self.folder.options_error)
             if self.folder.is_stack:
                 git = GitOrigin(sync=sync_name, commit=commit, folder=self.folder.path)
                 self.content = StackFolder(self.folder, self._source, git)
@@ -77,7 +78,7 @@ class Work:
     @cached_property
     def text(self) -> str:
         """Its path, name and files. That is all one can know of a folder that cannot be read."""
-        texts = (rough_text(self._source.checkout, each) for each in self.folder.files)
+        texts = (self._source.checkout.rough_text(each) for each in self.folder.files)
         return "\n".join((self.folder.path, self.folder.options.name, *texts))
 
     @cached_property
@@ -88,7 +89,7 @@ class Work:
     @cached_property
     def is_proxy(self) -> bool:
         """Whether it has a Traefik that is meant to run on the cluster's view."""
-        if not ((self.folder.options.docker_socket or "").startswith("cluster") or self.folder.problem):
+        if not ((self.folder.options.docker_socket or "").startswith("cluster") or self.folder.options_error):
             return False
         if isinstance(self.content, StackFolder):
             return self.content.has_proxy

@@ -1,4 +1,10 @@
-"""How much processor time and memory it may take to read what somebody has pushed."""
+"""Limits the processor time and the memory that reading a commit may take.
+
+- Each step runs in a fork, so a folder that needs too much fails alone.
+- A step on manifests gets more for each MiB, because they can be many times as large as a Compose file.
+- After three overruns, all further steps get little time. A commit may have hundreds of such folders, and the
+  next commit is fetched only when the run has ended.
+"""
 
 from __future__ import annotations
 
@@ -15,10 +21,11 @@ R = TypeVar("R")
 _MEMORY_BYTES = 2**30
 #: The run keeps the results of all folders, so each is limited too.
 _RESULT_BYTES = 64 * 2**20
-#: Manifests can be many times as large as a Compose file. For each MiB, they get this much more.
-_MORE_SECONDS, _MORE_MEMORY_BYTES, _MORE_RESULT_BYTES = 10, 128 * 2**20, 8 * 2**20
-#: After so many overruns, all further steps of the run get little time. A commit may have hundreds of such
-#: folders, and the next commit is fetched only when the run has ended.
+#: What each MiB of manifests adds to the limits.
+_MORE_SECONDS = 10
+_MORE_MEMORY_BYTES = 128 * 2**20
+_MORE_RESULT_BYTES = 8 * 2**20
+#: After so many overruns, a step gets only `_SHORT_SECONDS`.
 _FULL_OVERRUNS = 3
 _SHORT_SECONDS = 2
 
@@ -27,14 +34,19 @@ class Budget:
     """Limits each step of one run."""
 
     def __init__(self, seconds: float = CPU_SECONDS, short_seconds: float = _SHORT_SECONDS) -> None:
-        self._seconds, self._short_seconds = seconds, short_seconds
+        self._seconds = seconds
+        self._short_seconds = short_seconds
         self._overruns = 0
 
     def run(self, work: Callable[[], R], *, size: int = 0) -> R:
-        """As `run_forked`. `size`: how many bytes of manifests it has to go through."""
+        """Return the result of `work`, and raise what `run_forked` raises.
+
+        `size` says how many bytes of manifests the work has to go through.
+        """
         mebibytes = size >> 20
         if self._overruns < _FULL_OVERRUNS:
-            seconds, remark = self._seconds + mebibytes * _MORE_SECONDS, ""
+            seconds = self._seconds + mebibytes * _MORE_SECONDS
+            remark = ""
         else:
             seconds = self._short_seconds
             remark = f" (it had less time than usual, because {_FULL_OVERRUNS} other folders were stopped)"

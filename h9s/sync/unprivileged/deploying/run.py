@@ -4,86 +4,32 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from pathlib import Path
-from typing import Any
 
-from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncStatus
+from h9s._pb.sync_pb2 import SyncFolder, SyncStatus
 from h9s.api.managed_fields.steps import Action
 from h9s.api.stacks import syncs
 from h9s.client.client import Client
-from h9s.clock import system_random
-from h9s.config import ClientConfig
 from h9s.errors import InvalidError, RefusedError
 from h9s.stacks.synced_objects import entry_of
-from h9s.sync import landlock, safety_checks, sops
-from h9s.sync.budget import Budget
-from h9s.sync.checkout import Checkout
-from h9s.sync.choice import choose
-from h9s.sync.cluster_access import ClusterAccess
-from h9s.sync.deploys import StackFolder
-from h9s.sync.folders import Folder, Search
-from h9s.sync.git import Repository
-from h9s.sync.ledger import Ledger
-from h9s.sync.pruning import prune, stacks_to_prune
-from h9s.sync.work import Work
+from h9s.sync.unprivileged.cluster_access import ClusterAccess
+from h9s.sync.unprivileged.deploying import safety_checks
+from h9s.sync.unprivileged.deploying.choice import choose
+from h9s.sync.unprivileged.deploying.deploys import StackFolder
+from h9s.sync.unprivileged.deploying.ledger import Ledger
+from h9s.sync.unprivileged.deploying.pruning import prune, stacks_to_prune
+from h9s.sync.unprivileged.deploying.work import Work
+from h9s.sync.unprivileged.reading import sops
+from h9s.sync.unprivileged.reading.budget import Budget
+from h9s.sync.unprivileged.reading.folders import Folder
+from h9s.sync.unprivileged.reading.search import find_folders
 
 #: Deploys check ports against each other, so the next one starts early only if one waits this long.
 _PATIENCE_SECONDS = 5.0
 _REPORT_SECONDS = 3.0
 #: The CPU time for finding the folders, which looks at all YAML files of a commit.
 _SEARCH_SECONDS = 60
-
-
-def run(
-    repository: Repository, order: Mapping[str, Any], keys: Mapping[str, str], report: Callable[[str], object]
-) -> None:
-    """Carry out the coordinator's order for a fetched commit. `report` returns when a status is stored.
-    Raises H9sError."""
-    sync, *others = (Sync.FromString(bytes.fromhex(each)) for each in order["syncs"])
-    ca, certificate, key = (each.encode() for each in order["credential"])
-    config = ClientConfig(tuple(order["servers"]), ca, certificate, key, id_token=lambda: order["token"])
-    entries = repository.check_out()
-    status, spec = sync.status, sync.spec
-    source = " ".join((spec.url, spec.branch, spec.path)).strip()
-    if syncs.open_request(sync).confirmed_commit == status.commit:
-        status.pruning_stopped = ""
-    # A confirmation is about the commit that the user has seen, and not about a later force push.
-    if spec.prune and status.commit and not status.pruning_stopped:
-        status.pruning_stopped = _doubt(repository, status, source)
-    if status.commit != repository.commit:
-        del status.pruned[:]
-    status.commit, status.source = repository.commit, source
-
-    # No file of the repository has been read so far. From here on, credentials are only in memory.
-    repository.close()
-    landlock.read_only_from(repository.scratch, private=Path(order["private"]))
-    checkout = Checkout(repository.root, entries, keys.get(syncs.AGE_KEY, ""), system_random())
-    # Messages name files relative to the current folder.
-    os.chdir(checkout.root)
-
-    Run(
-        Ledger(sync, others, checkout),
-        ClusterAccess(config),
-        lambda status: report(status.SerializeToString().hex()),
-    ).finish()
-
-
-def _doubt(repository: Repository, status: SyncStatus, source: str) -> str:
-    """Return why pruning has to wait for a confirmation, or ""."""
-    if source != status.source:
-        return "the sync's URL, branch or path was changed"
-    try:
-        is_continued = repository.continues(status.commit)
-    except RefusedError as error:
-        return f"the branch's history could not be read ({error.message})"
-    return (
-        ""
-        if is_continued
-        else f"the branch was rewritten, and no longer has commit {syncs.short(status.commit)}"
-    )
 
 
 class Run:
@@ -122,14 +68,14 @@ class Run:
         checkout = self._ledger.checkout
 
         def search() -> tuple[list[Folder], list[str]]:
-            found = Search(checkout, self._spec.path, self._spec.namespace, applied)
+            found = find_folders(checkout, self._spec.path, self._spec.namespace, applied)
             return found.folders, found.warnings
 
         folders, warnings = Budget(_SEARCH_SECONDS).run(search)
-        if all(each.skipped for each in folders):
+        if all(each.skip_reason for each in folders):
             status.pruning_stopped = f"commit {syncs.short(status.commit)} was empty" * self._spec.prune
             self._report()
-            skipped = "".join(f"; {each.path} is skipped: {each.skipped}" for each in folders[:3])
+            skipped = "".join(f"; {each.path} is skipped: {each.skip_reason}" for each in folders[:3])
             raise RefusedError(f"it has no Compose file and no manifest, so nothing was changed{skipped}")
         status.error = ""
         status.warnings[:] = [each[:500].encode(errors="replace").decode() for each in warnings[:20]]

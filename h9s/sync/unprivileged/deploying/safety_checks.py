@@ -19,9 +19,9 @@ from h9s.client.client import Client
 from h9s.diagnosis.verdict import listed
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, list_labelled, stack_of
-from h9s.sync.deploys import StackFolder
-from h9s.sync.ledger import Ledger
-from h9s.sync.work import Work, interrupted, owned
+from h9s.sync.unprivileged.deploying.deploys import StackFolder
+from h9s.sync.unprivileged.deploying.ledger import Ledger
+from h9s.sync.unprivileged.deploying.work import Work, interrupted, owned
 from h9s.syntax.image_names import parse_reference
 
 MAX_OBJECTS = 5000

@@ -1,0 +1,1 @@
+"""Brings the cluster to a commit."""
