@@ -64,6 +64,15 @@ def with_host(text: str, service: str, host: str, port: int | None = None) -> st
     return text.removesuffix(body) + edited
 
 
+def has_service(text: str, service: str) -> bool:
+    """Return whether the text of a Compose file has the service. Raises InvalidError."""
+    for document in _documents(text.removeprefix(_BYTE_ORDER_MARK)):
+        services = document.get("services") if isinstance(document, dict) else None
+        if isinstance(services, dict) and service in services:
+            return True
+    return False
+
+
 class _CannotEditError(Exception):
     """The file is valid, but is written in a way that cannot be edited. The message is the reason."""
 

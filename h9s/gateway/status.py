@@ -17,6 +17,8 @@ from h9s.gateway.resources import RESOURCES, Resource
 _CODES: dict[type[H9sError], tuple[int, str]] = {
     errors.InvalidError: (400, "BadRequest"),
     errors.RefusedError: (400, "BadRequest"),
+    errors.CommandError: (400, "BadRequest"),
+    errors.UsageError: (400, "BadRequest"),
     errors.UnsupportedError: (400, "BadRequest"),
     errors.UnauthenticatedError: (401, "Unauthorized"),
     errors.ForbiddenError: (403, "Forbidden"),

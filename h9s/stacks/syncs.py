@@ -25,6 +25,12 @@ class Origin(NamedTuple):
     sync: Sync | None = None
     folder: SyncFolder | None = None
 
+    @property
+    def is_orphaned(self) -> bool:
+        """Whether the stack's folder has left the repository, so that no commit changes the stack any
+        more."""
+        return self.folder is not None and self.folder.state == syncs.ORPHANED
+
 
 def find_origin(stack: Stack, members: Sequence[ApiObject], snapshot: Snapshot) -> Origin | None:
     """Return None if no sync deploys the stack. The annotation of its workloads outlives a sync, so it counts
@@ -43,7 +49,7 @@ def find_origin(stack: Stack, members: Sequence[ApiObject], snapshot: Snapshot) 
 async def sync_warnings(client: Client, stack: Stack, members: Sequence[ApiObject], effect: str) -> list[str]:
     """Return a warning if a sync would undo a manual change. `effect` says what its next deploy does."""
     origin = await Reader(client).ask(partial(find_origin, stack), members)
-    if origin is None or (origin.folder and origin.folder.state == syncs.ORPHANED):
+    if origin is None or origin.is_orphaned:
         return []
     return [
         f"sync {origin.name} deploys this stack from Git. The next commit that changes its folder {effect}"

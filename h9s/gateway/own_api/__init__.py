@@ -6,6 +6,7 @@ same user, and each of these calls is authorized by itself (see `authentication.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
@@ -35,6 +36,9 @@ from h9s.programs.worker_processes import Workers
 
 Handler = Callable[[ApiRequest], Awaitable[web.StreamResponse]]
 
+#: How many requests may push a stack's files to volumes at the same time. Each holds a thread and a pod.
+_CONCURRENT_PUSHES = 4
+
 
 def handlers(
     own_client: Client,
@@ -51,6 +55,8 @@ def handlers(
     appended to it. Only a local cluster has one.
     """
     raft = Raft(own_client, clock=clock, kill_command=kill_command)
+    pushes = asyncio.Semaphore(_CONCURRENT_PUSHES)
+    stacks = partial(_stacks, definitions=definitions, workers=workers, pushes=pushes)
     return {
         "BackupRemoval": backup_removals.serve,
         "Change": partial(changes.serve, cache=cache, own_client=own_client, clock=clock, shared=Shared()),
@@ -66,25 +72,35 @@ def handlers(
         "Revision": serve_revisions,
         "SavedLog": saved_logs.serve,
         "SettingGroup": settings.serve,
-        **dict.fromkeys(("Stack", "StackAction"), partial(_stacks, definitions=definitions)),
-        "Submission": partial(_submit, definitions=definitions, workers=workers, clock=clock),
+        "Stack": stacks,
+        "StackAction": stacks,
+        "Submission": partial(_submit, definitions=definitions, workers=workers, pushes=pushes, clock=clock),
         "Undo": serve_undo,
     }
 
 
-async def _stacks(request: ApiRequest, *, definitions: Definitions) -> web.StreamResponse:
+async def _stacks(
+    request: ApiRequest, *, definitions: Definitions, workers: Workers, pushes: asyncio.Semaphore
+) -> web.StreamResponse:
     # The module is imported at its first use, in a thread. The statement below then finds it loaded.
     await load_modules("h9s.gateway.own_api.stacks")
     from h9s.gateway.own_api import stacks
 
-    return await stacks.serve(request, definitions=definitions)
+    return await stacks.serve(request, definitions=definitions, workers=workers, pushes=pushes)
 
 
 async def _submit(
-    request: ApiRequest, *, definitions: Definitions, workers: Workers, clock: Clock
+    request: ApiRequest,
+    *,
+    definitions: Definitions,
+    workers: Workers,
+    pushes: asyncio.Semaphore,
+    clock: Clock,
 ) -> web.StreamResponse:
     # The module is imported at its first use, as in `_stacks`.
     await load_modules("h9s.gateway.own_api.submissions")
     from h9s.gateway.own_api import submissions
 
-    return await submissions.serve(request, definitions=definitions, workers=workers, clock=clock)
+    return await submissions.serve(
+        request, definitions=definitions, workers=workers, pushes=pushes, clock=clock
+    )

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
+from functools import partial
 
 from aiohttp import web
 
 from h9s._pb import api_pb2
+from h9s.api.stacks.stack_history import REDEPLOY, ROLL_BACK
 from h9s.client.objects.history import Point
+from h9s.concurrency.imports import load_modules
 from h9s.diagnosis.reading import Reader
 from h9s.errors import FieldCode, H9sError
 from h9s.gateway.custom.definitions import Definitions
@@ -17,41 +21,100 @@ from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.history.queries import find_point, selected_fields
+from h9s.gateway.own_api.stack_content import content_document
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import respond
-from h9s.gateway.status import not_found, status_of
+from h9s.gateway.status import bad_request, not_found, status_of
+from h9s.programs.worker_processes import Workers
 from h9s.stacks.controls import Control, control_services
 from h9s.stacks.data import unnamed_volumes_warning
-from h9s.stacks.listing import list_stacks
+from h9s.stacks.history.storage import read_content, read_history
+from h9s.stacks.listing import list_histories, list_stacks
 from h9s.stacks.members import Stack
 from h9s.stacks.removal import remove_stack
 from h9s.stacks.summary import describe
 from h9s.syntax.names import label_value_problem
 
 _REMOVE = "Remove"
-_SPEC_FIELDS = ("action", "deleteVolumes", "ifChecksum", "services", "stack")
+_ACTIONS = (*Control, _REMOVE, ROLL_BACK, REDEPLOY)
+#: The fields of a StackAction's spec beside `stack` and `action`, each with its type and its actions.
+_ACTION_FIELDS: dict[str, tuple[type, Collection[str]]] = {
+    "services": (list, tuple(Control)),
+    "deleteVolumes": (list, (_REMOVE,)),
+    "ifChecksum": (str, (_REMOVE,)),
+    "revision": (int, (ROLL_BACK,)),
+    "ifRevision": (int, (ROLL_BACK, REDEPLOY)),
+    "unmountVolumes": (bool, (ROLL_BACK,)),
+    "force": (bool, (REDEPLOY,)),
+}
+_SPEC_FIELDS = sorted(("action", "stack", *_ACTION_FIELDS))
+#: The field selectors for a past time, and for the files and variables of a revision.
+_AT, _CONTENT = _SELECTORS = ("at", "content")
 #: The apiserver's limit for one transaction.
 _MAX_OPERATIONS = 1000
 
 
-async def serve(request: ApiRequest, *, definitions: Definitions) -> web.StreamResponse:
+async def serve(
+    request: ApiRequest, *, definitions: Definitions, workers: Workers, pushes: asyncio.Semaphore
+) -> web.StreamResponse:
     """Answer a request for either resource."""
-    return await (_read(request) if request.resource.kind == "Stack" else _act(request, definitions))
+    if request.resource.kind == "Stack":
+        return await _read(request)
+    if request.content_type == PROTOBUF:
+        raise request.unsupported_media_type(JSON, YAML)
+    dry_run = WriteOptions.of(request).dry_run
+    document = await request.document()
+    require_type(document, request.resource.kind, request.resource.api_version)
+    stack, spec = _spec(request, document)
+    try:
+        if spec["action"] in (ROLL_BACK, REDEPLOY):
+            status = await _deploy(request, stack, spec, workers, pushes, dry_run=dry_run)
+        else:
+            status = await _act(request, stack, spec, definitions, dry_run=dry_run)
+    except H9sError as error:
+        # The error's message names the object that it is about, which is not the StackAction.
+        raise status_of(error) from error
+    request.warnings += status["warnings"]
+    head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
+    metadata = {"name": stack.name, "namespace": stack.namespace}
+    return respond(request, {**head, "metadata": metadata, "spec": spec, "status": status}, 201)
 
 
 async def _read(request: ApiRequest) -> web.StreamResponse:
-    # The field selector `at` asks for a past time. `matches` checks the other selectors.
-    client, matches = request.client, metadata_filter(request, ("at",))
-    fields = selected_fields(request, ("at",))
+    # `matches` checks the selectors other than `_SELECTORS`.
+    client, matches = request.client, metadata_filter(request, _SELECTORS)
+    fields = selected_fields(request, _SELECTORS)
+    if _CONTENT in fields and (_AT in fields or not request.name):
+        raise bad_request(
+            f"the field selector {_CONTENT} is only for one stack by its name, and not with {_AT}"
+        )
     # Without `at`, revision and time are 0, which means now.
-    point = await find_point(client, fields["at"]) if "at" in fields else Point(0, 0.0)
+    point = await find_point(client, fields[_AT]) if _AT in fields else Point(0, 0.0)
     stacks = await list_stacks(client, request.namespace, revision=point.revision)
     stacks = [each for each in stacks if request.name in ("", each.name)]
     reader = Reader(client, revision=point.revision, now=point.time, run=asyncio.to_thread)
-    items = [each for each in await reader.ask_each(describe, stacks) if each and matches(each)]
+    histories = await list_histories(client, stacks, revision=point.revision)
+    described = await reader.ask_each(partial(describe, histories=histories), stacks)
+    items = [each for each in described if each and matches(each)]
     if request.name and not items:
         raise not_found(request.resource, request.name)
+    if _CONTENT in fields:
+        items[0]["status"]["content"] = await _content(request, stacks[0], fields[_CONTENT])
     return await send_items(request, items, columns=("Name", "Services", "Up", "State"), rows=_rows)
+
+
+async def _content(request: ApiRequest, stack: Stack, wanted: str) -> Document:
+    """Return the files and variables of a revision. The user reads its Secrets, and so needs that right."""
+    if not re.fullmatch(r"latest|[0-9]{1,9}", wanted):
+        raise bad_request(f"the field selector {_CONTENT} takes the number of a revision, or latest")
+    try:
+        history = await read_history(request.client, stack)
+        revision = history.revision(None if wanted == "latest" else int(wanted))
+        content = await read_content(request.client, stack, revision)
+    except H9sError as error:
+        # The error's message is about a Secret or the history, and not about the Stack.
+        raise status_of(error) from error
+    return await asyncio.to_thread(content_document, content, revision.number)
 
 
 def _rows(item: Document) -> list[Row]:
@@ -60,18 +123,33 @@ def _rows(item: Document) -> list[Row]:
     return [Row(item, [item["metadata"]["name"], len(services), sum(it["up"] for it in services), state])]
 
 
-async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamResponse:
-    if request.content_type == PROTOBUF:
-        raise request.unsupported_media_type(JSON, YAML)
-    dry_run = WriteOptions.of(request).dry_run
-    document = await request.document()
-    client = request.client
-    require_type(document, request.resource.kind, request.resource.api_version)
-    stack, action, services, volumes = _spec(request, document)
-    if (checksum := field_of(document, "spec.ifChecksum", str) or "") and action != _REMOVE:
-        raise request.invalid(
-            "spec.ifChecksum", f"forbidden: it is not for the action {action}", FieldCode.FORBIDDEN
-        )
+async def _deploy(
+    request: ApiRequest,
+    stack: Stack,
+    spec: Document,
+    workers: Workers,
+    pushes: asyncio.Semaphore,
+    *,
+    dry_run: bool,
+) -> Document:
+    """Roll back or redeploy, and return the action's status."""
+    # Reading stacks must not load the code of deploys. It is imported in a thread, at its first use.
+    await load_modules("h9s.gateway.own_api.submissions.stored_stacks")
+    from h9s.gateway.own_api.submissions.budget import Budget
+    from h9s.gateway.own_api.submissions.deployer import Deployer
+    from h9s.gateway.own_api.submissions.stored_stacks import deploy_stored
+
+    deployer = Deployer(request.client, Budget(workers, request.client), pushes)
+    return await deploy_stored(deployer, stack, spec, dry_run=dry_run)
+
+
+async def _act(
+    request: ApiRequest, stack: Stack, spec: Document, definitions: Definitions, *, dry_run: bool
+) -> Document:
+    """Remove the stack or control its services, and return the action's status."""
+    client, action = request.client, spec["action"]
+    services, volumes = spec.get("services") or [], spec.get("deleteVolumes") or []
+    checksum = spec.get("ifChecksum") or ""
     warnings: list[str] = []
     status: Document = {"warnings": warnings}
 
@@ -80,46 +158,38 @@ async def _act(request: ApiRequest, definitions: Definitions) -> web.StreamRespo
             answer = await client.commit(operations[start : start + _MAX_OPERATIONS], dry_run=dry_run)
             warnings.extend(each.message for each in answer.warnings)
 
-    try:
-        if action == _REMOVE:
-            await definitions.refresh()
-            kinds = [each.stored for each in definitions.last_known() if each.stored is not None]
-            removal = await remove_stack(
-                client,
-                stack,
-                commit,
-                warnings.append,
-                volumes=volumes,
-                custom_kinds=kinds,
-                dry_run=dry_run,
-                if_checksum=checksum,
-            )
-            status |= {"keptVolumes": removal.kept_volumes, "checksum": removal.checksum}
-            # These are the services that lose the data of their unnamed volumes.
-            if forgetful := removal.forgetful:
-                warnings.append(unnamed_volumes_warning(forgetful))
-        else:
-            outcomes = await control_services(
-                client, stack, Control(action), services, warnings.append, dry_run=dry_run
-            )
-            status["services"] = [
-                {"name": it.service, "result": it.result, "changed": it.changed is not None}
-                for it in outcomes
-            ]
-            forgetful = [it.service for it in outcomes if it.loses_unnamed_volumes]
-        status["losingUnnamedVolumes"] = forgetful
-    except H9sError as error:
-        # The error's message names the object that it is about, which is not the StackAction.
-        raise status_of(error) from error
-    request.warnings += warnings
-    head = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
-    metadata = {"name": stack.name, "namespace": stack.namespace}
-    return respond(request, {**head, "metadata": metadata, "spec": document["spec"], "status": status}, 201)
+    if action == _REMOVE:
+        await definitions.refresh()
+        kinds = [each.stored for each in definitions.last_known() if each.stored is not None]
+        removal = await remove_stack(
+            client,
+            stack,
+            commit,
+            warnings.append,
+            volumes=volumes,
+            custom_kinds=kinds,
+            dry_run=dry_run,
+            if_checksum=checksum,
+        )
+        status |= {"keptVolumes": removal.kept_volumes, "checksum": removal.checksum}
+        # These are the services that lose the data of their unnamed volumes.
+        if forgetful := removal.forgetful:
+            warnings.append(unnamed_volumes_warning(forgetful))
+    else:
+        outcomes = await control_services(
+            client, stack, Control(action), services, warnings.append, dry_run=dry_run
+        )
+        status["services"] = [
+            {"name": it.service, "result": it.result, "changed": it.changed is not None} for it in outcomes
+        ]
+        forgetful = [it.service for it in outcomes if it.loses_unnamed_volumes]
+    status["losingUnnamedVolumes"] = forgetful
+    return status
 
 
-def _spec(request: ApiRequest, document: Document) -> tuple[Stack, str, list[str], list[str]]:
-    """Return the stack, the action, the services and the volumes to delete that a StackAction names. Unknown
-    fields are always refused, because a misspelled `services` must not stop the whole stack."""
+def _spec(request: ApiRequest, document: Document) -> tuple[Stack, Document]:
+    """Return the stack of a StackAction, and its checked spec. Unknown fields are always refused, because a
+    misspelled `services` must not stop the whole stack."""
     if unknown := sorted((field_of(document, "spec", dict) or {}).keys() - _SPEC_FIELDS):
         raise request.invalid(
             f"spec.{unknown[0][:100]}", f"unknown field; there are {', '.join(_SPEC_FIELDS)}"
@@ -133,23 +203,18 @@ def _spec(request: ApiRequest, document: Document) -> tuple[Stack, str, list[str
         raise request.invalid(
             "metadata.namespace", "required: the path must name the stack's namespace", FieldCode.REQUIRED
         )
-    if action not in (*Control, _REMOVE):
+    if action not in _ACTIONS:
         raise request.invalid(
             "spec.action",
-            f"unsupported value: there are {', '.join((*Control, _REMOVE))}",
+            f"unsupported value: there are {', '.join(_ACTIONS)}",
             FieldCode.NOT_SUPPORTED,
         )
-
-    def names(field: str, *, is_allowed: bool) -> list[str]:
-        found = field_of(document, f"spec.{field}", list) or []
-        if not all(isinstance(each, str) for each in found):
+    for field, (expected, actions) in _ACTION_FIELDS.items():
+        value: object = field_of(document, f"spec.{field}", expected)
+        if isinstance(value, list) and not all(isinstance(each, str) for each in value):
             raise request.invalid(f"spec.{field}", "must be a list of names")
-        if found and not is_allowed:
+        if value and action not in actions:
             raise request.invalid(
                 f"spec.{field}", f"forbidden: it is not for the action {action}", FieldCode.FORBIDDEN
             )
-        return found
-
-    services = names("services", is_allowed=action != _REMOVE)
-    volumes = names("deleteVolumes", is_allowed=action == _REMOVE)
-    return Stack(name, request.namespace), action, services, volumes
+    return Stack(name, request.namespace), document["spec"]

@@ -216,7 +216,9 @@ class _Attempt:
             for each in carries:
                 await unnamed.carry(each)
             is_outdated = bool(request.builds or carries or self.volumes.to_push(conversion))
-            await self.volumes.push(conversion, checked.plan.ties.nodes)
+            if self.volumes.to_push(conversion):
+                async with self.caller.push_limit:
+                    await self.volumes.push(conversion, checked.plan.ties.nodes)
             first = await self._plan_again(checked.wanted) if is_outdated else checked.plan
             done = await self._until_no_race(checked.wanted, first, commit)
         except H9sError:

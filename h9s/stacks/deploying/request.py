@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
@@ -105,6 +106,8 @@ class Caller:
     #: For work on the converted objects.
     compute_objects: Compute = compute_here
     builder: Builder | None = None
+    #: Held while files are pushed to volumes. A server limits with it how many deploys do so at once.
+    push_limit: AbstractAsyncContextManager[object] = field(default_factory=nullcontext)
 
 
 @dataclass(frozen=True)

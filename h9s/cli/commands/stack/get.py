@@ -21,7 +21,7 @@ from h9s.diagnosis.reading import Reader
 from h9s.errors import H9sError, UsageError
 from h9s.presentation.columns.column import NONE
 from h9s.presentation.history import PointInTime
-from h9s.stacks.listing import list_stacks
+from h9s.stacks.listing import list_histories, list_stacks
 from h9s.stacks.members import Stack
 from h9s.stacks.summary import describe
 from h9s.syntax.durations import human_duration
@@ -57,7 +57,9 @@ def read_stacks(
         if not when.is_now:
             point = await client.history.point(revision=when.revision, time=when.time)
         stacks = await find(client, point.revision)
-        described = await Reader(client, revision=point.revision, now=point.time).ask_each(describe, stacks)
+        histories = await list_histories(client, stacks, revision=point.revision)
+        reader = Reader(client, revision=point.revision, now=point.time)
+        described = await reader.ask_each(partial(describe, histories=histories), stacks)
         documents: list[Document] = []
         missing: list[H9sError] = []
         for stack, document in zip(stacks, described, strict=True):

@@ -27,8 +27,8 @@ kinds:
   SelfSubjectReview: Asks who the caller is.
   SelfSubjectRulesReview: Asks what the caller may do in a namespace.
   SettingGroup: A section of the cluster's settings as they are in force, without credentials.
-  Stack: The services, links and volumes that were deployed from a Compose file, and their state.
-  StackAction: A request to stop, start, restart, update or remove a stack.
+  Stack: The services, links and volumes that were deployed from a Compose file, their state, and their history.
+  StackAction: A request to stop, start, restart, update, remove, roll back or redeploy a stack.
   SubjectAccessReview: Asks whether a user may do one thing.
   Submission: A request to check a text of manifests, and to write all of its objects or none.
   TokenRequest: Asks for a token of a ServiceAccount.

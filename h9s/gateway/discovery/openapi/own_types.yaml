@@ -139,19 +139,88 @@ Submission:
   status: [SubmissionStatus, "What was done, or in a dry run would be."]
 
 SubmissionSpec:
-  text: [string, "YAML or JSON with up to 1,000 objects, at most 1 MiB."]
-  namespace: [string, "For objects that name none. Default: default."]
+  text: [string, "YAML or JSON with up to 1,000 objects, or the first Compose file of a stack. At most 1 MiB."]
+  namespace: [string, "For objects that name none. Default: default, and for a stack the namespace that is named after it."]
   mode: [string, "Apply (the default), Create, which refuses objects that exist, or Edit."]
   original: [string, "For Edit: the object before the edit. Only what the text changes in it is written."]
   force: [bool, "Write also fields that are in conflict."]
+  stack: [SubmittedStack, "Deploy a stack, with more than a text."]
+
+SubmittedStack:
+  name: [string, "Default: COMPOSE_PROJECT_NAME, the name in the files, or that of the namespace."]
+  ifNew: [bool, "Refuse if the name has services, volumes or a history."]
+  ifRevision: [int32, "Refuse unless this is the stack's last revision. With 0, it must have none."]
+  edit: [bool, "Start from the stored files, variables and profiles. This needs name and ifRevision."]
+  files: ["[]SubmittedFile", "Up to 1,000 files beside the text. Only those that the stack uses are stored."]
+  composeFiles: ["[]string", "The Compose files, in the order of merging. Default: as Compose finds them, or as stored."]
+  variables: ["{}string", "They go on top of env. In an edit, null removes a stored value."]
+  env: [string, "The text of .env. Default: that of the file .env, if it is sent."]
+  profiles: ["[]string", "Default: those in COMPOSE_PROFILES, or the stored ones."]
+  host: [SubmittedHost, "Write a host name for a service into its file, as the key x-h9s-host."]
+  options: [StackOptions, "They go on top of those that the stack remembers."]
+  prune: [bool, "Remove the services that the files do not have."]
+  unmountVolumes: [bool, "Let services lose volumes that the files no longer mount."]
+  plan: [bool, "Answer a dry run with changes and plan too."]
+
+SubmittedFile:
+  path: [string, "Relative to the stack's folder, such as config/app.conf or ../common.yaml."]
+  text: [string, "Its content. A file has exactly one of text, data and remove."]
+  data: [string, "Its content in base64."]
+  remove: [bool, "Remove the stored file."]
+
+SubmittedHost:
+  service: [string, "The name of the service."]
+  name: [string, "The host name. It takes the place of those that the key has."]
+  port: [int32, "The port in the container, if the file does not make it clear."]
+
+StackOptions:
+  dockerSocket: [string, "As --docker-socket."]
+  routing: [string, "As --routing."]
+  sharedNetworks: [string, "As --share-networks."]
+  harmlessMiddlewares: [string, "As --harmless-middlewares."]
+
+SubmittedStackStatus:
+  name: [string, "The name of the stack."]
+  namespace: [string, "Its namespace."]
+  exists: [bool, "Whether the name had services, volumes or a history before."]
+  lastRevision: [int32, "Its last revision before, or 0."]
+  revision: [int32, "Its revision afterwards, or 0 if the deploy cannot be stored in the history."]
+  newRevision: [bool, "Whether the deploy makes that revision."]
+  composeFiles: ["[]string", "The Compose files, in the order of merging."]
+  variables: ["[]StackVariable", "The variables that the files use. After an error in the files, those that they seem to use."]
+  orphans: ["[]string", "The services that stay although the files do not have them."]
+  changes: [StackChanges, "How the files and variables differ from the last revision's."]
+  plan: [meta.RawExtension, "Which pods would end and start, as `howbectl plan -o json` prints it."]
+
+StackVariable:
+  name: [string, "The name of the variable."]
+  value: [string, "It is left out if the variable is not set, or is encrypted."]
+  encrypted: [bool, "Whether it comes from a file that sops has encrypted."]
+  lacking: [bool, "In a Submission: it has no value, and the files use it without a default."]
+
+StackChanges:
+  files: ["[]StackFileChange", "The files that differ."]
+  variables: ["[]StackVariableChange", "The variables that differ."]
+
+StackFileChange:
+  path: [string, "The path of the file."]
+  change: [string, "added, changed or removed."]
+  diff: [string, "The hunks of a unified diff. A binary or very long file has none."]
+
+StackVariableChange:
+  name: [string, "The name of the variable."]
+  change: [string, "added, changed or removed."]
+  before: [string, "The earlier value, unless it is encrypted."]
+  after: [string, "The new value, unless it is encrypted."]
 
 SubmissionStatus:
+  stack: [SubmittedStackStatus, "For a Compose file: what is known of its stack, also after an error."]
   objects: ["[]SubmittedObject", "The objects that were not refused, in the order of the text."]
   problems: ["[]SubmissionProblem", "The first 100, warnings last. Only a dry run succeeds with others than warnings."]
   moreProblems: [int32, "How many more there are."]
 
 SubmittedObject:
-  verb: [string, "created, changed or unchanged."]
+  verb: [string, "created, changed or unchanged, and for a stack also deleted."]
   apiVersion: [string, "Of the object."]
   kind: [string, "Of the object."]
   namespace: [string, "Of the object."]
@@ -162,7 +231,8 @@ SubmittedObject:
 
 SubmissionProblem:
   severity: [string, "Error, Warning, or Conflict if somebody else has written the field."]
-  line: [int32, "The line of the text, from 1, if it is known."]
+  file: [string, "With spec.stack: the file that it is about, if that is known."]
+  line: [int32, "The line of the text or the file, from 1, if it is known."]
   path: [string, "The field, if it is about one."]
   message: [string, "What is wrong."]
 
@@ -176,6 +246,51 @@ StackStatus:
   links: ["[]StackLink", "The hosts and ports that it publishes."]
   volumes: ["[]StackVolume", "The claims that are kept when the stack is removed."]
   git: [StackOrigin, "Where it comes from, if a sync deploys it."]
+  revision: [int32, "The number of its last revision, or 0 if it has no stored files."]
+  history: ["[]StackRevision", "Its last ten revisions, the newest first."]
+  historyProblem: [string, "Why the history cannot be shown."]
+  rollbackRevision: [int32, "The revision that a rollback returns to by default, or 0."]
+  differences: ["[]StackDifference", "What was changed since the last revision: by hand, by an earlier howbectl, or by a controller."]
+  options: [StackOptions, "The options of the last revision."]
+  ties: ["[]StackTie", "The host folders that tie services to machines, as of the last revision."]
+  warnings: ["[]string", "The warnings of the last revision's deploy."]
+  content: [StackContent, "Only with the field selector content: the files and variables of a revision."]
+
+StackRevision:
+  number: [int32, "The first revision has the number 1."]
+  time: [meta.Time, "When it was deployed."]
+  action: [string, "Deploy, Redeploy, Rollback or Pull."]
+  restored: [int32, "For a rollback: the revision that it has brought back."]
+  outcome: [string, "Up or NotUp, if that is known. The last revision is judged by the stack's present state."]
+  author: [string, "The user who has deployed it."]
+  sync: [string, "The Sync, if its files come from Git."]
+  commit: [string, "The commit, if its files come from Git."]
+  folder: [string, "The folder that its files come from. It is empty for the web page."]
+  changes: ["[]string", "What it has changed, in words."]
+  gap: ["[]string", "What was changed without a revision since the one before, in words."]
+  images: ["{}string", "The image of each service."]
+
+StackDifference:
+  object: [string, "Such as deployment.apps/web."]
+  change: [string, "What has happened to it, in words such as `was scaled`."]
+
+StackTie:
+  folder: [string, "The folder on the machine."]
+  node: [string, "The machine."]
+
+StackContent:
+  revision: [int32, "The number of the revision."]
+  composeFiles: ["[]string", "The Compose files, in the order of merging."]
+  profiles: ["[]string", "The chosen profiles."]
+  files: ["[]StackFile", "The stored files. Beyond 4 MiB in all, they have only path and size."]
+  variables: ["[]StackVariable", "The variables that the files use, and that have a value."]
+  inVolumes: ["[]string", "The mounted paths whose content is in a volume, and is not stored."]
+
+StackFile:
+  path: [string, "Relative to the stack's folder."]
+  size: [int32, "In bytes."]
+  text: [string, "Its content, if that is UTF-8."]
+  data: [string, "Any other content, in base64."]
 
 StackService:
   name: [string, "Its name in the Compose file."]
@@ -214,13 +329,23 @@ StackAction:
 
 StackActionSpec:
   stack: [string, "The name of the stack."]
-  action: [string, "Stop, Start, Restart, Pull or Remove."]
-  services: ["[]string", "The services to act on. Default: all. Remove takes none."]
+  action: [string, "Stop, Start, Restart, Pull, Remove, Rollback or Redeploy."]
+  services: ["[]string", "The services to act on. Default: all. Remove, Rollback and Redeploy take none."]
   deleteVolumes: ["[]string", "For Remove: the names of all the stack's volumes, to delete them too. Default: they are kept."]
   ifChecksum: [string, "For Remove: the checksum of a dry run. The removal is refused if the stack has changed since."]
+  revision: [int32, "For Rollback: the revision to return to. Default: the last one that was up."]
+  ifRevision: [int32, "For Rollback and Redeploy: refuse unless this is the stack's last revision."]
+  unmountVolumes: [bool, "For Rollback: let services lose volumes that the revision did not have yet."]
+  force: [bool, "For Redeploy: go on although the stack was changed or stopped since its last revision."]
 
 StackActionStatus:
-  services: ["[]StackActionResult", "What happened to each service. Remove reports none."]
+  objects: ["[]SubmittedObject", "For Rollback and Redeploy: what happened to each object."]
+  fromRevision: [int32, "For Rollback and Redeploy: the revision whose files were deployed."]
+  revision: [int32, "For Rollback and Redeploy: the stack's revision afterwards."]
+  newRevision: [bool, "For Rollback and Redeploy: whether the action makes that revision."]
+  changes: [StackChanges, "For their dry runs: how the files and variables differ from the last revision's."]
+  plan: [meta.RawExtension, "For their dry runs: which pods would end and start, as `howbectl plan -o json` prints it."]
+  services: ["[]StackActionResult", "What happened to each service, for Stop, Start, Restart and Pull."]
   checksum: [string, "For Remove: it changes when the stack gains, loses or replaces an object."]
   losingUnnamedVolumes: ["[]string", "The services whose unnamed volumes, if they have any, are deleted with their pods."]
   keptVolumes: ["[]string", "For Remove: the volumes that were kept."]

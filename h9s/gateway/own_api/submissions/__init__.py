@@ -5,7 +5,8 @@ A Submission itself is not stored. A dry run succeeds also for a wrong text: the
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import asyncio
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -20,8 +21,10 @@ from h9s.gateway.objects.changes import require_type
 from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.submissions import outcomes, stacks
 from h9s.gateway.own_api.submissions.budget import Budget
+from h9s.gateway.own_api.submissions.deployer import Deployer
 from h9s.gateway.own_api.submissions.problems import ERROR, MAX_PROBLEMS, WARNING, Problem
 from h9s.gateway.own_api.submissions.reading import Manifest, Reading, read, read_with_definitions
+from h9s.gateway.own_api.submissions.stack_spec import StackSpec, bare_spec, stack_spec
 from h9s.gateway.own_api.submissions.transaction import Transaction
 from h9s.gateway.request import INLINE_BYTES, ApiRequest
 from h9s.gateway.responses import respond
@@ -31,7 +34,7 @@ from h9s.syntax.suggestions import suggestion
 
 MAX_TEXT_BYTES = 1024 * 1024
 _MODES = ("Apply", "Create", "Edit")
-_SPEC_FIELDS = ("force", "mode", "namespace", "original", "text")
+_SPEC_FIELDS = ("force", "mode", "namespace", "original", "stack", "text")
 
 
 @dataclass(frozen=True)
@@ -48,10 +51,17 @@ class _Spec:
     original: str
     #: Whether to overwrite what others have written, instead of reporting a conflict.
     force: bool
+    #: Set if the Submission has `spec.stack`.
+    stack: StackSpec | None = None
 
 
 async def serve(
-    request: ApiRequest, *, definitions: Definitions, workers: Workers, clock: Clock
+    request: ApiRequest,
+    *,
+    definitions: Definitions,
+    workers: Workers,
+    pushes: asyncio.Semaphore,
+    clock: Clock,
 ) -> web.StreamResponse:
     """Answer with what was done to each object, or with `dryRun` would be."""
     if request.content_type == PROTOBUF:
@@ -60,11 +70,11 @@ async def serve(
     spec = _spec(request, await request.document())
     request.body_may_expand |= _may_expand(spec.text) or _may_expand(spec.original)
     budget = Budget(workers, request.client)
-    if spec.mode == "Apply" and await request.compute(lambda: is_compose_file(spec.text)):
-        results, found = await stacks.deploy(
-            request, budget, spec.text, spec.namespace, dry_run=options.dry_run
-        )
-        return _answer(request, results, found, dry_run=options.dry_run)
+    if spec.stack or (spec.mode == "Apply" and await request.compute(lambda: is_compose_file(spec.text))):
+        deployer = Deployer(request.client, budget, pushes)
+        stack = spec.stack or bare_spec(spec.text, spec.namespace)
+        done = await stacks.deploy(deployer, stack, dry_run=options.dry_run)
+        return _answer(request, done.objects, done.problems, dry_run=options.dry_run, stack=done.stack)
     reading = await _read(budget, spec.text, spec.namespace, definitions)
     mode: outcomes.SubmissionMode
     if spec.mode == "Edit":
@@ -88,18 +98,25 @@ async def serve(
 
 
 def _answer(
-    request: ApiRequest, results: list[dict[str, Any]], problems: list[Problem], *, dry_run: bool
+    request: ApiRequest,
+    results: list[dict[str, Any]],
+    problems: list[Problem],
+    *,
+    dry_run: bool,
+    stack: dict[str, Any] | None = None,
 ) -> web.StreamResponse:
     if _has_errors(problems) and not dry_run:
         field_errors = [each.field_error() for each in problems if each.severity != WARNING]
         raise invalid(request.resource.group, request.resource.kind, "", field_errors)
     if not dry_run:
         request.warnings += (each.field_error().message for each in problems)
-    status = {
+    status: dict[str, Any] = {
         "objects": results,
         "problems": [each.document() for each in problems[:MAX_PROBLEMS]],
         "moreProblems": len(problems[MAX_PROBLEMS:]),
     }
+    if stack is not None:
+        status["stack"] = stack
     kind = {"kind": request.resource.kind, "apiVersion": request.resource.api_version}
     return respond(request, {**kind, "metadata": {}, "status": status}, 201)
 
@@ -125,7 +142,11 @@ def _spec(request: ApiRequest, document: dict[str, Any]) -> _Spec:
     if any(len(text.encode()) > MAX_TEXT_BYTES for text in (spec.text, spec.original)):
         message = "the text is larger than 1 MiB; `howbectl apply -f` takes larger files"
         raise StatusError(413, "RequestEntityTooLarge", message)
-    return spec
+    if field_of(document, "spec.stack", dict) is None:
+        return spec
+    if spec.mode != "Apply":
+        raise request.invalid("spec.stack", "forbidden: it is only for the mode Apply", FieldCode.FORBIDDEN)
+    return replace(spec, stack=stack_spec(request, document, spec.text))
 
 
 async def _read(budget: Budget, text: str, namespace: str, definitions: Definitions) -> Reading:

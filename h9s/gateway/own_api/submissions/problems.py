@@ -22,12 +22,13 @@ _ITEM = re.compile(r"\[([^]]*)]")
 
 class Problem(NamedTuple):
     """One problem of a text. `line` counts from 1, and is 0 if it is not known. `path` names the field, if
-    the problem is about one."""
+    the problem is about one. `file` is set for the files of a stack."""
 
     severity: str
     line: int
     path: str
     message: str
+    file: str = ""
 
     @classmethod
     def of_error(cls, error: InvalidError) -> Problem:
@@ -42,7 +43,7 @@ class Problem(NamedTuple):
 
     def field_error(self) -> FieldError:
         """Return the problem as an error in `spec.text`, the field of a Submission that has the text."""
-        text = location("", self.line) + str(FieldError(self.path, self.message))
+        text = location(self.file, self.line) + str(FieldError(self.path, self.message))
         return FieldError("spec.text", _sendable(text))
 
 
