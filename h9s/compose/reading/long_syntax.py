@@ -195,7 +195,7 @@ class LongSyntax:
             entry |= {**external, "external": True}
         if "file" in entry:
             entry["file"] = admitted(self.path(entry["file"]))
-        if entry.get("environment") in self._variables:
+        if "environment" in entry and entry["environment"] in self._variables:
             entry["environment_value"] = FromVariable(self._variables[entry["environment"]])
         return _with_labels(entry)
 
