@@ -74,7 +74,7 @@ class StackHistory(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     TIES_FIELD_NUMBER: _builtins.int
     namespace: _builtins.str
-    """Where the stack was deployed. It differs from the ConfigMap's namespace in a restored copy."""
+    """The namespace that it was written for. It differs from the ConfigMap's in a copy that 0.4.0 has restored."""
     @_builtins.property
     def revisions(self) -> _containers.RepeatedCompositeFieldContainer[Global___StackRevision]:
         """The last revisions, the oldest first."""
@@ -173,6 +173,7 @@ class StackRevision(_message.Message):
     CONTENT_SECRETS_FIELD_NUMBER: _builtins.int
     FOLDER_FIELD_NUMBER: _builtins.int
     COPIES_FIELD_NUMBER: _builtins.int
+    COPIED_FROM_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The first revision has the number 1."""
     time: _builtins.int
@@ -180,13 +181,15 @@ class StackRevision(_message.Message):
     author: _builtins.str
     """The user whose credentials have written it."""
     action: _builtins.str
-    """Deploy, Redeploy, Rollback or Pull."""
+    """Deploy, Redeploy, Rollback, Pull or Restore."""
     restored: _builtins.int
-    """For a rollback: the number of the revision that it has brought back."""
+    """For a rollback or a restore: the number of the revision that it has brought back."""
     outcome: _builtins.str
     """Up or NotUp; empty while that is not known."""
     folder: _builtins.str
     """The name of the folder that it was deployed from. Empty for the web page."""
+    copied_from: _builtins.str
+    """In a copy from `backup restore --as`: the namespace that it was deployed in."""
     @_builtins.property
     def git(self) -> Global___GitOrigin:
         """Set if its files come from Git."""
@@ -233,10 +236,11 @@ class StackRevision(_message.Message):
         content_secrets: _abc.Iterable[_builtins.str] | None = ...,
         folder: _builtins.str = ...,
         copies: _abc.Iterable[_builtins.str] | None = ...,
+        copied_from: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "content_secrets", b"content_secrets", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "restored", b"restored", "services", b"services", "time", b"time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "restored", b"restored", "services", b"services", "time", b"time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -33,11 +33,13 @@ from h9s.api.stacks.stack_labels import ROUTING_LABEL
 from h9s.api.stacks.stack_volumes import is_helper, may_hold_data
 from h9s.api.volumes import host_folders, smb, storage
 from h9s.api.workloads import pods
-from h9s.backups import helm, isolation
+from h9s.backups import helm, isolation, stack_histories
 from h9s.backups.inventory import is_provisioned
 from h9s.backups.old_formats import with_network_list
+from h9s.backups.stack_histories import stack_of_history
 from h9s.client.operations import creation_order
 from h9s.errors import RefusedError
+from h9s.stacks.history.revisions import pods_for_rollback
 from h9s.stacks.members import service_of, stack_of
 from h9s.stacks.ports import published_ports
 
@@ -74,6 +76,8 @@ def select(
 
     # Add the objects without a namespace that these need.
     names = {("Namespace", spec.namespace), *(name for each in asked for name in _references(each))}
+    if not spec.copy_to:
+        names |= _references_of_rollbacks(asked)
     kinds = {(kind_of(each).group, kind_of(each).kind) for each in chosen}
     shared = [with_network_list(each, saved) for each in saved if not each.metadata.namespace]
     chosen += [each for each in shared if _is_needed(each, spec, names, kinds)]
@@ -90,7 +94,7 @@ def _asked_for(
         asked = [claim for claim in _claims_among(asked) if claim.metadata.name == spec.claim_name]
         what = f"claim {spec.claim_name!r} in {what}"
     elif spec.stack:
-        asked = [each for each in asked if stack_of(each) == spec.stack]
+        asked = [each for each in asked if spec.stack in (stack_of(each), stack_of_history(each))]
         what = f"stack {spec.stack!r} in {what}"
         for name in _external_claims(asked):
             text = f"the stack uses claim {name!r}, which is not its own and is left out"
@@ -243,6 +247,22 @@ def _references(obj: ApiObject) -> Iterator[tuple[str, str]]:
             yield LoadedImage.__name__, loaded_images.object_name(container.image)
 
 
+def _references_of_rollbacks(saved: Sequence[ApiObject]) -> set[tuple[str, str]]:
+    """Return the references that the stacks would have after `stack rollback`."""
+    found: set[tuple[str, str]] = set()
+    for record in stack_histories.records_among(saved):
+        for pod in pods_for_rollback(stack_histories.read(record)):
+            found.update(_references(pod))
+    return found
+
+
+def is_only_for_rollback(image: LoadedImage, chosen: Sequence[ApiObject]) -> bool:
+    """Return whether none of the chosen workloads runs the image, but a rollback of a stack would."""
+    reference = LoadedImage.__name__, image.metadata.name
+    is_run = any(reference in _references(each) for each in chosen)
+    return not is_run and reference in _references_of_rollbacks(chosen)
+
+
 def _is_needed(
     obj: ApiObject, spec: BackupRestoreSpec, names: set[tuple[str, str]], kinds: set[tuple[str, str]]
 ) -> bool:
@@ -364,7 +384,7 @@ def _unpublish(service: services_pb2.Service) -> None:
 
 def ties_of(new: ApiObject, spec: BackupRestoreSpec) -> Iterator[str]:
     """Yield warnings about what connects a renewed object with the original, if it is a copy."""
-    if spec.copy_to and new.metadata.namespace:
+    if spec.copy_to and new.metadata.namespace and not stack_of_history(new):
         yield from isolation.ties(new, _pod_specs(new), spec.namespace)
 
 

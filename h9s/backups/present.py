@@ -35,6 +35,8 @@ class Present:
     api: Endpoints = field(default_factory=Endpoints)
     #: Helm's records in the namespace that is restored.
     helm_records: Sequence[ApiObject] = ()
+    #: If a stack's history is restored: the objects in its namespace that such histories describe.
+    stack_members: Sequence[ApiObject] = ()
 
     def nodes_of_claims(self, spec: BackupRestoreSpec) -> dict[tuple[str, str], str | None]:
         """Return the nodes of the bound volumes where `spec` restores to, by the saved claims' namespaces and

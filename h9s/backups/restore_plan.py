@@ -19,13 +19,15 @@ from __future__ import annotations
 
 import copy
 import hashlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
 from typing import cast
 
 from h9s._pb.api_pb2 import Operation
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, ClusterBackup, RestoreStep
-from h9s._pb.config_pb2 import Secret, ServiceAccount
+from h9s._pb.config_pb2 import ConfigMap, Secret, ServiceAccount
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.images_pb2 import LoadedImage
@@ -33,6 +35,7 @@ from h9s._pb.networking_pb2 import NetworkPolicy
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import Service
 from h9s._pb.snapshots_pb2 import ClaimRestore
+from h9s._pb.stack_history_pb2 import StackHistory
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.access import tokens
 from h9s.api.backups import backups, restore_steps, restored_data
@@ -41,9 +44,12 @@ from h9s.api.images import loaded_images
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.objects import new_controller_ref, object_name
 from h9s.api.patch.undo import restored
+from h9s.api.stacks.stack_history import COMPARED_KINDS, KEPT_REVISIONS, with_history
 from h9s.api.volumes import host_folders, storage
+from h9s.api.workloads.config_changes import CONFIG_CHANGE
+from h9s.api.workloads.pods import references
 from h9s.apiserver.allocations import required_allocations
-from h9s.backups import helm, isolation, objects
+from h9s.backups import helm, isolation, objects, stack_histories
 from h9s.backups.deliveries import Delivery, Placement, require_class
 from h9s.backups.inventory import groups_of, is_awaited, is_provisioned, node_problem, uses
 from h9s.backups.present import Present
@@ -73,7 +79,7 @@ class RestorePlan:
         present: Present,
     ) -> None:
         self._restore, self._spec, self._backup = restore, restore.spec, backup
-        self._state, self._present = state, present
+        self._state, self._chosen, self._present = state, chosen, present
         self.steps: list[RestoreStep] = []
         #: The names of the objects and data that would be replaced.
         self.replaced: list[str] = []
@@ -102,19 +108,25 @@ class RestorePlan:
         self._unbound: dict[str, PersistentVolumeClaim] = {}
         #: The deletions of those records of Helm's revisions that the cluster has and the backup does not.
         self._deletions: list[list[Operation]] = []
+        #: The objects in the form in which they are restored.
+        self._renewed: list[ApiObject] = []
+        #: The names of the stacks' Secrets that get other values under the same name.
+        self._recreated_secrets: set[str] = set()
         require_class(self._spec, present)
 
         # 1. Isolate a copy. Its policy is written before its workloads, so that no pod starts without it.
         if self._spec.copy_to and not self._spec.claim_name:
             self._isolate(chosen)
 
-        # 2. Decide about each Helm release as a whole, and then about each object.
+        # 2. Decide about each Helm release as a whole, then about each object, and then about each history.
         left_out = self._settle_helm_releases(chosen)
         restored_objects = [each for each in chosen if each.metadata.uid not in left_out]
         #: Helm's saved records, of the releases that are restored.
         self.helm_records = list(filter(helm.is_record, restored_objects))
         for saved in restored_objects:
-            self._add(saved, present.objects.get(saved.metadata.uid))
+            if not stack_histories.stack_of_history(saved):
+                self._add(saved, present.objects.get(saved.metadata.uid))
+        self._add_histories()
         # Deletions come last, so that a release has records even if the restore fails between two commits.
         self.writes += self._deletions
 
@@ -183,6 +195,68 @@ class RestorePlan:
                 )
         return left_out
 
+    def _add_histories(self) -> None:
+        """Plan the stacks' histories. They are written first: a restored quota then cannot block them, and
+        a deploy during the download stops the restore before it has replaced anything."""
+        other_writes, self.writes = self.writes, []
+        for record in stack_histories.records_among(self._chosen):
+            self._add_history(record)
+        self.writes += other_writes
+
+    def _add_history(self, record: ConfigMap) -> None:
+        """Plan one stack's record, and the saved Secrets with the files of the revisions that it names."""
+        stack = stack_histories.stack_of_history(record)
+        current = cast("ConfigMap | None", self._present.objects.get(record.metadata.uid))
+        saved, before = stack_histories.read(record), stack_histories.read(current)
+        if not saved.revisions:
+            self._say(LEAVE_OUT, f"leave out the history of stack {stack}: its record is damaged")
+            return
+        after = stack_histories.after_restore(saved, before, self._members_of(stack), self._restore)
+        would_change = current is not None and after != before
+        if would_change and not self._may_replace(f"the history of stack {stack}"):
+            after = before
+
+        needed = stack_histories.secret_names(after)
+        for each in self._chosen:
+            if stack_histories.stack_of_history(each) == stack and each.metadata.name in needed:
+                self._add(each, self._present.objects.get(each.metadata.uid))
+
+        if current is None:
+            self._create(with_history(objects.renewed(record, self._spec, self.steps), after), record)
+        elif after != before:
+            number = after.revisions[-1].number
+            self._say(REPLACE, f"add to the history of stack {stack}: it is then at revision {number}")
+            # The update requires the version that was read, so it cannot drop a revision that came later.
+            self.writes.append([operations.update(with_history(current, after))])
+            self._warn_of_lost_revisions(stack, saved, before, after)
+
+    def _members_of(self, stack: str) -> stack_histories.Members:
+        def by_name(found: Iterable[ApiObject]) -> dict[str, ApiObject]:
+            compared = (each for each in found if isinstance(each, COMPARED_KINDS))
+            return {object_name(each): each for each in compared if stack_of(each) == stack}
+
+        return stack_histories.Members(
+            saved=by_name(self._saved_members),
+            restored=by_name(self._renewed),
+            current=by_name(self._present.stack_members),
+        )
+
+    @cached_property
+    def _saved_members(self) -> list[ApiObject]:
+        """The namespace's saved objects of the kinds that a history describes, also those left out."""
+        found: list[ApiObject] = [each for kind in COMPARED_KINDS for each in self._state.of(kind)]
+        return [each for each in found if each.metadata.namespace == self._spec.namespace]
+
+    def _warn_of_lost_revisions(
+        self, stack: str, saved: StackHistory, before: StackHistory, after: StackHistory
+    ) -> None:
+        for whose, history in (("its present", before), ("the backup's", saved)):
+            if numbers := stack_histories.lost_revisions(history, after):
+                self._warnings.append(
+                    f"the history of stack {stack} keeps {KEPT_REVISIONS} revisions, and one for each number."
+                    f" It will lack these of {whose} revisions: {', '.join(map(str, numbers))}"
+                )
+
     def _isolate(self, chosen: Sequence[ApiObject]) -> None:
         """Write or delete the policy that isolates a copy, and warn about what it cannot prevent."""
         spec, present = self._spec, self._present
@@ -239,6 +313,7 @@ class RestorePlan:
         if current is not None and current.metadata.HasField("deletion_timestamp") and self._spec.namespace:
             raise RefusedError(f"{object_name(current)} is being deleted: wait until it is gone")
         new = objects.renewed(saved, self._spec, self.steps)
+        self._renewed.append(new)
         self._warnings += objects.ties_of(new, self._spec)
         if current is None and not self._spec.namespace:
             # A restore of all that is lost brings back data, and no object that was deleted.
@@ -338,6 +413,11 @@ class RestorePlan:
         if isinstance(new, Pod | Job) or (isinstance(new, Secret) and new.type == tokens.SECRET_TYPE):
             self._say(KEEP, f"keep {object_name(new)}: it cannot be changed")
             return
+        if isinstance(new, Secret) and isinstance(current, Secret) and _is_namesake(new, current):
+            self._recreate_secret(new, current)
+            return
+        if isinstance(new, Deployment | StatefulSet | DaemonSet):
+            self._restart_for_secrets(new)
         if isinstance(new, Service) and isinstance(current, Service):
             new.spec.cluster_ip, new.spec.cluster_ips[:] = current.spec.cluster_ip, current.spec.cluster_ips
             ports = {(each.port, each.protocol): each.node_port for each in current.spec.ports}
@@ -352,6 +432,20 @@ class RestorePlan:
             # Do not require its revision, because controllers write its status while volumes are downloaded.
             wanted.metadata.resource_version = ""
             self.writes.append([operations.update(wanted, uid=current.metadata.uid)])
+
+    def _recreate_secret(self, new: Secret, current: Secret) -> None:
+        """Replace a Secret that is immutable."""
+        if self._may_replace(object_name(new)):
+            self._say(REPLACE, f"replace {object_name(new)}, and the pods that use it")
+            self.writes.append([operations.delete(current), operations.create(new)])
+            self._recreated_secrets.add(new.metadata.name)
+
+    def _restart_for_secrets(self, new: Deployment | StatefulSet | DaemonSet) -> None:
+        """Mark the template if it uses a recreated Secret. It may be the same as the one that runs, and its
+        pods would then keep the other values."""
+        template = new.spec.template
+        if self._recreated_secrets.intersection(references(Pod(spec=template.spec)).secrets):
+            template.metadata.annotations[CONFIG_CHANGE] = self._restore.metadata.uid
 
     def _may_replace(self, name: str) -> bool:
         """Return whether the plan replaces this thing, and note either outcome.
@@ -375,11 +469,13 @@ class RestorePlan:
                 self._say(KEEP, f"keep {name}: it differs from the backup's, but all namespaces share it")
         elif current is None or not self._present.nodes.keys() & loaded_images.holders(current):
             part = backups.find_part(self._backup, "", new.spec.archive)
-            if part is None or not part.snapshot:
-                self.missing.append(f"the backup lacks {name}: load it again")
-            else:
+            if part is not None and part.snapshot:
                 self.images.setdefault(part.name, []).append(new)
                 self._say(LOAD, f"load {name}")
+            elif objects.is_only_for_rollback(new, self._chosen):
+                self._warnings.append(f"the backup lacks {name}, which only `howbectl stack rollback` needs")
+            else:
+                self.missing.append(f"the backup lacks {name}: load it again")
 
     def _add_claim(
         self, saved: PersistentVolumeClaim, new: PersistentVolumeClaim, current: PersistentVolumeClaim | None
@@ -566,3 +662,11 @@ class RestorePlan:
                 f"the backup lacks {backups.part_name(part)} (at that time, {part.problem}): use another "
                 "backup, or add --keep-existing to start its pods on what the folder has"
             )
+
+
+def _is_namesake(new: Secret, current: Secret) -> bool:
+    """Return whether these are two immutable Secrets of a stack that share only their name.
+
+    Such a name has the number of a revision, and a stack that was removed begins again with 1.
+    """
+    return bool(stack_of(current)) and current.immutable and new.data != current.data

@@ -14,12 +14,15 @@ from h9s._pb.snapshots_pb2 import ClaimRestore
 from h9s._pb.volumes_pb2 import PersistentVolume, StorageClass
 from h9s.api.cluster.gateways import API_NAMESPACE, API_SERVICE
 from h9s.api.kinds import ApiObject, M, is_unknown_kind, kind_of
-from h9s.backups import helm, objects
+from h9s.api.stacks.stack_history import COMPARED_KINDS
+from h9s.api.stacks.stack_labels import STACK_LABEL
+from h9s.backups import helm, objects, stack_histories
 from h9s.backups.inventory import node_problem
 from h9s.backups.present import Present
 from h9s.client.client import Client
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import InvalidError
+from h9s.stacks.members import list_labelled
 
 #: The suffixes of the keys of the taints that a node keeps for a moment after it has become ready.
 _PASSING_TAINTS = ("/not-ready", "/unreachable", "/network-unavailable")
@@ -31,6 +34,10 @@ async def read_present(client: Client, restore: BackupRestore, chosen: Sequence[
     spec = restore.spec
     found = await gather_bounded(current_object(client, spec, saved) for saved in chosen)
     pairs = zip(chosen, found, strict=True)
+    stack_members = []
+    if stack_histories.records_among(chosen):
+        namespace = spec.copy_to or spec.namespace
+        stack_members = await list_labelled(client, COMPARED_KINDS, namespace, STACK_LABEL)
     return Present(
         {saved.metadata.uid: current for saved, current in pairs if current is not None},
         await by_name(client, Node),
@@ -42,6 +49,7 @@ async def read_present(client: Client, restore: BackupRestore, chosen: Sequence[
         policies=(await client.list(NetworkPolicy, spec.copy_to)).items if spec.copy_to else (),
         api=(await client.look_up(Endpoints, API_SERVICE, API_NAMESPACE))[0] or Endpoints(),
         helm_records=await helm_records(client, spec.namespace) if any(map(helm.is_record, chosen)) else (),
+        stack_members=stack_members,
     )
 
 

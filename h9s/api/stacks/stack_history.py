@@ -46,7 +46,7 @@ _MAX_PLAIN_BYTES, _MAX_BYTES = 64 * 1024, 8 * 1024 * 1024
 KEPT_REVISIONS = 10
 
 #: The actions that make a revision.
-DEPLOY, REDEPLOY, ROLL_BACK, PULL = "Deploy", "Redeploy", "Rollback", "Pull"
+DEPLOY, REDEPLOY, ROLL_BACK, PULL, RESTORE = "Deploy", "Redeploy", "Rollback", "Pull", "Restore"
 #: The outcomes of a revision.
 UP, NOT_UP = "Up", "NotUp"
 
@@ -68,13 +68,19 @@ def history_of(config_map: ConfigMap) -> StackHistory:
             text = zlib.decompressobj().decompress(config_map.binary_data[_COMPRESSED_KEY], _MAX_BYTES)
         else:
             text = config_map.data.get(_KEY, "").encode()
-        return json_format.Parse(text, StackHistory(), ignore_unknown_fields=True)
+        history = json_format.Parse(text, StackHistory(), ignore_unknown_fields=True)
     except (json_format.ParseError, zlib.error, ValueError, TypeError, RecursionError):
         metadata = config_map.metadata
         raise InvalidError(
             f"configmap/{metadata.name} is damaged, or is not a stack's history: to begin a new history, run"
             f" `howbectl delete configmap -n {metadata.namespace} {metadata.name}`"
         ) from None
+    if history.namespace not in ("", config_map.metadata.namespace):
+        # A restore by 0.4.0 copies the ConfigMap as it is.
+        for revision in history.revisions:
+            revision.copied_from = revision.copied_from or history.namespace
+        history.namespace = config_map.metadata.namespace
+    return history
 
 
 def with_history(config_map: ConfigMap, history: StackHistory) -> ConfigMap:

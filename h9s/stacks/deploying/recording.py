@@ -48,7 +48,7 @@ def next_history(
             changes.append("options")
         is_changed_outside = any(each.change is not Change.SCALED for each in before.gap)
         has_other_origin = (last.git.sync, last.git.folder) != (header.git.sync, header.git.folder)
-        if not (changes or plan.has_changes or is_changed_outside or has_other_origin):
+        if not (changes or plan.has_changes or is_changed_outside or has_other_origin or last.copied_from):
             return None
 
     revision = StackRevision(

@@ -20,6 +20,7 @@ from h9s.client.reporter import Reporter
 from h9s.diagnosis.verdict import listed
 from h9s.errors import AdmissionError, ForbiddenError, InvalidError, RefusedError
 from h9s.stacks.deploying.committing import commit_operations
+from h9s.stacks.deploying.copies import check_copy
 from h9s.stacks.deploying.existing import Author, Existing, read_existing
 from h9s.stacks.deploying.lost_variables import require_variables
 from h9s.stacks.deploying.plan import DeployPlan
@@ -70,6 +71,7 @@ class RevisionWriter:
         existing = await read_existing(client, stack)
         before = Before(stored.record, None, existing, ())
         if stored.latest is not None:
+            check_copy(request, stored.latest, caller.reporter)
             before = await _read_before(client, stored, existing, caller)
         writer = cls(client, request, caller, author, stored, before)
         writer._require_expected_revision()

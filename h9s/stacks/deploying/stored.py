@@ -17,6 +17,7 @@ from h9s.compose.decrypting_source import new_prefix
 from h9s.compose.stored.source import read_stored
 from h9s.diagnosis.verdict import listed
 from h9s.errors import RefusedError
+from h9s.stacks.deploying.copies import require_own_revision
 from h9s.stacks.deploying.request import Compute, DeployRequest, compute_here
 from h9s.stacks.history.outcome import read_judged
 from h9s.stacks.history.revisions import rollback_target
@@ -33,7 +34,8 @@ async def request_for_content(
     """Return the request that deploys these files and variables, as the web page does. Raises
     InvalidError."""
     project, source = await compute(partial(read_stored, content, stack.name, new_prefix(client.rng)))
-    return DeployRequest(stack, project, source, builds=compose.builds(project, stack=stack.name))
+    builds = compose.builds(project, stack=stack.name)
+    return DeployRequest(stack, project, source, builds=builds, is_from_content=True)
 
 
 async def rollback_request(
@@ -46,6 +48,7 @@ async def rollback_request(
     """
     history = await read_history(client, stack)
     revision = history.revision(number)
+    require_own_revision(stack, revision)
     if number is None:
         record, members = await read_judged(client, stack, history.record)
         target = rollback_target(record, differences(record, members))
@@ -72,6 +75,7 @@ async def redeploy_request(
     """
     history = await read_history(client, stack)
     revision = history.revision()
+    require_own_revision(stack, revision)
     record, members = await read_judged(client, stack, history.record)
     if not force:
         _require_no_gap(stack, revision, differences(record, members))

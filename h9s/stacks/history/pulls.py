@@ -67,6 +67,7 @@ def _with_pull(
         content_secrets=last.content_secrets,
         folder=last.folder,
         copies=last.copies,
+        copied_from=last.copied_from,
     )
     result = copy.deepcopy(history)
     changed_outside = {

@@ -112,6 +112,7 @@ def redeploy_command(
     howbectl stack redeploy --all
     """
     from h9s.cli.stacks.deploying import Output, run_deploy
+    from h9s.stacks.deploying.copies import CopiedRevisionError
     from h9s.stacks.deploying.stored import redeploy_request, running_stacks
 
     if bool(names) == every:
@@ -138,6 +139,9 @@ def redeploy_command(
             try:
                 await redeploy(client, stack)
             except H9sError as error:
+                if every and isinstance(error, CopiedRevisionError):
+                    click.echo(printable(f"Skipped {stack.arguments}: it is a restored copy."), err=True)
+                    continue
                 click.echo(format_error(error), err=True)
                 failed.append(stack.arguments)
         if failed:
