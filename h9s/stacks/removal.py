@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from h9s._pb import api_pb2
+from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Event, Namespace, Pod
 from h9s._pb.services_pb2 import Endpoints
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
@@ -119,11 +120,14 @@ async def remove_stack(
         raise RefusedError(f"nothing was removed, because stack {stack.name} has changed: look at it again")
 
     kept = [] if volumes else data
-    doomed = [each for each in members if each not in kept]
+    # Secrets with variables must not stop a user who could remove the stack when it had none.
+    secrets = [each for each in members if isinstance(each, Secret)]
+    kept_secrets = [] if await _deletable(client, secrets, "the stack's Secrets stay", warn) else secrets
+    doomed = [each for each in members if each not in kept and each not in kept_secrets]
     doomed += await _own_volumes(client, stack, doomed)
     doomed += await ended_grant(client, stack, members, ())
     doomed += await _transfer_pods(client, stack, doomed)
-    doomed_history = [] if kept else await _deletable(client, history, warn)
+    doomed_history = [] if kept else await _deletable(client, history, "the stack's history stays", warn)
     if not (kept or is_pruning):
         namespace = await _unused_namespace(client, stack, [*doomed, *doomed_history], custom_kinds)
         if namespace is not None:
@@ -159,16 +163,17 @@ def _require_all_volumes(
 
 
 async def _deletable(
-    client: Client, history: Sequence[ApiObject], warn: Callable[[str], None]
+    client: Client, objects: Sequence[ApiObject], consequence: str, warn: Callable[[str], None]
 ) -> Sequence[ApiObject]:
-    """Return the objects of the history, or none if the user may not delete them."""
+    """Return the objects. If the user may not delete them, warn of the consequence and return none."""
     try:
-        if history:
-            await client.commit([operations.delete(each) for each in history], dry_run=True)
+        # One of each kind tells, and all of them may not fit into a transaction.
+        if samples := {type(each): each for each in objects}.values():
+            await client.commit([operations.delete(each) for each in samples], dry_run=True)
     except ForbiddenError as error:
-        warn(f"the stack's history stays: {error.message}")
+        warn(f"{consequence}: {error.message}")
         return []
-    return history
+    return objects
 
 
 async def _transfer_pods(client: Client, stack: Stack, doomed: Sequence[ApiObject]) -> list[Pod]:

@@ -98,6 +98,20 @@ def services_that_may_be_plain(workloads: Sequence[Workload]) -> set[str]:
     return found
 
 
+def services_with_new_secrets(conversion: Conversion, existing: Existing) -> set[str]:
+    """Return the services whose pods use a Secret that a deploy of this conversion would have to create."""
+    new = {each.metadata.name for each in conversion.objects if isinstance(each, Secret)}
+    new -= {each.metadata.name for each in existing.members if isinstance(each, Secret)}
+    found: set[str] = set()
+    for workload in conversion.objects:
+        if isinstance(workload, Workload):
+            spec = workload.spec.template.spec
+            references = pods.references_in((*spec.init_containers, *spec.containers), spec.volumes)
+            if new.intersection(references.secrets):
+                found |= services_in(workload)
+    return found
+
+
 def services_that_keep_their_pods(
     conversion: Conversion, workloads: Sequence[Workload], now: float
 ) -> set[str]:

@@ -22,13 +22,14 @@ from h9s._pb.core_pb2 import Namespace
 from h9s._pb.docker_view_pb2 import FindProxiesResponse
 from h9s._pb.stack_history_pb2 import StackHistory
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.details import Details, Fault
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.client.objects.unchanged import require_unchanged
 from h9s.client.objects.updates import read_merge_write
 from h9s.client.reporter import Reporter, ReporterWithoutRepeats
 from h9s.compose import LOST, Conversion, files
 from h9s.compose.conversion.traefik.proxy import Proxy
-from h9s.errors import H9sError
+from h9s.errors import ForbiddenError, H9sError
 from h9s.stacks.deploying import service_images
 from h9s.stacks.deploying.checks import check_plan
 from h9s.stacks.deploying.converting import secret_names
@@ -80,15 +81,29 @@ def warn_of_conversion(conversion: Conversion, reporter: Reporter) -> None:
 async def _deploy_once(client: Client, request: DeployRequest, caller: Caller) -> DeployResult:
     attempt = await _begin(client, request, caller)
     images = await attempt.images_before_building()
-    checked = await attempt.check(images)
+    attempt, checked = await _check_within_quota(attempt, images)
     if request.dry_run:
         return attempt.result(checked, checked.plan)
     if request.builds and caller.builder is not None:
         built = await caller.builder.build(request.builds)
         # Builds take long, and somebody may have taken a port meanwhile.
         attempt = await _begin(client, request, caller)
-        checked = await attempt.check(service_images.with_shared_builds(request, built))
+        images = service_images.with_shared_builds(request, built)
+        attempt, checked = await _check_within_quota(attempt, images)
     return attempt.result(checked, await attempt.carry_out(checked))
+
+
+async def _check_within_quota(attempt: _Attempt, images: Mapping[str, str]) -> tuple[_Attempt, _Checked]:
+    """Check the deploy. If a quota has no room for the Secrets with its variables, check it without them."""
+    try:
+        return attempt, await attempt.check(images)
+    except ForbiddenError as error:
+        # The text has the limits that would be exceeded, such as `count/secrets=5`.
+        if error.fault != Fault.QUOTA_EXCEEDED or "secrets=" not in Details.of_error(error).text:
+            raise
+        author = replace(attempt.preparation.author, secrets_denial=error.message)
+    attempt = replace(attempt, preparation=replace(attempt.preparation, author=author))
+    return attempt, await attempt.check(images)
 
 
 async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Attempt:
@@ -288,6 +303,7 @@ class _Attempt:
             existing,
             self.writer.before,
             self.caller.compute_objects,
+            may_delete_secrets=self.preparation.author.may_delete_secrets,
         )
 
     async def _require_unchanged(self, steps: Sequence[Step]) -> None:

@@ -80,17 +80,18 @@ class Author:
     """The user who deploys."""
 
     name: str
-    #: Why the user may not create and delete Secrets in the stack's namespace, or "".
+    #: Why the user cannot add Secrets to the stack, or "". That takes `get`, `create` and `delete`.
     secrets_denial: str
+    may_delete_secrets: bool
 
 
 async def read_author(client: Client, stack: Stack) -> Author:
     """Ask the cluster who the client is."""
     review = await client.review_self(
         ResourceAccess(verb=verb, resource="secrets", namespace=stack.namespace)
-        for verb in ("create", "delete")
+        for verb in ("create", "get", "delete")
     )
-    return Author(review.name, next(filter(None, review.denials), ""))
+    return Author(review.name, next(filter(None, review.denials), ""), not review.denials[-1])
 
 
 def externals_of(project: Project) -> Iterator[tuple[str, str, str]]:

@@ -83,6 +83,8 @@ class Present:
     in_use: Sequence[Pod]
     #: The names of the objects that were changed since the stack's last revision.
     changed: Collection[str] = ()
+    #: If not, unused Secrets stay until somebody else deploys.
+    may_delete_secrets: bool = True
 
 
 def plan_deploy(
@@ -116,7 +118,8 @@ def plan_deploy(
         staying &= set(inactive)
     doomed = [each for each in left_over if _ends_with_its_service(each, staying)]
     if prune or doomed or any(step.action is not Action.UNCHANGED for step in steps):
-        doomed += _unused([each for each in left_over if not _is_for_proxies(each)], present.in_use)
+        unused = _unused([each for each in left_over if not _is_for_proxies(each)], present.in_use)
+        doomed += [each for each in unused if present.may_delete_secrets or not isinstance(each, Secret)]
     steps += [Step(Action.PRUNE, each, before=each) for each in doomed]
     return DeployPlan(steps, orphans=sorted(staying - set(inactive)))
 

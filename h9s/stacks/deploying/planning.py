@@ -38,6 +38,8 @@ async def make_plan(
     existing: Existing,
     before: Before,
     compute: Compute,
+    *,
+    may_delete_secrets: bool,
 ) -> DeployPlan:
     """Return the steps that turn the existing stack into the wanted one. Raises RefusedError."""
     stack, members = request.stack, existing.members
@@ -60,7 +62,9 @@ async def make_plan(
     ties = await folders.tie(client, may_lose=request.unmount_volumes)
 
     changed = {each.name for each in before.gap if each.change is Change.CHANGED}
-    present = Present(named, members, [*in_use, *pods_for_rollback(before.history)], changed)
+    present = Present(
+        named, members, [*in_use, *pods_for_rollback(before.history)], changed, may_delete_secrets
+    )
     now = client.clock.wall()
     plan = await compute(
         partial(

@@ -5,6 +5,8 @@ Two things keep a service's pods from being replaced without need:
 - A service that an earlier release has deployed has the values of variables in its pods' spec. It stays
   *plain* for as long as nothing else replaces its pods, and then gets them from a Secret.
 - A service keeps the mark with which a new image once replaced its pods (see `h9s.stacks.new_images`).
+
+A service also becomes plain if it would need a new Secret, and the user cannot add one.
 """
 
 from __future__ import annotations
@@ -18,7 +20,6 @@ from typing import TYPE_CHECKING
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks import syncs
 from h9s.compose import Deployed
-from h9s.compose.conversion.context import label_value
 from h9s.stacks.deploying import converting
 from h9s.stacks.deploying.converting import Converted
 from h9s.stacks.deploying.existing import Author, Existing
@@ -62,8 +63,7 @@ class Preparation:
         if self.author.secrets_denial and converted.plain_services:
             self.caller.reporter.warn(
                 f"whoever may see the pods of {', '.join(sorted(converted.plain_services))} sees the values"
-                " of"
-                f" their variables, because you may not write Secrets: {self.author.secrets_denial}"
+                f" of their variables, because you cannot add Secrets: {self.author.secrets_denial}"
             )
         objects = with_marks(converted.conversion.objects, marks)
         return Wanted(converted, [self._with_origin(each) for each in objects])
@@ -92,10 +92,16 @@ class Preparation:
         return converted, new_marks
 
     async def _convert(self, images: Mapping[str, str], plain_services: Collection[str]) -> Converted:
-        request = self.request
+        converted = await self._convert_once(images, plain_services)
         if self.author.secrets_denial:
             # Such a user could deploy with earlier releases, and still can.
-            plain_services = {label_value(name) for name in request.project.services}
+            lacking = converting.services_with_new_secrets(converted.conversion, self.existing)
+            if lacking:
+                return await self._convert_once(images, {*plain_services, *lacking})
+        return converted
+
+    async def _convert_once(self, images: Mapping[str, str], plain_services: Collection[str]) -> Converted:
+        request = self.request
         deployed = replace(self.deployed, plain_services=plain_services)
         return await self.caller.compute_files(
             partial(

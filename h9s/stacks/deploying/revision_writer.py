@@ -15,10 +15,10 @@ from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision
-from h9s.api.stacks.stack_history import CONTENT_KEY, Change, differences
+from h9s.api.stacks.stack_history import CONTENT_KEY, HISTORY_LABEL, Change, differences, history_name
 from h9s.client.reporter import Reporter
 from h9s.diagnosis.verdict import listed
-from h9s.errors import AdmissionError, ForbiddenError, InvalidError, RefusedError
+from h9s.errors import AdmissionError, AlreadyExistsError, ForbiddenError, InvalidError, RefusedError
 from h9s.stacks.deploying.committing import commit_operations
 from h9s.stacks.deploying.copies import check_copy
 from h9s.stacks.deploying.existing import Author, Existing, read_existing
@@ -177,6 +177,13 @@ class RevisionWriter:
             await commit_operations(self._client, both, Reporter(), dry_run=True)
         except (ForbiddenError, AdmissionError) as error:
             self._go_on_without_history(error.message)
+        except AlreadyExistsError as error:
+            # Either another deploy has just begun the history, or another ConfigMap has its name.
+            stored = await storage.read_history(self._client, self._request.stack)
+            is_about_history = history_name(self._request.stack.name) in error.message
+            if stored.config_map is not None or not is_about_history:
+                raise
+            self._go_on_without_history(f"{error.message}, but lacks the label {HISTORY_LABEL}")
 
     async def _history_operations(self, new_secrets: Sequence[Secret]) -> list[api_pb2.Operation]:
         if not self._is_kept or self._next is None:

@@ -1,0 +1,177 @@
+"""The howbectl of this release and that of the last one take turns with a stack."""
+
+from __future__ import annotations
+
+import pytest
+
+from h9s._pb.config_pb2 import Secret
+from h9s._pb.core_pb2 import Namespace
+from h9s.api.manifests.codec import load_manifests
+from h9s.api.workloads import pods
+from h9s.apiserver.secret_encryption import SecretKey, save_keys
+from h9s.stacks.members import Workload, service_of
+from tests.integration.apiserver.replicas import Replicas
+from tests.integration.controllers.stack_site import Site, stack_site
+from tests.releases import LAST_RELEASE, python_of
+
+SHOP = """\
+services:
+  web:
+    image: web:1
+    environment: {URL: "postgres://shop:${PASSWORD}@db", PRICE: "$$5"}
+    configs: [settings]
+  worker:
+    image: worker:1
+    command: work --token ${TOKEN}
+  db:
+    image: db:1
+    environment: [PASSWORD]
+    volumes: ["data:/data"]
+  migrate:
+    image: job:1
+    restart: "no"
+    command: migrate ${PASSWORD}
+configs:
+  settings: {content: "token=${TOKEN}"}
+volumes:
+  data:
+"""
+WITHOUT_WORKER = SHOP.replace("  worker:\n    image: worker:1\n    command: work --token ${TOKEN}\n", "")
+VARIABLES = {"PASSWORD": "s3cret-word", "TOKEN": "t0ken-text"}
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with stack_site(tmp_path) as made:
+        made.write(SHOP, **VARIABLES)
+        yield made
+
+
+def changed(before, after):
+    return sorted(name for name in before.keys() | after.keys() if before.get(name) != after.get(name))
+
+
+async def test_a_stack_of_the_last_release_gets_its_first_revision_and_keeps_its_pods(site):
+    await site.deploy(released=True)
+    templates, running = await site.templates(), await site.pods()
+    for _ in range(2):
+        await site.deploy()
+        await site.run("stack redeploy shop")
+    assert (await site.templates(), await site.pods()) == (templates, running)
+    assert (await site.stored("TOKEN"), await site.gap()) == ({1: "t0ken-text"}, [])
+
+    site.write(SHOP.replace("db:1", "db:2"), **VARIABLES)
+    await site.deploy()
+    after = await site.templates()
+    assert changed(templates, after) == ["db"]
+    assert "s3cret-word" not in str(after["db"])
+    assert "secret_key_ref" in str(after["db"])
+
+    await site.run("stack rollback shop")
+    assert await site.templates() == templates
+
+
+async def test_a_deploy_of_the_last_release_is_a_gap_that_is_not_written_back(site):
+    await site.deploy()
+    history = await site.history()
+    site.write(WITHOUT_WORKER.replace("db:1", "db:2"), **VARIABLES)
+    await site.deploy("--prune", released=True)
+    await site.plane.until_quiet(seconds=0.3)
+    templates = await site.templates()
+
+    assert (await site.history(), await site.stored("TOKEN")) == (history, {1: "t0ken-text"})
+    assert {"deployment.apps/db was changed", "deployment.apps/worker was deleted"} <= {*await site.gap()}
+    assert "no longer as revision 1 left it" in await site.refusal("stack redeploy --all")
+    assert await site.templates() == templates
+
+    await site.deploy()
+    assert changed(templates, await site.templates()) == []
+    assert "deployment.apps/worker was deleted" in (await site.history()).revisions[1].gap
+
+
+@pytest.mark.parametrize("options", ["", "--volumes --yes"], ids=["volumes stay", "volumes go"])
+async def test_the_history_survives_a_removal_by_the_last_release(site, options):
+    await site.deploy()
+    history = await site.history()
+    await site.run(f"stack rm shop {options}", released=True)
+    await site.plane.until_quiet(seconds=0.3)
+
+    assert (await site.history(), await site.stored("TOKEN")) == (history, {1: "t0ken-text"})
+    assert "deployment.apps/db was deleted" in await site.gap()
+    await site.run("stack redeploy --all")
+    assert "was deleted" in await site.refusal("stack redeploy shop")
+    assert await site.templates() == {}
+
+    await site.deploy()
+    assert "deployment.apps/db was deleted" in (await site.history()).revisions[1].gap
+
+
+async def printed(site, **how):
+    """Return the manifests without the warnings before them."""
+    lines = (await site.deploy("--print", **how)).splitlines()
+    return "\n".join(line for line in lines if not line.lower().startswith("warning"))
+
+
+@pytest.mark.parametrize("released", [False, True], ids=["this release", "the last release"])
+async def test_an_apply_of_printed_manifests_is_a_gap_that_is_not_written_back(site, released):
+    await site.deploy()
+    history = await site.history()
+    site.write(SHOP.replace("db:1", "db:2"), **VARIABLES)
+    await site.apply(await printed(site, released=released))
+    await site.plane.until_quiet(seconds=0.3)
+
+    assert await site.history() == history
+    assert "deployment.apps/db was changed" in await site.gap()
+    assert "no longer as revision 1 left it" in await site.refusal("stack redeploy shop")
+    assert "db:2" in str((await site.templates())["db"])
+
+    running = await site.pods()
+    await site.deploy()
+    assert await site.pods() <= running
+    assert (await site.numbers(), await site.gap()) == ([1, 2], [])
+
+
+async def test_printed_manifests_have_all_that_their_pods_need(site):
+    text = await printed(site)
+    manifests = list(load_manifests(text))
+    secrets = {each.metadata.name: each.data for each in manifests if isinstance(each, Secret)}
+    values = {}
+    for workload in (each for each in manifests if isinstance(each, Workload)):
+        spec = workload.spec.template.spec
+        assert {*pods.references_in(spec.containers, spec.volumes).secrets} <= secrets.keys()
+        sources = (each.value_from for each in spec.containers[0].env)
+        references = [each.secret_key_ref for each in sources if each.HasField("secret_key_ref")]
+        values[service_of(workload)] = b" ".join(secrets[it.name][it.key] for it in references)
+    assert all(b"s3cret-word" in values[name] for name in ("web", "db", "migrate"))
+    assert b"t0ken-text" in values["worker"]
+
+    await site.apply(text)
+    await site.plane.until(lambda: len(site.plane.running()) == 3)
+    assert await site.numbers() == []
+
+
+async def test_an_apiserver_of_the_last_release_stores_revisions(tmp_path):
+    save_keys(keys := tmp_path / "keys.yaml", [SecretKey("test", bytes(32))])
+    replicas = Replicas(tmp_path / "server", count=1, settings={"secretKeys": str(keys)})
+    replicas.programs = {"r1": (*python_of(LAST_RELEASE), "-m", "h9s.apiserver")}
+    await replicas.init()
+    await replicas.start("r1")
+    try:
+        async with replicas.client() as admin:
+            await admin.list(Namespace)
+            site = Site(admin, tmp_path)
+            site.write(SHOP, **VARIABLES)
+            await site.deploy("-d", released=True)
+            templates = await site.templates()
+            await site.deploy("-d")
+            site.write(SHOP, **VARIABLES | {"TOKEN": "other-text"})
+            await site.deploy("-d")
+            assert changed(templates, await site.templates()) == ["web", "worker"]
+            await site.run("stack rollback -d shop --to 1")
+            await site.run("stack redeploy -d shop")
+            assert (await site.templates(), await site.gap()) == (templates, [])
+            assert await site.stored("TOKEN") == {1: "t0ken-text", 2: "other-text", 3: "t0ken-text"}
+            await site.run("stack rm shop -d --volumes --yes")
+            assert await site.numbers() == []
+    finally:
+        await replicas.kill()
