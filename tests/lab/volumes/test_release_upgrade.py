@@ -1,5 +1,6 @@
 """A whole installation of the last release is upgraded while clients write to it, and new machines restore
-the backup that the release has made. The neighbour is its backup target, OpenID Connect provider and webhook.
+the backup that the release has made. The neighbour is its backup target, OpenID Connect provider, webhook and
+Git server.
 """
 
 from __future__ import annotations
@@ -12,12 +13,16 @@ from contextlib import ExitStack
 import pytest
 import yaml
 
+from cluster.git_server import GitServer
 from cluster.lab.bare import postgres
 from cluster.lab.bare.commits import CommitRecorder
 from cluster.lab.bare.four_machines import join_commands, provide_version
 from cluster.lab.bare.volume_cluster import CLIENT, volume_cluster, volume_machines
 from cluster.lab.bare.wheels import HOSTS_WHEELS
 from cluster.lab.machines import pipe_through, run_here
+from h9s._pb.config_pb2 import ConfigMap
+from h9s.api.manifests.codec import load_manifests
+from h9s.api.stacks.stack_history import history_name, history_of
 from tests.backup_programs import conda_program
 from tests.backup_targets import PASSWORD, quick_target
 from tests.id_tokens import Issuer
@@ -39,7 +44,7 @@ services:
     image: postgres
     pull_policy: never
     restart: unless-stopped
-    environment: {{POSTGRES_PASSWORD: {password}, TZ: UTC}}
+    environment: {{POSTGRES_PASSWORD: "${{DB_PASSWORD}}", TZ: UTC}}
     stop_signal: SIGINT
     ports: ["{port}:5432"]
     volumes: ["db:/var/lib/postgresql/data"]
@@ -48,7 +53,7 @@ services:
     pull_policy: never
     restart: unless-stopped
     stop_grace_period: 1s
-    command: httpd -f -h /www
+    command: httpd -f -h ${{PAGES}}
     volumes: ["pages:/www"]
     labels:
       traefik.enable: "true"
@@ -56,6 +61,28 @@ services:
       traefik.http.services.{stack}.loadbalancer.server.port: "80"
 volumes: {{db: , pages: }}
 """
+ENV = f"DB_PASSWORD={postgres.PASSWORD}\nPAGES=/www\n"
+#: The stack that a sync deploys. It has variables in an environment, a command and a config.
+SYNCED = "blog"
+SYNCED_COMPOSE = """
+services:
+  web:
+    image: busybox
+    pull_policy: never
+    restart: unless-stopped
+    stop_grace_period: 1s
+    command: httpd -f -h ${PAGES}
+    environment: {TOKEN: "${TOKEN}"}
+    configs: [{source: page, target: /www/index.html}]
+    labels:
+      traefik.enable: "true"
+      traefik.http.routers.blog.rule: Host(`blog.test`)
+      traefik.http.services.blog.loadbalancer.server.port: "80"
+configs:
+  page: {content: "${TITLE}"}
+"""
+SYNCED_ENV = f"PAGES=/www\nTITLE={SYNCED}\nTOKEN=made-up\n"
+STACKS = (*PORTS, SYNCED)
 CLASSES = """
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
@@ -110,13 +137,17 @@ class Site:
             )
             openssl = f"openssl req -x509 -nodes -subj /CN=id -addext subjectAltName=IP:{self.address}"
             run_here([*openssl.split(), "-keyout", f"{folder}/key", "-out", f"{folder}/crt"])
+            self.git = GitServer(folder / "git", self.address, 2222)
+            self.git.commit({f"{SYNCED}/compose.yaml": SYNCED_COMPOSE, f"{SYNCED}/.env": SYNCED_ENV})
+        neighbour.run(["mkdir", "-p", "/run/sshd"])
         rclone = [conda_program("rclone"), "serve", "restic", self.target, "--config="]
         for command in (
             [*rclone, f"--addr={self.address}:8000"],
             [sys.executable, "-c", NEIGHBOUR, self.address, folder],
+            self.git.command,
         ):
             neighbour.start_process(list(map(str, command)), log=folder / "log", environment={})
-        eventually(lambda: neighbour.run(["ss", "-ltn"]).count(self.address) == 3)
+        eventually(lambda: neighbour.run(["ss", "-ltn"]).count(self.address) == 4)
 
     def run(self, script, *, on=CLIENT, text=""):
         said = self.cluster.shell(on, f"exec 2>&1; {script}", text=text)
@@ -143,6 +174,23 @@ class Site:
             self.cluster.shell(name, "docker ps -q --no-trunc --filter name=_db --filter name=_web")
             for name in self.cluster.guests
         ]
+
+    def pods(self):
+        """Return the uid of each stack's pod, and how often its containers have restarted."""
+        command = "howbectl get pods -A -l h9s.io/service -o json"
+        return {
+            pod["metadata"]["uid"]: [each["restartCount"] for each in pod["status"]["containerStatuses"]]
+            for pod in json.loads(self.cluster.shell(CLIENT, command))["items"]
+        }
+
+    def revisions(self, stack):
+        command = f"howbectl get configmap -n {stack} {history_name(stack)} -o yaml"
+        (record,) = load_manifests(self.cluster.shell(CLIENT, command))
+        assert isinstance(record, ConfigMap)
+        return history_of(record).revisions
+
+    def deploy(self, stack):
+        self.run(f"howbectl stack deploy -c /var/tmp/{stack}/compose.yaml {stack} {WAIT_LIMIT}")
 
     def wanted_settings(self):
         return {
@@ -208,15 +256,24 @@ def set_up(site):
     site.run("howbectl annotate storageclass replicated h9s.io/resync-rate=60Mi h9s.io/replace-after=30m")
     site.run("howbectl apply -f -", text=CLASSES)
     for stack, port in PORTS.items():
-        compose = COMPOSE.format(stack=stack, port=port, password=postgres.PASSWORD)
-        site.run(f"cat >/tmp/{stack}.yaml", text=compose)
-        site.run(f"howbectl stack deploy -c /tmp/{stack}.yaml {stack} {WAIT_LIMIT}")
+        site.run(f"mkdir /var/tmp/{stack}; cat >/var/tmp/{stack}/.env", text=ENV)
+        site.run(f"cat >/var/tmp/{stack}/compose.yaml", text=COMPOSE.format(stack=stack, port=port))
+        site.deploy(stack)
         site.run(f"howbectl exec -n {stack} deployment/web -- sh -c 'echo {stack} >/www/index.html; sync'")
     for stack in PORTS:
         site.await_sql(stack, "select 1", "1")
         assert "1000" in site.sql(stack, "create table orders as select generate_series(1, 1000) as id")
         site.await_page(stack)
+    add_sync(site)
     await_replicated(site)
+
+
+def add_sync(site):
+    for name in ("deploy-key", "known-hosts"):
+        site.run(f"umask 077; cat >/var/tmp/{name}", text=(site.git.folder / name).read_text())
+    keys = "--key-file /var/tmp/deploy-key --known-hosts /var/tmp/known-hosts"
+    site.run(f"howbectl sync add home {site.git.url} {keys} --create-service-account --interval 20s --yes")
+    site.await_page(SYNCED)
 
 
 def await_replicated(site, *, on=CLIENT, count=4):
@@ -247,6 +304,8 @@ def upgrade_under_load(site):
         site.run("howbectl backup create before")
         before, begin = site.containers(), time.monotonic()
         assert len("".join(before).split()) >= 2 * len(PORTS)
+        pods = site.pods()
+        assert len(pods) == 2 * len(PORTS) + 1
         upgrade = ("h9s", "upgrade", "--all", "--yes", wheel)
         print(lab.run(cluster.guests[0], *upgrade, timeout=4 * TIMEOUT))
         await_writes()
@@ -254,8 +313,11 @@ def upgrade_under_load(site):
         print(f"the upgrade took {time.monotonic() - begin:.0f} s; writes paused for {pause:.1f} s at most")
         versions = "howbectl get nodes -o 'jsonpath={.items[*].status.nodeInfo.kubeletVersion}'"
         assert site.run(versions).split() == [f"v{NEW_VERSION}"] * len(lab.topology.hosts)
-        assert site.containers() == before
-        assert [site.page(stack) for stack in PORTS] == list(PORTS)
+        assert (site.containers(), site.pods()) == (before, pods)
+        give_stacks_their_first_revisions(site)
+        assert (site.containers(), site.pods()) == (before, pods)
+        await_writes()
+        assert [site.page(stack) for stack in STACKS] == list(STACKS)
         site.require_settings(cluster.guests[0])
         site.run("howbectl create -f -", text=FAILING_JOB)
         eventually(lambda: "after-reboot" in (site.folder / "log").read_text())
@@ -273,12 +335,25 @@ def upgrade_under_load(site):
     assert [each.missing_rows() for each in recorders] == [[], []]
 
 
+def give_stacks_their_first_revisions(site):
+    for stack in PORTS:
+        site.deploy(stack)
+    site.run("howbectl sync now home")
+    for stack in STACKS:
+        (revision,) = site.revisions(stack)
+        assert (revision.number, revision.git.sync) == (1, "home" if stack == SYNCED else "")
+        # A changed template would replace the pods a moment later.
+        replica_sets = site.run(f"howbectl get replicasets -n {stack} -o name").split()
+        assert len(replica_sets) == (1 if stack == SYNCED else 2)
+
+
 def go_on_working(site):
     for stack in PORTS:
-        site.run(f"howbectl stack deploy -c /tmp/{stack}.yaml {stack} {WAIT_LIMIT}")
+        site.deploy(stack)
     site.await_sql("shop", "delete from orders", "DELETE 1000")
     site.run("howbectl backup verify before; howbectl backup restore before -n shop --replace --yes")
     site.await_sql("shop", "select count(*) from orders", "1000")
+    assert [each.number for each in site.revisions("shop")] == [1]
 
 
 def restore_on_new_machines(site):
