@@ -20,7 +20,6 @@ from __future__ import annotations
 import copy
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
-from functools import cached_property
 from typing import cast
 
 from h9s._pb.api_pb2 import Operation
@@ -58,6 +57,7 @@ from h9s.client import operations
 from h9s.errors import RefusedError
 from h9s.placement.volume_matching import requested_bytes
 from h9s.stacks.members import stack_of
+from h9s.syntax.caches import cached_property
 
 _REVISION = "deployment.kubernetes.io/revision"
 

@@ -88,6 +88,7 @@ def after_restore(
     if restore.spec.copy_to:
         for revision in result.revisions:
             revision.copied_from = revision.copied_from or restore.spec.namespace
+        result.revisions[-1].changes.append(f"copied from namespace {restore.spec.namespace}")
     wanted = copy.deepcopy(result.revisions[-1])
 
     # The cluster's revisions come second, and so win their numbers.

@@ -15,7 +15,7 @@ from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision
-from h9s.api.stacks.stack_history import CONTENT_KEY, HISTORY_LABEL, Change, differences, history_name
+from h9s.api.stacks.stack_history import CONTENT_KEY, HISTORY_LABEL, Change, differences
 from h9s.client.reporter import Reporter
 from h9s.diagnosis.verdict import listed
 from h9s.errors import AdmissionError, AlreadyExistsError, ForbiddenError, InvalidError, RefusedError
@@ -178,10 +178,8 @@ class RevisionWriter:
         except (ForbiddenError, AdmissionError) as error:
             self._go_on_without_history(error.message)
         except AlreadyExistsError as error:
-            # Either another deploy has just begun the history, or another ConfigMap has its name.
-            stored = await storage.read_history(self._client, self._request.stack)
-            is_about_history = history_name(self._request.stack.name) in error.message
-            if stored.config_map is not None or not is_about_history:
+            if not await storage.is_name_taken(self._client, self._request.stack):
+                # Another deploy has come in between.
                 raise
             self._go_on_without_history(f"{error.message}, but lacks the label {HISTORY_LABEL}")
 

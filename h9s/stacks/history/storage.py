@@ -91,6 +91,13 @@ async def _history_config_map(client: Client, stack: Stack) -> ConfigMap | None:
     return next((each for each in listing.items if each.metadata.name == history_name(stack.name)), None)
 
 
+async def is_name_taken(client: Client, stack: Stack) -> bool:
+    """Return whether a ConfigMap that is not labelled as the stack's history has the name of that history."""
+    others = f"{HISTORY_LABEL}!={stack.name}"
+    listing = await client.list(ConfigMap, stack.namespace, label_selector=others, metadata_only=True)
+    return any(each.metadata.name == history_name(stack.name) for each in listing.items)
+
+
 async def read_content(client: Client, stack: Stack, revision: StackRevision) -> RevisionContent:
     """Return a revision's files and variables. Raises ContentGoneError, and ForbiddenError for a user who may
     not read Secrets."""

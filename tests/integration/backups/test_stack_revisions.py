@@ -216,7 +216,11 @@ async def require_isolation(site):
 @pytest.mark.parametrize("stack", ["", "shop"], ids=["namespace", "stack"])
 async def test_a_copy_has_the_history_and_is_not_deployed_from_it(site, stack):
     backup = await backup_of(site, "first", "second")
-    assert "stack-history names the namespace" not in await backup.restore(copy_to="copy", stack=stack)
+    plan = await backup.restore(copy_to="copy", stack=stack)
+    assert [line for line in plan.splitlines() if "-history" in line] == [
+        "create configmap/shop-stack-history"
+    ]
+    assert "copied from namespace shop" in (await site.history("copy")).revisions[-1].changes
     assert await site.stored("PASSWORD", "copy") == {1: "first", 2: "second"}
     assert {each.copied_from for each in (await site.history("copy")).revisions} == {"shop"}
     assert await site.gap("copy") == []
