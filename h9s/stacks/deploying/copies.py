@@ -2,14 +2,15 @@
 
 A copy from `backup restore --as` has the original's files, but not all that they ask for: it has no published
 ports and no hosts, and its network policies are narrower. A deploy of those files would undo that. So only
-somebody who brings files to `howbectl stack deploy` can end the isolation. A redeploy, a rollback and an edit
-of stored files are refused.
+somebody who brings files to `howbectl stack deploy` can end the isolation. A redeploy, a rollback and a
+change in the web page are refused.
 """
 
 from __future__ import annotations
 
 from h9s._pb.stack_history_pb2 import StackRevision
 from h9s.client.reporter import Reporter
+from h9s.compose.stored.source import StoredSource
 from h9s.errors import RefusedError
 from h9s.stacks.deploying.request import DeployRequest
 from h9s.stacks.members import Stack
@@ -35,7 +36,8 @@ def check_copy(request: DeployRequest, last: StackRevision, reporter: Reporter) 
 
     `last` is the stack's last revision.
     """
-    if request.is_from_content:
+    # The web page's files have this source too.
+    if isinstance(request.source, StoredSource):
         require_own_revision(request.stack, request.basis or last)
     elif last.copied_from:
         reporter.warn(

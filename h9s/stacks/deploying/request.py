@@ -54,8 +54,6 @@ class DeployRequest:
     #: Where the files come from, for the history: a commit, or the name of a folder.
     git: GitOrigin | None = None
     folder: str = ""
-    #: The files come from a stored revision or from the web page, and not from a folder or from Git.
-    is_from_content: bool = False
     #: For a rollback or a redeploy: the revision whose files these are. The services get its images.
     basis: StackRevision | None = None
     #: For a rollback: the names that its Secrets had, so that the pods become exactly what they were.

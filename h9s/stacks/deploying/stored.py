@@ -34,8 +34,7 @@ async def request_for_content(
     """Return the request that deploys these files and variables, as the web page does. Raises
     InvalidError."""
     project, source = await compute(partial(read_stored, content, stack.name, new_prefix(client.rng)))
-    builds = compose.builds(project, stack=stack.name)
-    return DeployRequest(stack, project, source, builds=builds, is_from_content=True)
+    return DeployRequest(stack, project, source, builds=compose.builds(project, stack=stack.name))
 
 
 async def rollback_request(

@@ -16,6 +16,7 @@ from h9s.client.reporter import Reporter
 from h9s.compose.reading.loader import default_files
 from h9s.stacks.deploying.deploy import deploy
 from h9s.stacks.deploying.request import Caller, DeployRequest
+from h9s.stacks.history.storage import read_history
 from h9s.stacks.members import Stack
 from tests.integration.gateway.own_api import OWN, problems, rule, submit, user_with, verbs
 
@@ -231,3 +232,16 @@ async def test_a_viewer_sees_the_history_but_no_file_and_no_value(https, client,
 async def test_a_wrong_stack_is_refused(https, stack, message):
     answer = await submit(https, WEB, stack=stack)
     assert (answer.status, message in answer.json["message"]) == (422, True), answer.json
+
+
+async def test_a_restored_copy_shows_its_files_and_is_neither_edited_nor_rolled_back(https, client):
+    await shop(https)
+    await sent(https, edit=True, ifRevision=1, variables={"TAG": "2"})
+    history = await read_history(client, Stack("shop", "shop"))
+    for revision in history.record.revisions:
+        revision.copied_from = "original"
+    await client.commit([history.write_operation(history.record)])
+
+    assert await content(https)
+    assert "restored copy" in await refusal(https, edit=True, ifRevision=2, variables={"TAG": "3"})
+    assert "restored copy" in str((await act(https, action="Rollback")).body)
