@@ -203,7 +203,7 @@ class SyncStatus(_message.Message):
     def folders(self) -> _containers.RepeatedCompositeFieldContainer[Global___SyncFolder]: ...
     @_builtins.property
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """About the file of options, and the age key."""
+        """About the file of options, the age key, and the stacks that the last run has pruned."""
 
     @_builtins.property
     def missing_programs(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
@@ -261,8 +261,8 @@ class SyncFolder(_message.Message):
     path: _builtins.str
     """Relative to `spec.path`."""
     state: _builtins.str
-    """Pending, Synced, Failed, Skipped, Differs (it was taken over as it ran), Orphaned (it has left the repository, but
-    its objects stay) or Planned.
+    """Pending, Synced, Failed, Skipped, Differs (it was taken over as it ran, or a rollback has stopped its deploy),
+    Orphaned (it has left the repository, but its objects stay) or Planned.
     """
     message: _builtins.str
     """Why it has this state."""
@@ -350,12 +350,17 @@ class SyncObject(_message.Message):
     NAMESPACE_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     kind: _builtins.str
     namespace: _builtins.str
     name: _builtins.str
     digest: _builtins.str
     """A hash of the object as it was deployed. Empty if the cluster changes or deletes such objects by itself."""
+    revision: _builtins.int
+    """For a stack: the number of its last revision when a commit last changed its folder, or when the sync last deployed
+    it. The sync leaves the stack alone after a rollback that has a higher number.
+    """
     def __init__(
         self,
         *,
@@ -364,10 +369,11 @@ class SyncObject(_message.Message):
         namespace: _builtins.str = ...,
         name: _builtins.str = ...,
         digest: _builtins.str = ...,
+        revision: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "group", b"group", "kind", b"kind", "name", b"name", "namespace", b"namespace"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "group", b"group", "kind", b"kind", "name", b"name", "namespace", b"namespace", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -20,8 +20,8 @@ from h9s.errors import RefusedError
 from h9s.sync.messages import Order
 from h9s.sync.unprivileged import landlock
 from h9s.sync.unprivileged.cluster_access import ClusterAccess
-from h9s.sync.unprivileged.deploying.ledger import Ledger
 from h9s.sync.unprivileged.deploying.run import Run
+from h9s.sync.unprivileged.deploying.run_state import RunState
 from h9s.sync.unprivileged.reading.checkout import Checkout
 from h9s.sync.unprivileged.reading.git import Repository
 
@@ -44,7 +44,7 @@ def carry_out(
     def report(status: SyncStatus) -> None:
         send_status(status.SerializeToString().hex())
 
-    Run(Ledger(sync, other_syncs, checkout), _cluster_access(order), report).finish()
+    Run(RunState(sync, other_syncs), checkout, _cluster_access(order), report).finish()
 
 
 def _cluster_access(order: Order) -> ClusterAccess:

@@ -143,4 +143,4 @@ def site(syncing_cluster, tmp_path):
             site.run(f"sync rm {name}")
         site.run("delete namespaces -l h9s.io/stack --wait=false")
         # The next test's stacks have the same services, and must not look like these under another name.
-        site.run("delete deployments -A -l h9s.io/stack --wait=false --ignore-not-found")
+        site.run("delete deployments,pvc -A -l h9s.io/stack --wait=false --ignore-not-found")

@@ -95,6 +95,7 @@ def test_stacks_that_run_are_taken_over_without_a_restart(site, monkeypatch):
     said = site.add(code=1)
     assert "same: it is already running, and nothing changes" in said
     assert "ahead: a deploy would restart web" in said
+    assert "Warning: the running stack would get no value for LOCAL" in said
     assert "is in namespace elsewhere" in said
     site.push({"local/README": "", ".h9s.yaml": "folders: {apart: {namespace: elsewhere}}"}, code=1)
     assert "no value for LOCAL" in site.folders()["local"]["message"]

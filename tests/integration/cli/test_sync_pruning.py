@@ -1,24 +1,25 @@
 """Pruning keeps whatever owns data, through any chain of owners."""
 
-from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from h9s._pb.config_pb2 import ConfigMap, Secret
-from h9s._pb.sync_pb2 import SyncFolder
+from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncSpec
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import kind_of
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
 from h9s.api.manifests.codec import from_dict
 from h9s.api.stacks import syncs
+from h9s.api.stacks.stack_history import HISTORY_LABEL, history_name
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.errors import UnavailableError
 from h9s.stacks.members import Stack
 from h9s.stacks.synced_objects import entry_of
 from h9s.sync.unprivileged.deploying.owned_data import OwnedData
-from h9s.sync.unprivileged.deploying.pruning import prune, stacks_to_prune
+from h9s.sync.unprivileged.deploying.pruning import folders_with_services_to_prune, prune
+from h9s.sync.unprivileged.deploying.run_state import RunState
 from tests.builders.access import granted, rule
 from tests.builders.metadata import meta
 from tests.integration.apiserver.serving import serving
@@ -64,18 +65,16 @@ async def create_chain(client, *objects):
     return stored[0]
 
 
-def ledger_with(entry):
-    spec = SimpleNamespace(prune=True, plan_only=False)
-    ledger = Mock(entries={".": entry}, foreign={}, works=[], prunes=True)
-    ledger.spec = spec
-    ledger.sync.metadata.name = "home"
-    return ledger
+def state_with(entry):
+    state = RunState(Sync(metadata=meta("home", ""), spec=SyncSpec(prune=True)), ())
+    state.records["."] = entry
+    return state
 
 
 async def pruned(client, *orphans):
     """Return the names of the orphans that stay, and the folder's message."""
     entry = SyncFolder(path=".", state=syncs.SYNCED, orphans=orphans)
-    await prune(ledger_with(entry), client)
+    await prune(state_with(entry), client)
     return [each.name for each in entry.orphans], entry.message
 
 
@@ -149,9 +148,43 @@ async def test_a_stack_and_its_services_stay_if_they_own_a_claim():
         assert "deployment.apps/db owns persistentvolumeclaim/a" in message
 
         entry = SyncFolder(path=".", state=syncs.SYNCED, stack=stack, orphan_services=["db"])
-        assert not await stacks_to_prune(ledger_with(entry), admin)
-        await prune(ledger_with(entry), admin)
+        assert not await folders_with_services_to_prune(state_with(entry), admin)
+        await prune(state_with(entry), admin)
         assert "deployment.apps/db owns persistentvolumeclaim/a" in entry.message
+
+
+async def test_nothing_is_pruned_while_a_new_folder_cannot_be_read():
+    async with serving() as api, api.client() as admin:
+        entry = SyncFolder(path=".", state=syncs.SYNCED)
+        entry.orphans.append(entry_of(await admin.create(applied("ConfigMap", "old"))))
+        state = state_with(entry)
+        unreadable = SyncFolder(path="new", state=syncs.FAILED)
+        state.due.append(Mock(path="new", content=None, record=unreadable))
+        await prune(state, admin)
+        assert "it may have moved to new, which cannot be read" in entry.message
+
+        # A folder that has its stack already is not where anything has moved to.
+        unreadable.stack.CopyFrom(syncs.stack_entry("new", "new"))
+        await prune(state, admin)
+        assert list(state.status.pruned) == ["configmap/old in namespace default"]
+
+
+async def test_a_warning_from_pruning_a_stack_reaches_the_status():
+    async with serving() as api, api.client() as admin:
+        await admin.create(applied("Deployment", "db", labels={STACK_LABEL: "shop", SERVICE_LABEL: "db"}))
+        history = ConfigMap(metadata=meta(history_name("shop"), "default"))
+        history.metadata.labels[HISTORY_LABEL] = "shop"
+        await admin.create(history)
+        rules = (rule("get list", "*", "*"), rule("delete", "deployments", "apps"))
+        for each in granted(*rules):
+            await admin.create(each)
+        state = state_with(SyncFolder(path=".", state=syncs.ORPHANED))
+        state.records["."].orphans.append(syncs.stack_entry("default", "shop"))
+        async with await api.user(admin, "alice") as account:
+            await prune(state, account)
+        assert not state.records
+        (warning,) = state.status.warnings
+        assert warning.startswith("pruning stack/shop in namespace default: the stack's history stays")
 
 
 async def test_a_kind_that_cannot_be_listed_keeps_a_service_and_fails_nothing(monkeypatch):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.cli.commands.stack.arguments import complete_stacks, existing_stack, stack_argument, waiting_options
-from h9s.cli.errors import format_error
+from h9s.cli.errors import format_error, print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.plans import Question
 from h9s.cli.session import Session
@@ -66,12 +66,15 @@ def rollback_command(
     """
     from h9s.cli.stacks.deploying import Output, run_deploy
     from h9s.stacks.deploying.stored import rollback_request
+    from h9s.stacks.syncs import rollback_warnings
 
     async def work(client: Client) -> int:
         request = await rollback_request(client, await existing_stack(session, client, name), number)
         assert request.restored is not None
         if not quiet:
             click.echo(f"Returning to revision {request.restored.number}.", err=True)
+        for warning in await rollback_warnings(client, request.stack):
+            print_warning(warning)
         request = replace(request, dry_run=dry_run, unmount_volumes=unmount_volumes)
         return await run_deploy(client, request, Output(quiet, detach, timeout, Question() if plan else None))
 

@@ -1,20 +1,23 @@
 """Shows a sync's folders.
 
-The health of their workloads, and changes that people have made to their objects, are not in the sync's
-status. They are read from the cluster for each command, so that the sync need not store them at each poll.
+The health of their workloads, rollbacks, and changes that people have made to their objects are not in the
+sync's status. They are read from the cluster for each command, so that the sync need not store them at each
+poll.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from itertools import filterfalse
+from itertools import filterfalse, islice
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from h9s._pb.api_pb2 import ObjectKey
+from h9s._pb.stack_history_pb2 import StackHistory, StackRevision
 from h9s._pb.sync_pb2 import Sync, SyncFolder, SyncObject
+from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.stacks import syncs
 from h9s.cli.errors import print_warning
 from h9s.cli.printers.tables import align
@@ -23,8 +26,16 @@ from h9s.diagnosis.rules import WORKLOAD_KINDS
 from h9s.diagnosis.syncs import of_sync, problems_of
 from h9s.diagnosis.verdict import Verdict, count, listed, worst
 from h9s.errors import CompactedError, ForbiddenError, H9sError, InvalidError
-from h9s.stacks.members import Stack, read_members
-from h9s.stacks.synced_objects import has_changed, read_entries
+from h9s.stacks.members import read_members
+from h9s.stacks.synced_objects import (
+    ManualChange,
+    changed_by_hand,
+    entry_of,
+    has_changed,
+    read_entries,
+    revision_of_digests,
+)
+from h9s.stacks.syncs import describe_rollback, read_folder_histories, rollback_since, stack_named_by
 from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
@@ -34,45 +45,29 @@ if TYPE_CHECKING:
 _NAMED_CHANGES = 3
 
 
+#: For each of a folder's entries, what `read_entries` has returned.
+_Objects = Sequence[ApiObject | H9sError | None]
+
+
 async def describe(client: Client, sync: Sync) -> dict[str, Any]:
     """Return what `sync ls -o json` prints of a sync."""
-    entries = [(folder.path, each) for folder in sync.status.folders for each in folder.objects]
-    # By folder: the objects that somebody has changed, each with whether it was deleted.
-    changed: dict[str, list[tuple[SyncObject, bool]]] = {}
-    # `unseen` has the kinds of the objects that could not be read.
-    workloads, unseen = [], set()
-    for (path, entry), obj in zip(
-        entries, await read_entries(client, [it for _, it in entries]), strict=True
-    ):
-        if isinstance(obj, H9sError):
-            unseen.add(entry.kind)
-            continue
-        if has_changed(entry, obj):
-            changed.setdefault(path, []).append((entry, obj is None))
-        if obj is not None and entry.kind in WORKLOAD_KINDS:
-            workloads.append((path, entry, obj))
-    troubles: dict[str, list[Verdict]] = {}
-    for (path, entry, _), it in zip(
-        workloads, await Reader(client).diagnose([each[2] for each in workloads]), strict=True
-    ):
-        if it.is_unwell or it.is_starting:
-            troubles.setdefault(path, []).append(
-                it._replace(cause=f"{syncs.title(entry)}: {it.cause or it.label.lower()}")
-            )
+    objects = await _read_objects(client, sync.status.folders)
+    troubles = await _read_troubles(client, objects)
+    histories = await read_folder_histories(client, sync.status.folders)
     folders = []
     for folder in sync.status.folders:
         if folder.state == syncs.ORPHANED and await _are_gone(client, folder.orphans):
             continue
-        edits = [
-            await _edit(client, *each, with_author=index < _NAMED_CHANGES)
-            for index, each in enumerate(changed.get(folder.path, ()))
-        ]
-        folders.append(_folder(folder, edits, troubles.get(folder.path, ())))
-    hidden = (
-        [f"changes to objects that you are not allowed to read are not shown: {', '.join(sorted(unseen))}"]
-        if unseen
-        else []
-    )
+        history = histories.get(folder.path, StackHistory())
+        edits: list[str] = []
+        for change in await changed_by_hand(client, folder, objects[folder.path], history):
+            edits.append(await _edit(client, change, with_author=len(edits) < _NAMED_CHANGES))
+        rollback = rollback_since(history, revision_of_digests(folder))
+        folders.append(_folder(folder, edits, troubles.get(folder.path, ()), rollback))
+
+    warnings = general_warnings(sync)
+    if unseen := _unseen_kinds(sync.status.folders, objects):
+        warnings.append(f"changes to objects that you are not allowed to read are not shown: {unseen}")
     spec, status = sync.spec, sync.status
     return {
         "name": sync.metadata.name,
@@ -84,9 +79,43 @@ async def describe(client: Client, sync: Sync) -> dict[str, Any]:
         "commit": status.commit,
         "server": status.server,
         "error": status.error,
-        "warnings": [*general_warnings(sync), *hidden],
+        "warnings": warnings,
         "folders": folders,
     }
+
+
+async def _read_objects(client: Client, folders: Sequence[SyncFolder]) -> dict[str, _Objects]:
+    """Return the objects of all folders, by the folders' paths."""
+    entries = [entry for folder in folders for entry in folder.objects]
+    objects = iter(await read_entries(client, entries))
+    return {folder.path: list(islice(objects, len(folder.objects))) for folder in folders}
+
+
+async def _read_troubles(client: Client, objects: Mapping[str, _Objects]) -> dict[str, list[Verdict]]:
+    """Return the verdicts on the workloads that are unwell or starting, by the paths of their folders."""
+    paths, workloads = [], []
+    for path, of_folder in objects.items():
+        for obj in of_folder:
+            if obj is not None and not isinstance(obj, H9sError) and kind_of(obj).kind in WORKLOAD_KINDS:
+                paths.append(path)
+                workloads.append(obj)
+    troubles: dict[str, list[Verdict]] = {}
+    verdicts = await Reader(client).diagnose(workloads)
+    for path, workload, verdict in zip(paths, workloads, verdicts, strict=True):
+        if verdict.is_unwell or verdict.is_starting:
+            cause = f"{syncs.title(entry_of(workload))}: {verdict.cause or verdict.label.lower()}"
+            troubles.setdefault(path, []).append(verdict._replace(cause=cause))
+    return troubles
+
+
+def _unseen_kinds(folders: Sequence[SyncFolder], objects: Mapping[str, _Objects]) -> str:
+    """Return the kinds of the objects that the user may not read, or ""."""
+    kinds = set()
+    for folder in folders:
+        for entry, obj in zip(folder.objects, objects[folder.path], strict=True):
+            if isinstance(obj, H9sError):
+                kinds.add(entry.kind)
+    return ", ".join(sorted(kinds))
 
 
 async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
@@ -96,27 +125,33 @@ async def _are_gone(client: Client, orphans: Sequence[SyncObject]) -> bool:
     """
     try:
         for each in filter(syncs.is_stack, orphans):
-            if await read_members(client, Stack(each.name, each.namespace)):
+            if await read_members(client, stack_named_by(each)):
                 return False
     except ForbiddenError:
         return False
     return all(it is None for it in await read_entries(client, [*filterfalse(syncs.is_stack, orphans)]))
 
 
-def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict]) -> dict[str, Any]:
+def _folder(
+    folder: SyncFolder,
+    edits: Sequence[str],
+    troubles: Sequence[Verdict],
+    rollback: StackRevision | None = None,
+) -> dict[str, Any]:
     """Return a folder's entry for `sync ls`. `edits` describe the changes that people have made to its
     objects, and `troubles` are the verdicts on its workloads that are unwell or starting."""
     state = folder.state
     # Among equally bad verdicts, prefer one that does not just wait for another service.
     trouble = worst(sorted(troubles, key=lambda it: it.is_dependent)) if troubles else None
-    if state == syncs.SYNCED and edits:
+    if state in (syncs.SYNCED, syncs.DIFFERS) and rollback is not None:
+        state = "RolledBack"
+    elif state == syncs.SYNCED and edits:
         state = "Changed"
     elif state == syncs.SYNCED and trouble:
         state = "Unhealthy" if trouble.is_unwell else "Starting"
-    stays = ""
-    if state in (syncs.FAILED, syncs.SKIPPED) and folder.deployed_commit:
-        stays = f"commit {syncs.short(folder.deployed_commit)} stays deployed"
-    parts = (folder.message, stays, listed(edits, _NAMED_CHANGES), trouble and trouble.cause)
+    parts = [folder.message, _what_runs(folder, rollback), listed(edits, _NAMED_CHANGES)]
+    if trouble:
+        parts.append(trouble.cause)
     return {
         "path": folder.path,
         "stack": folder.stack.name,
@@ -130,6 +165,21 @@ def _folder(folder: SyncFolder, edits: Sequence[str], troubles: Sequence[Verdict
     }
 
 
+def _what_runs(folder: SyncFolder, rollback: StackRevision | None) -> str:
+    """Return what is deployed in place of the folder's commit, unless its message says so already."""
+    if rollback is None:
+        if folder.state in (syncs.FAILED, syncs.SKIPPED) and folder.deployed_commit:
+            return f"commit {syncs.short(folder.deployed_commit)} stays deployed"
+        return ""
+    rolled_back = describe_rollback(rollback)
+    if rolled_back in folder.message:
+        return ""
+    if rollback.number > folder.stack.revision:
+        return f"{rolled_back}, and stays so until a commit changes the folder"
+    # A later commit is waiting to be deployed, or has failed.
+    return rolled_back
+
+
 def _joined(parts: Iterable[str]) -> str:
     """Separate the parts with semicolons, but start a new sentence after a question."""
     text = ""
@@ -141,9 +191,10 @@ def _joined(parts: Iterable[str]) -> str:
     return text
 
 
-async def _edit(client: Client, entry: SyncObject, is_deleted: bool, *, with_author: bool) -> str:
+async def _edit(client: Client, edit: ManualChange, *, with_author: bool) -> str:
     """Describe a change that somebody has made to a deployed object. With `with_author`, look for the author
     in the history."""
+    entry, is_deleted = edit.entry, edit.now is None
     text = f"{syncs.title(entry)} was {'deleted' if is_deleted else 'changed'}"
     key = ObjectKey(group=entry.group, kind=entry.kind, namespace=entry.namespace, name=entry.name)
     if not with_author:

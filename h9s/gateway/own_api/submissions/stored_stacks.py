@@ -12,6 +12,7 @@ from h9s.gateway.own_api.submissions.takeovers import last_content
 from h9s.stacks.deploying.stored import redeploy_request, rollback_request
 from h9s.stacks.history.storage import read_history
 from h9s.stacks.members import Stack
+from h9s.stacks.syncs import rollback_warnings
 
 
 async def deploy_stored(
@@ -21,6 +22,8 @@ async def deploy_stored(
     client, compute = deployer.client, deployer.compute_files
     if spec["action"] == ROLL_BACK:
         request = await rollback_request(client, stack, spec.get("revision") or None, compute)
+        for warning in await rollback_warnings(client, stack):
+            deployer.reporter.warn(warning)
     else:
         request = await redeploy_request(client, stack, force=bool(spec.get("force")), compute=compute)
     assert request.basis is not None

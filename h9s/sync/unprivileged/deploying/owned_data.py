@@ -34,7 +34,7 @@ _OPTIONAL = (
 
 
 def holds_data(obj: ApiObject) -> bool:
-    """Whether deleting the object may delete data, even if it owns nothing."""
+    """Return whether deleting the object may delete data, even if it owns nothing."""
     kind = kind_of(obj)
     if isinstance(obj, StatefulSet):
         return obj.spec.persistent_volume_claim_retention_policy.when_deleted == "Delete"
@@ -55,7 +55,7 @@ class _Owners:
 
 
 class OwnedData:
-    """One look at the cluster. It reads the owners in each namespace once."""
+    """Answers from one look at the cluster: it reads the owners in each namespace once."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
@@ -79,16 +79,17 @@ class OwnedData:
         return ""
 
     async def obstacle_to_services(self, stack: Stack, is_leaving: Callable[[str], bool]) -> str:
-        """As `obstacle`, for the services of a stack that leave. Their claims are not deleted. An error is an
-        obstacle too, so that the rest of the stack is still deployed."""
+        """Return the `obstacle` to deleting the services that leave a stack. Their claims are not deleted.
+
+        An error is an obstacle too, so that the rest of the stack is still deployed.
+        """
         try:
-            return await self.obstacle(
-                each
-                for each in await read_members(self._client, stack)
-                if service_of(each)
-                and is_leaving(service_of(each))
-                and not isinstance(each, PersistentVolumeClaim)
-            )
+            leaving = []
+            for member in await read_members(self._client, stack):
+                service = service_of(member)
+                if service and is_leaving(service) and not isinstance(member, PersistentVolumeClaim):
+                    leaving.append(member)
+            return await self.obstacle(leaving)
         except H9sError as error:
             return f"{KEEPS_DATA}, and it cannot check what they own: {error.message}"
 
@@ -96,31 +97,37 @@ class OwnedData:
         self._custom = CustomKinds(await self._client.access.discover())
         owners = _Owners()
         for holder in await self._holders(namespace):
-            waiting = [holder]
-            while waiting:
-                dependent = waiting.pop()
-                for reference in dependent.metadata.owner_references:
-                    if reference.uid in owners.data:
-                        continue
-                    try:
-                        owner = await self._owner(reference, dependent, namespace)
-                    except ForbiddenError as error:
-                        owners.doubt = f"it cannot see all owners of {object_name(holder)}: {error.message}"
-                        owner = None
-                    if _is_ephemeral(dependent, owner):
-                        continue
-                    owners.data[reference.uid] = object_name(holder)
-                    if owner is not None:
-                        waiting.append(owner)
+            await self._add_owners_of(holder, namespace, owners)
         return owners
+
+    async def _add_owners_of(self, holder: ApiObject, namespace: str, owners: _Owners) -> None:
+        """Follow the chains of owners upwards from an object with data."""
+        waiting = [holder]
+        while waiting:
+            dependent = waiting.pop()
+            for reference in dependent.metadata.owner_references:
+                if reference.uid in owners.data:
+                    continue
+                try:
+                    owner = await self._owner(reference, dependent, namespace)
+                except ForbiddenError as error:
+                    owners.doubt = f"it cannot see all owners of {object_name(holder)}: {error.message}"
+                    owner = None
+                if _is_ephemeral(dependent, owner):
+                    continue
+                owners.data[reference.uid] = object_name(holder)
+                if owner is not None:
+                    waiting.append(owner)
 
     async def _holders(self, namespace: str) -> list[ApiObject]:
         """Return the objects with data in a namespace, or in the whole cluster."""
         found: list[ApiObject] = []
-        for kind in (*map(find_kind, (*_REQUIRED, *_OPTIONAL)), *self._custom):
+        built_in = [find_kind(name) for name in (*_REQUIRED, *_OPTIONAL)]
+        for kind in (*built_in, *self._custom):
             if namespace and not kind.namespaced:
                 continue
             try:
+                # Only a StatefulSet needs more than its metadata to tell whether it holds data.
                 listing = await self._client.list(
                     kind, namespace, metadata_only=kind.message is not StatefulSet
                 )
@@ -134,7 +141,7 @@ class OwnedData:
     async def _owner(
         self, reference: OwnerReference, dependent: ApiObject, namespace: str
     ) -> ApiObject | None:
-        """Return an owner; None if it is gone, or if nothing in `namespace` can own it in turn."""
+        """Return an owner, or None if it is gone, or if nothing in `namespace` can own it in turn."""
         kind = self._kind_of(reference)
         if kind is None:
             return None
@@ -155,7 +162,7 @@ class OwnedData:
 
 
 def _is_ephemeral(claim: ApiObject, owner: ApiObject | None) -> bool:
-    """Whether it is the claim of a pod's ephemeral volume, which is meant to end with the pod."""
+    """Return whether it is the claim of a pod's ephemeral volume, which is meant to end with the pod."""
     if not isinstance(claim, PersistentVolumeClaim) or not isinstance(owner, Pod):
         return False
     return any(

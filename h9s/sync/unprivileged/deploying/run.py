@@ -1,164 +1,184 @@
-"""Brings the cluster to one commit: deploys the folders that are due, prunes, and reports."""
+"""One attempt to bring the cluster to a commit.
+
+1. Find the commit's folders. A commit without any changes nothing.
+2. Read those that are due, and store them as Pending before any is deployed.
+3. Deploy them one after another, and then prune. That is a *round*.
+4. A folder may need what another one creates or gives up. So while a round gets anything done, the folders
+   that have failed in it get another one.
+5. Try the age key, and store the final status.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
+from h9s._pb.stack_history_pb2 import StackHistory
 from h9s._pb.sync_pb2 import SyncFolder, SyncStatus
-from h9s.api.managed_fields.steps import Action
 from h9s.api.stacks import syncs
 from h9s.client.client import Client
 from h9s.errors import InvalidError, RefusedError
-from h9s.stacks.synced_objects import entry_of
+from h9s.stacks.syncs import read_folder_histories
 from h9s.sync.unprivileged.cluster_access import ClusterAccess
-from h9s.sync.unprivileged.deploying import safety_checks
-from h9s.sync.unprivileged.deploying.choice import choose
-from h9s.sync.unprivileged.deploying.deploys import StackFolder
-from h9s.sync.unprivileged.deploying.ledger import Ledger
-from h9s.sync.unprivileged.deploying.pruning import prune, stacks_to_prune
-from h9s.sync.unprivileged.deploying.work import Work
+from h9s.sync.unprivileged.deploying.due_folder import DueFolder
+from h9s.sync.unprivileged.deploying.folder_deploy import deploy_folder
+from h9s.sync.unprivileged.deploying.pruning import folders_with_services_to_prune, prune
+from h9s.sync.unprivileged.deploying.records import may_lose_objects
+from h9s.sync.unprivileged.deploying.run_state import RunState
+from h9s.sync.unprivileged.deploying.second_copies import ExistingStacks
+from h9s.sync.unprivileged.deploying.selection import Selection
 from h9s.sync.unprivileged.reading import sops
 from h9s.sync.unprivileged.reading.budget import Budget
+from h9s.sync.unprivileged.reading.checkout import Checkout
 from h9s.sync.unprivileged.reading.folders import Folder
 from h9s.sync.unprivileged.reading.search import find_folders
 
-#: Deploys check ports against each other, so the next one starts early only if one waits this long.
+#: Deploys check their ports against each other, so the next one starts early only if one takes this long.
 _PATIENCE_SECONDS = 5.0
+#: The least time between two reports of progress.
 _REPORT_SECONDS = 3.0
 #: The CPU time for finding the folders, which looks at all YAML files of a commit.
 _SEARCH_SECONDS = 60
 
 
 class Run:
-    """One run. `report` returns when a status is stored."""
+    """The run for the commit in `checkout`. `store_status` returns when the status is stored."""
 
     def __init__(
-        self, ledger: Ledger, cluster: ClusterAccess, report: Callable[[SyncStatus], object]
+        self,
+        state: RunState,
+        checkout: Checkout,
+        cluster: ClusterAccess,
+        store_status: Callable[[SyncStatus], object],
     ) -> None:
-        self._ledger, self._cluster, self._send = ledger, cluster, report
-        self._spec, self._status = ledger.spec, ledger.status
-        self._reported_at = 0.0
+        self._state = state
+        self._checkout = checkout
+        self._cluster = cluster
+        self._store_status = store_status
+        self._next_report: float | None = None
 
     def finish(self) -> None:
-        """Raises H9sError if the commit as a whole cannot be used."""
-        ledger, status = self._ledger, self._status
+        """Carry out all steps. Raises H9sError if the commit as a whole cannot be used."""
+        state = self._state
         folders = self._find_folders()
         with asyncio.Runner() as runner:
-            to_prune = self._cluster.run(partial(stacks_to_prune, ledger), runner)
-            due = choose(ledger, folders, to_prune, self._read)
+            to_prune = self._cluster.run(partial(folders_with_services_to_prune, state), runner)
+            selection = Selection(state, self._checkout, partial(self._read_histories, runner), self._read)
+            due = selection.select(folders, to_prune)
             self._report()
-            # A folder may need what another one creates or gives up, so there are rounds while any gets on.
-            while self._cluster.run(partial(self._round, due), runner) and not self._spec.plan_only:
-                due = [each for each in due if each.is_worth_another_round]
-                if not due:
-                    break
-                for work in due:
-                    self._read(work)
-        if not any(map(_may_lose_objects, ledger.entries.values())):
-            status.pruning_stopped = ""
-        self._try_key()
+            self._deploy_in_rounds(due, runner)
+        if not any(may_lose_objects(record) for record in state.records.values()):
+            # Nothing is left that the user would have to confirm.
+            state.status.pruning_stopped = ""
+        self._try_age_key()
         self._report()
 
     def _find_folders(self) -> list[Folder]:
-        status = self._status
-        applied = {name for it in status.folders if it.objects and not it.stack.name for name in it.inputs}
-        checkout = self._ledger.checkout
-
-        def search() -> tuple[list[Folder], list[str]]:
-            found = find_folders(checkout, self._spec.path, self._spec.namespace, applied)
-            return found.folders, found.warnings
-
+        state = self._state
+        applied: set[str] = set()
+        for record in state.records.values():
+            if record.objects and not record.HasField("stack"):
+                applied.update(record.inputs)
+        search = partial(find_folders, self._checkout, state.spec.path, state.spec.namespace, applied)
         folders, warnings = Budget(_SEARCH_SECONDS).run(search)
-        if all(each.skip_reason for each in folders):
-            status.pruning_stopped = f"commit {syncs.short(status.commit)} was empty" * self._spec.prune
-            self._report()
-            skipped = "".join(f"; {each.path} is skipped: {each.skip_reason}" for each in folders[:3])
-            raise RefusedError(f"it has no Compose file and no manifest, so nothing was changed{skipped}")
-        status.error = ""
-        status.warnings[:] = [each[:500].encode(errors="replace").decode() for each in warnings[:20]]
+        self._require_something_to_deploy(folders)
+        state.status.error = ""
+        del state.status.warnings[:]
+        for warning in warnings:
+            state.warn(warning)
         return folders
 
-    def _read(self, work: Work) -> None:
-        work.read(self._ledger.sync.metadata.name, self._status.commit, self._cluster)
-
-    async def _round(self, due: Sequence[Work], client: Client) -> bool:
-        """Return whether anything was deployed or pruned."""
-        async with asyncio.TaskGroup() as group:
-            for work in (each for each in due if each.content is not None):
-                deploy = group.create_task(self._attempt(work, client))
-                await asyncio.wait([deploy], timeout=_PATIENCE_SECONDS)
-                work.is_slow = not deploy.done()
-            if any(each.is_slow for each in due):
-                self._report()
-        before = self._ledger.pruned_count
-        await prune(self._ledger, client)
-        return self._ledger.pruned_count > before or any(each.entry.state != syncs.FAILED for each in due)
-
-    async def _attempt(self, work: Work, client: Client) -> None:
-        self._reported_at = self._reported_at or client.clock.monotonic()
-        with work.attempt():
-            await self._deploy(work, client)
-        if client.clock.monotonic() - self._reported_at > _REPORT_SECONDS:
-            self._report()
-            self._reported_at = client.clock.monotonic()
-
-    async def _deploy(self, work: Work, client: Client) -> None:
-        ledger, content, entry = self._ledger, work.content, work.entry
-        assert content is not None
-        await safety_checks.check(ledger, work, client)
-        if self._spec.plan_only or not entry.deployed_commit:
-            steps = await content.preview(client, prune=ledger.prunes)
-            why = safety_checks.why_left_running(ledger, work, steps)
-            safety_checks.check_takeover(ledger, work, steps, is_deployed=not (why or self._spec.plan_only))
-            if self._spec.plan_only:
-                work.end(syncs.PLANNED, why, steps)
-                return
-            if why:
-                work.own([entry_of(it.before) for it in steps if it.before and it.action is not Action.PRUNE])
-                work.end(syncs.DIFFERS, why, steps)
-                return
-        done = await content.deploy(client, prune=ledger.prunes)
-        work.own(done.objects)
-        entry.unset_variables[:] = sorted(content.project.unset) if isinstance(content, StackFolder) else ()
-        for what in done.pruned:
-            ledger.note_pruned(what)
-        entry.orphan_services[:] = done.orphan_services
-        entry.commit = entry.deployed_commit = self._status.commit
-        if isinstance(content, StackFolder):
-            entry.awaits_request = True
-            await content.overwrite(client, done.to_overwrite)
-            entry.awaits_request = False
-        work.end(syncs.SYNCED)
-
-    def _try_key(self) -> None:
-        """A wrong age key must not stay unnoticed until a commit changes an encrypted folder."""
-        checkout = self._ledger.checkout
-        if (digest := hashlib.sha256(checkout.age_key.encode()).hexdigest()[:16]) == self._status.tried_key:
+    def _require_something_to_deploy(self, folders: Sequence[Folder]) -> None:
+        if any(not folder.skip_reason for folder in folders):
             return
+        status = self._state.status
+        if self._state.spec.prune:
+            # An empty commit is more likely a mistake than a wish to delete everything.
+            status.pruning_stopped = f"commit {syncs.short(status.commit)} was empty"
+        else:
+            status.pruning_stopped = ""
+        self._report()
+        message = "it has no Compose file and no manifest, so nothing was changed"
+        for folder in folders[:3]:
+            message += f"; {folder.path} is skipped: {folder.skip_reason}"
+        raise RefusedError(message)
+
+    def _read_histories(
+        self, runner: asyncio.Runner, records: Sequence[SyncFolder]
+    ) -> Mapping[str, StackHistory]:
+        if not any(record.HasField("stack") for record in records):
+            return {}
+        return self._cluster.run(lambda client: read_folder_histories(client, records), runner)
+
+    def _read(self, due: DueFolder) -> None:
+        due.read(self._state.name, self._state.status.commit, self._cluster)
+
+    def _deploy_in_rounds(self, waiting: list[DueFolder], runner: asyncio.Runner) -> None:
+        while True:
+            has_got_on = self._cluster.run(partial(self._round, waiting), runner)
+            waiting = [due for due in waiting if due.is_worth_another_round]
+            if not waiting or not has_got_on or self._state.spec.plan_only:
+                return
+            # A folder's manifests may be of a kind that this round has created.
+            for due in waiting:
+                self._read(due)
+
+    async def _round(self, waiting: Sequence[DueFolder], client: Client) -> bool:
+        """Deploy the folders and prune. Return whether anything was deployed or pruned."""
+        state = self._state
+        existing_stacks = ExistingStacks(client)
+        async with asyncio.TaskGroup() as group:
+            for due in waiting:
+                if due.content is not None:
+                    task = group.create_task(self._attempt(due, client, existing_stacks))
+                    await asyncio.wait([task], timeout=_PATIENCE_SECONDS)
+                    due.is_slow = not task.done()
+            if any(due.is_slow for due in waiting):
+                # The outcomes of the others must not wait for the slow ones.
+                self._report()
+        pruned_before = state.pruned_count
+        await prune(state, client)
+        return state.pruned_count > pruned_before or any(due.record.state != syncs.FAILED for due in waiting)
+
+    async def _attempt(self, due: DueFolder, client: Client, existing_stacks: ExistingStacks) -> None:
+        if self._next_report is None:
+            self._next_report = client.clock.monotonic() + _REPORT_SECONDS
+        with due.attempt():
+            await deploy_folder(client, self._state, due, existing_stacks)
+        if client.clock.monotonic() > self._next_report:
+            self._report()
+            self._next_report = client.clock.monotonic() + _REPORT_SECONDS
+
+    def _try_age_key(self) -> None:
+        """Decrypt the files of all deployed folders, once for each key.
+
+        Otherwise a wrong key would stay unnoticed until a commit changes an encrypted folder.
+        """
+        status = self._state.status
+        key_hash = hashlib.sha256(self._checkout.age_key.encode()).hexdigest()[:16]
+        if key_hash == status.tried_key:
+            return
+        inputs: set[str] = set()
+        for record in self._state.records.values():
+            if record.state == syncs.SYNCED:
+                inputs.update(record.inputs)
         try:
-            for name in sorted(
-                {
-                    name
-                    for it in self._ledger.entries.values()
-                    if it.state == syncs.SYNCED
-                    for name in it.inputs
-                }
-            ):
-                file = checkout.root / name
-                if checkout.disk.is_file(file) and sops.is_encrypted(stored := checkout.disk.read(file)):
-                    checkout.decrypt(file, stored)
-            self._status.tried_key = digest
+            for name in sorted(inputs):
+                self._decrypt_if_encrypted(name)
         except InvalidError as error:
-            self._status.warnings.append(f"the next deploy of its folder will fail: {error.message}")
+            status.warnings.append(f"the next deploy of its folder will fail: {error.message}")
+        else:
+            status.tried_key = key_hash
+
+    def _decrypt_if_encrypted(self, name: str) -> None:
+        checkout = self._checkout
+        file = checkout.root / name
+        if checkout.disk.is_file(file):
+            stored = checkout.disk.read(file)
+            if sops.is_encrypted(stored):
+                checkout.decrypt(file, stored)
 
     def _report(self) -> None:
-        self._send(self._ledger.current_status())
-
-
-def _may_lose_objects(entry: SyncFolder) -> bool:
-    """Whether pruning could remove anything of it, now or when it can be deployed again."""
-    is_behind = entry.state in (syncs.FAILED, syncs.SKIPPED) and entry.objects
-    return bool(entry.orphans or entry.orphan_services or is_behind)
+        self._store_status(self._state.current_status())
