@@ -78,7 +78,7 @@ async def make_plan(
     steps += [step for step in plan.steps if not isinstance(step.message, Namespace)]
     for each in await proxies.ended_grant(client, stack, members, manifests):
         steps.append(Step(Action.PRUNE, each, before=each))
-    if request.basis is not None:
+    if request.basis is not None or request.has_unseen_files:
         _require_within_namespace(steps)
     steps = [with_entry_points(step, wanted.converted.conversion.entry_points) for step in steps]
     return replace(plan, steps=steps, ties=ties)

@@ -44,6 +44,8 @@ class DeployRequest:
     if_store_revision: int | None = None
     #: Refuse unless this is the stack's last revision. With 0, the stack must have none.
     if_stack_revision: int | None = None
+    #: The files are stored ones that the user has not seen. With `basis`, that is always so.
+    has_unseen_files: bool = False
     #: Convert as if a Traefik ran, because the caller is about to deploy one.
     expects_proxy: bool = False
     #: How long a pod that takes a folder's files may need to start, in seconds. 0 means no limit.
