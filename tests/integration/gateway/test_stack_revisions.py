@@ -124,9 +124,7 @@ async def test_a_host_is_written_into_the_file_that_has_the_service(https):
 
 async def test_a_new_stack_takes_no_name_that_has_services_or_volumes(https, client):
     await sent(https, NAMELESS, ifNew=True)
-    assert "already a stack shop in namespace shop, with the services db" in await refusal(
-        https, WEB, ifNew=True
-    )
+    assert "already a stack shop in namespace shop, which runs db" in await refusal(https, WEB, ifNew=True)
     assert (await act(https, action="Remove")).status == 201
     await client.delete(ConfigMap, "shop-stack-history", "shop")
     assert "kept volumes" in await refusal(https, NAMELESS, ifNew=True)

@@ -61,8 +61,8 @@ class Present:
     @property
     def title(self) -> str:
         """The stack in words, with what it has."""
-        has = f"the services {listed(self.services)}" if self.services else "its kept volumes or its history"
-        return f"stack {self.stack.name} in namespace {self.stack.namespace}, with {has}"
+        has = f"runs {listed(self.services)}" if self.services else "has kept volumes or a history"
+        return f"stack {self.stack.name} in namespace {self.stack.namespace}, which {has}"
 
     def document(self) -> dict[str, Any]:
         """Return the fields that the answer has about it."""

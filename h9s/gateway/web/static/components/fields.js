@@ -8,9 +8,9 @@ import { select, text } from "./basics.js";
  * @param {Child} label
  * @param {Fields} values
  * @param {string} key
- * @param {{hint?: Child, suggestions?: string[]}} options
+ * @param {{hint?: Child, placeholder?: string, suggestions?: string[]}} options
  */
-export function textField(label, values, key, { hint, suggestions } = {}) {
+export function textField(label, values, key, { hint, placeholder, suggestions } = {}) {
   const id = `field-${key}`;
   const input = h("input", {
     id,
@@ -18,6 +18,7 @@ export function textField(label, values, key, { hint, suggestions } = {}) {
     autocapitalize: "off",
     autocomplete: "off",
     spellcheck: "false",
+    placeholder,
     list: suggestions && `${id}-suggestions`,
     "aria-describedby": hint && `${id}-hint`,
     value: values[key],

@@ -1,4 +1,4 @@
-// Runs something new: an image from a form, or any manifests.
+// Runs something new: an image from a form, a Compose file, or any manifests.
 
 import { mayRun } from "../cluster/permissions.js";
 import { cluster } from "../cluster/state.js";
@@ -7,28 +7,33 @@ import { h } from "../core/dom.js";
 import { route, setParams } from "../core/router.js";
 import { Apply } from "../run/apply.js";
 import { Form } from "../run/form.js";
+import { newStackEditor } from "../stacks/files.js";
 
 const MODES = [
   ["form", "Form"],
+  ["compose", "Compose"],
   ["yaml", "YAML"],
 ];
+const SUBTITLES = new Map([
+  ["form", "Start an image, and keep it running."],
+  ["compose", "Deploy a Compose file as a new stack, as howbectl stack deploy does."],
+  ["yaml", "Create or change any objects, as howbectl apply does."],
+]);
 
 export default function Run() {
   return () => {
-    const isYaml = route.params.mode === "yaml";
-    const choose = (mode) => setParams({ mode: mode === "yaml" ? mode : null });
-    const subtitle = isYaml
-      ? "Create or change any objects, or deploy a Compose file, as howbectl apply does."
-      : "Start an image, and keep it running.";
-    const header = pageHeader("Run", subtitle, segmented("Input", MODES, isYaml ? "yaml" : "form", choose));
-    return h("div", { class: "stack" }, header, content(isYaml));
+    const mode = SUBTITLES.has(route.params.mode) ? route.params.mode : "form";
+    const choose = (chosen) => setParams({ mode: chosen === "form" ? null : chosen });
+    const header = pageHeader("Run", SUBTITLES.get(mode), segmented("Input", MODES, mode, choose));
+    return h("div", { class: "stack" }, header, content(mode));
   };
 }
 
-function content(isYaml) {
+function content(mode) {
   if (cluster.isPast) return past();
   // Manifests may be of any kind, and their check names each missing permission.
-  if (isYaml) return h(Apply);
+  if (mode === "yaml") return h(Apply);
+  if (mode === "compose") return newStackEditor();
   const { namespace } = route.params;
   const isAllowed = mayRun(namespace);
   if (isAllowed !== false) return isAllowed ? h(Form) : loadingState();

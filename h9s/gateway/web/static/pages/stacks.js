@@ -48,7 +48,7 @@ const columns = () => [
 const deployLink = () =>
   !cluster.isPast &&
   mayRun(route.params.namespace) &&
-  h("a", { class: "button primary", href: href("/run", { mode: "yaml" }) }, "Deploy a Compose file");
+  h("a", { class: "button primary", href: href("/run", { mode: "compose" }) }, "Deploy a Compose file");
 
 function listOf(stacks) {
   // Rows are told apart by their uid, which a stack does not have.

@@ -5,7 +5,8 @@ import { toast } from "../components/overlays.js";
 import { h } from "../core/dom.js";
 import { draft } from "../core/drafts.js";
 import { count } from "../core/format.js";
-import { route } from "../core/router.js";
+import { route, setParams } from "../core/router.js";
+import { isMainFile, newStackDraft } from "../stacks/draft.js";
 import { Editor } from "./editor.js";
 import { readManifests } from "./files.js";
 import { checkStatus, failure, report, submitButton } from "./report.js";
@@ -19,19 +20,52 @@ export function replaceText(replacement) {
   Object.assign(editor(), { text: replacement, replaced: before === replacement ? "" : before });
 }
 
+/** Whether a text is meant as a Compose file. This follows `is_compose_file` of the gateway. */
+function isComposeFile(written) {
+  const keys = topKeys(written.replace(/^\ufeff/, ""));
+  return (
+    ["services", "include"].some((key) => keys.includes(key)) &&
+    !["kind", "apiVersion"].some((key) => keys.includes(key))
+  );
+}
+
+function topKeys(written) {
+  if (!written.trimStart().startsWith("{"))
+    return [...written.matchAll(/^["']?(\w+)["']?[ \t]*:/gm)].map(([, key]) => key);
+  try {
+    return Object.keys(JSON.parse(written));
+  } catch {
+    return [];
+  }
+}
+
+/** A Compose file goes on in the editor of a new stack, which asks for its name. */
+function editAsStack(written) {
+  newStackDraft().setText(0, written);
+  setParams({ mode: "compose" });
+}
+
 export function Apply(_, signal) {
   const submission = new Submission(signal);
   let [applied, fileError, isDragging, chooser] = [null, null, false, null];
   const namespace = () => route.params.namespace || "default";
 
   function onchange(typed) {
-    Object.assign(editor(), { text: typed, replaced: "" });
+    const isStack = isComposeFile(typed);
+    if (isStack) editAsStack(typed);
+    Object.assign(editor(), { text: isStack ? "" : typed, replaced: "" });
     [applied, fileError] = [null, null];
   }
 
   async function open(files) {
     try {
-      if (files.length) replaceText(await readManifests(files));
+      if (files.some(isMainFile)) {
+        await newStackDraft().add(files);
+        return setParams({ mode: "compose" });
+      }
+      const written = files.length ? await readManifests(files) : "";
+      if (isComposeFile(written)) editAsStack(written);
+      else if (written) replaceText(written);
       [applied, fileError] = [null, null];
     } catch (error) {
       fileError = error;

@@ -23,8 +23,11 @@ export function goToLine(line) {
   area.scrollTo(0, line * lineHeightOf(area) - area.clientHeight / 2);
 }
 
-/** Props: `text`, `problems`, `placeholder`, `hasFocus` at first, `onchange(text)`, and `onsubmit()` for Ctrl+Enter. */
-export function Editor({ hasFocus }, signal) {
+/**
+ * Props: `text`, `problems`, `placeholder`, `hasFocus` at first, and then maybe `startsAtEnd`, `onchange(text)`, and
+ * `onsubmit()` for Ctrl+Enter.
+ */
+export function Editor({ hasFocus, startsAtEnd }, signal) {
   let [shown, lines] = [null, []];
   let view = { top: 0, left: 0, height: 800, lineHeight: 20 };
 
@@ -42,7 +45,8 @@ export function Editor({ hasFocus }, signal) {
     const observer = new ResizeObserver(() => measure(area));
     observer.observe(area);
     signal.addEventListener("abort", () => observer.disconnect());
-    area.setSelectionRange(0, 0);
+    const position = hasFocus && startsAtEnd ? area.value.length : 0;
+    area.setSelectionRange(position, position);
     if (hasFocus) area.focus({ preventScroll: true });
   }
 

@@ -42,14 +42,23 @@ export function submitButton(submission, label, onsubmit) {
   });
 }
 
-/** `isDone`: the objects have been written. */
-export function report({ objects, problems, moreProblems }, { isDone = false, isStale = false } = {}) {
+/** `isDone`: the objects have been written. `onshow(line, file)` shows the place of a problem. */
+export function report(
+  { objects, problems, moreProblems },
+  { isDone = false, isStale = false, onshow = (line, _file) => goToLine(line) } = {},
+) {
   const hasConflicts = problems.some((each) => each.severity === "Conflict");
   const advice = "To keep the other value, write it here or leave the field as it was. Or overwrite it with yours.";
   return h(
     "div",
     { class: "run-report", "aria-busy": isStale },
-    problems.length > 0 && h("ul", { "aria-label": "Problems" }, problems.map(problemRow), more(moreProblems, "li")),
+    problems.length > 0 &&
+      h(
+        "ul",
+        { "aria-label": "Problems" },
+        problems.map((each) => problemRow(each, onshow)),
+        more(moreProblems, "li"),
+      ),
     hasConflicts && h("p", { class: "muted small" }, advice),
     objects.length > 0 &&
       h(
@@ -63,9 +72,10 @@ export function report({ objects, problems, moreProblems }, { isDone = false, is
 
 const more = (number, tag) => number > 0 && h(tag, { class: "muted small" }, `and ${integer(number)} more`);
 
-function problemRow(problem) {
-  const { severity, line, path, message } = problem;
-  const place = line && h("button", { type: "button", class: "link", onclick: () => goToLine(line) }, `line ${line}`);
+function problemRow(problem, onshow) {
+  const { severity, file, line, path, message } = problem;
+  const place =
+    line && h("button", { type: "button", class: "link", onclick: () => onshow(line, file) }, `line ${line}`);
   return h(
     "li",
     { class: levelOf(problem) },
@@ -78,6 +88,7 @@ function problemRow(problem) {
         "p",
         { class: "muted small" },
         severity,
+        file && [" in ", text(file)],
         line && [" on ", place],
         path && [" · ", h("code", null, fieldPath(path))],
       ),

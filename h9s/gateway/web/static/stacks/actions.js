@@ -152,7 +152,8 @@ function remove(stack) {
     ];
   }
 
-  const about = "Its services, configs and secrets are deleted. To run it again, you need its Compose file.";
+  const about =
+    "Its services, configs and secrets are deleted. Unless a volume stays, so are its stored files and its history.";
   confirmAction({
     title: hasServices ? `Remove stack ${name}?` : `Delete the volumes of stack ${name}?`,
     label: hasServices ? "Remove" : "Delete volumes",

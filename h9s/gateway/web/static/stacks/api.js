@@ -2,7 +2,7 @@
 
 import { healthFrom } from "../cluster/cache.js";
 import { may } from "../cluster/permissions.js";
-import { RESOURCES, apiPath, describeResource } from "../cluster/resources.js";
+import { OWN_API, RESOURCES, apiPath, describeResource } from "../cluster/resources.js";
 import { STACK_LABEL, cluster, memoized } from "../cluster/state.js";
 import { fieldSelector, request, send } from "../core/api.js";
 import { perArguments, query } from "../core/async.js";
@@ -12,7 +12,7 @@ const STACKS = describeResource("h9s.io/v1", "Stack", "stacks");
 const ACTIONS = describeResource("h9s.io/v1", "StackAction", "stackactions");
 /** A stack exists as long as it has an object of one of these kinds. */
 export const STACK_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "Job", "PersistentVolumeClaim"];
-const SOURCES = [...STACK_KINDS, "Pod", "Node", "Service", "EndpointSlice", "Ingress", "Sync"];
+const SOURCES = [...STACK_KINDS, "Pod", "Node", "Service", "EndpointSlice", "Ingress", "Sync", "ConfigMap"];
 const [LOOK_MS, FRESH_MS, REST_FACTOR] = [1000, 15_000, 10];
 
 export const stackHref = ({ namespace, name }, tab = "") =>
@@ -71,4 +71,22 @@ export async function act({ metadata }, spec, { dryRun, signal } = {}) {
   /** @type {RequestOptions} */
   const options = { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal };
   return (await (await send(apiPath(ACTIONS, metadata.namespace), options)).json()).status;
+}
+
+/**
+ * Create a Submission, and return its status. A deploy that fills volumes can take longer than `request` would wait.
+ * @param {Fields} spec
+ * @param {{dryRun?: boolean, signal?: AbortSignal}} options
+ */
+export async function submit(spec, { dryRun, signal } = {}) {
+  const body = { apiVersion: "h9s.io/v1", kind: "Submission", spec };
+  /** @type {RequestOptions} */
+  const options = { method: "POST", query: { dryRun: dryRun ? "All" : null }, body, signal };
+  return (await (await send(`${OWN_API}/submissions`, options)).json()).status;
+}
+
+/** The files and variables of a revision. This needs the right to read Secrets. */
+export async function readContent({ namespace, name }, revision, signal) {
+  const options = { query: { fieldSelector: fieldSelector({ content: revision }) }, signal };
+  return (await request(`${apiPath(STACKS, namespace)}/${encodeURIComponent(name)}`, options)).status.content;
 }

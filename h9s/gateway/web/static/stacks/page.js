@@ -1,10 +1,11 @@
-// The page of one stack: its services, links, volumes and Git commit, and the logs of all its services.
+// The page of one stack: its services, links, volumes and Git commit, its files, its history and its logs.
 
 import { isUnwell } from "../cluster/health.js";
 import { referenceTo } from "../cluster/relations.js";
 import { objectHref } from "../cluster/resources.js";
 import { cluster } from "../cluster/state.js";
 import {
+  button,
   card,
   emptyState,
   errorState,
@@ -20,15 +21,26 @@ import { lazy } from "../components/lazy.js";
 import { Table } from "../components/table.js";
 import { h, useStyles } from "../core/dom.js";
 import { href, route } from "../core/router.js";
-import { NAME, STATUS, USED_BY, linkTo, muted, textColumn } from "../lists/columns.js";
+import { NAME, STATUS, USED_BY, linkTo, muted } from "../lists/columns.js";
 import { sizeOf } from "../lists/wording.js";
 import { serviceButtons, stackButtons } from "./actions.js";
 import { followStacks, healthIn, stackHref } from "./api.js";
+import { confirmHost, isFromGit, mayDeploy } from "./changes.js";
+import { differencesNotice, historyTab, warningsCard } from "./history.js";
 
 await useStyles(new URL("../styles/object.css", import.meta.url));
 await useStyles(new URL("../styles/stacks.css", import.meta.url));
 
 const Logs = lazy(() => import("../object/logs.js"));
+const Files = lazy(() => import("./files.js"));
+/** The last segment of each tab's address, and its label. */
+const TABS = [
+  ["", "Summary"],
+  ["files", "Files"],
+  ["history", "History"],
+  ["logs", "Logs"],
+];
+const SHORT_DIGEST = 12;
 
 /** A host or port that a stack publishes. The gateway makes only http and https URLs; no other is ever followed. */
 export const publishedLink = ({ text: label, url }) =>
@@ -40,6 +52,20 @@ export const publishedLink = ({ text: label, url }) =>
 export const causeOf = (part) =>
   isUnwell(healthIn(part)) && h("p", { class: "list-cause" }, text(healthIn(part).cause));
 
+/** An image whose registry and folders may be cut short, so that its name and its tag are readable. */
+function image(written) {
+  const [reference, digest] = written.split("@");
+  const start = reference.lastIndexOf("/") + 1;
+  const [folders, name] = [reference.slice(0, start), reference.slice(start)];
+  const shortDigest = digest && !name.includes(":") && `@${digest.replace(/^\w+:/, "").slice(0, SHORT_DIGEST)}`;
+  return h(
+    "p",
+    { class: "stacks-image", title: written },
+    folders && h("span", { class: "truncate" }, text(folders)),
+    h("span", null, text([name, shortDigest])),
+  );
+}
+
 function servicesCard(stack) {
   const { namespace } = stack.metadata;
   const workload = (each) => objectHref(referenceTo({ kind: each.kind, name: each.workload }, namespace));
@@ -47,12 +73,12 @@ function servicesCard(stack) {
   const columns = [
     {
       title: "Name",
-      class: "wide list-name",
+      class: "wide list-name stacks-name",
       cell: (each) => [h("a", { href: workload(each) }, text(each.name)), causeOf(each)],
     },
     { title: "Status", class: "list-status", cell: (each) => status(healthIn(each)) },
     { title: "Replicas", cell: (each) => each.replicas },
-    textColumn("Image", (each) => each.images.join(", "), "muted"),
+    { title: "Image", class: "stacks-images", sort: (each) => each.images[0], cell: (each) => each.images.map(image) },
     hasButtons && { title: "Actions", class: "stacks-buttons", cell: (each) => serviceButtons(stack, each) },
   ];
   const table = { label: "Services", rows: stack.status.services, rowKey: (each) => each.workload, columns };
@@ -67,13 +93,20 @@ function volumesCard({ metadata, status: { volumes } }) {
   return rows.length > 0 && card({ title: "Volumes", flush: true }, h(Table, { label: "Volumes", rows, columns }));
 }
 
-function linksCard(links) {
+function linksCard(stack) {
+  const { links, revision } = stack.status;
+  const mayEdit = mayDeploy(stack) && !isFromGit(stack);
+  const filesLink = h("a", { href: stackHref(stack.metadata, "files") }, "store the stack's files");
   const row = (each) => h("li", null, publishedLink(each), h("p", { class: "muted small" }, text(each.service)));
   return card(
-    { title: "Published" },
+    {
+      title: "Published",
+      aside: mayEdit && revision > 0 && button("Set a host name", { onclick: () => confirmHost(stack) }),
+    },
     links.length
       ? h("ul", { class: "stacks-links", "aria-label": "Published" }, links.map(row))
       : muted("This stack publishes no hosts or ports."),
+    mayEdit && revision === 0 && h("p", { class: "muted small" }, "To set a host name here, first ", filesLink, "."),
   );
 }
 
@@ -93,14 +126,20 @@ function gitCard({ sync, commit, url, branch, folder, state, message, diagnosis 
   );
 }
 
+/** The services have the whole width, since a cause and an image are both long. */
 function summary(stack) {
-  const { services, links, git } = stack.status;
-  return h(
-    "div",
-    { class: "summary" },
-    h("div", { class: "stack summary-main" }, services.length > 0 && servicesCard(stack), volumesCard(stack)),
-    h("div", { class: "stack summary-side" }, services.length > 0 && linksCard(links), git && gitCard(git)),
-  );
+  const { services, git } = stack.status;
+  const left = [warningsCard(stack), volumesCard(stack)];
+  const right = [services.length > 0 && linksCard(stack), git && gitCard(git)];
+  return [
+    services.length > 0 && servicesCard(stack),
+    h(
+      "div",
+      { class: "summary" },
+      h("div", { class: "stack summary-main" }, left),
+      h("div", { class: "stack summary-side" }, right),
+    ),
+  ];
 }
 
 export function StackPage({ namespace, name }, signal) {
@@ -120,18 +159,28 @@ export function StackPage({ namespace, name }, signal) {
     );
   }
 
+  function tabContent(stack, tab) {
+    if (tab === "logs") return h(Logs, { object: subject });
+    if (tab === "files") return h(Files, { stack });
+    return tab === "history" ? historyTab(stack) : summary(stack);
+  }
+
   function content(stack, error) {
     const health = healthIn(stack.status);
-    const isLogs = route.segments[3] === "logs";
+    // A gateway of 0.4.0 knows neither files nor a history.
+    const offered = TABS.filter(([path]) => stack.status.history || !["files", "history"].includes(path));
+    const [tab] = offered.find(([path]) => path === route.segments[3]) ?? offered[0];
+    const isLogs = tab === "logs";
     const advice = isUnwell(health) && nextStep(health, isLogs ? "" : stackHref(place, "logs"));
     return [
       error && notice("warning", "This may be out of date: ", text(error.message)),
       health.cause && notice(health.level, h("p", null, text(health.cause)), advice),
-      tabs("Parts of this stack", [
-        { label: "Summary", href: stackHref(place), isCurrent: !isLogs },
-        { label: "Logs", href: stackHref(place, "logs"), isCurrent: isLogs },
-      ]),
-      isLogs ? h(Logs, { object: subject }) : summary(stack),
+      !isLogs && differencesNotice(stack),
+      tabs(
+        "Parts of this stack",
+        offered.map(([path, label]) => ({ label, href: stackHref(place, path), isCurrent: path === tab })),
+      ),
+      h("div", { key: tab, class: "stack" }, tabContent(stack, tab)),
     ];
   }
 
