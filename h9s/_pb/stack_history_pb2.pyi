@@ -174,6 +174,7 @@ class StackRevision(_message.Message):
     FOLDER_FIELD_NUMBER: _builtins.int
     COPIES_FIELD_NUMBER: _builtins.int
     COPIED_FROM_FIELD_NUMBER: _builtins.int
+    REPEATS_PREVIOUS_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The first revision has the number 1."""
     time: _builtins.int
@@ -190,6 +191,8 @@ class StackRevision(_message.Message):
     """The name of the folder that it was deployed from. Empty for the web page."""
     copied_from: _builtins.str
     """In a copy from `backup restore --as`: the namespace that it was deployed in."""
+    repeats_previous: _builtins.bool
+    """It has the files, variables, options and images of the revision before it."""
     @_builtins.property
     def git(self) -> Global___GitOrigin:
         """Set if its files come from Git."""
@@ -206,7 +209,7 @@ class StackRevision(_message.Message):
     def services(self) -> _containers.MessageMap[_builtins.str, Global___RevisionService]: ...
     @_builtins.property
     def orphans(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The services that kept running although its files did not have them."""
+        """The services that kept running although its files or profiles did not have them."""
 
     @_builtins.property
     def options(self) -> _docker_view_pb2.StackOptions: ...
@@ -237,10 +240,11 @@ class StackRevision(_message.Message):
         folder: _builtins.str = ...,
         copies: _abc.Iterable[_builtins.str] | None = ...,
         copied_from: _builtins.str = ...,
+        repeats_previous: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "restored", b"restored", "services", b"services", "time", b"time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "repeats_previous", b"repeats_previous", "restored", b"restored", "services", b"services", "time", b"time"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -396,6 +400,26 @@ class RevisionContent(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class IncludedVariablesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.bytes
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.bytes = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     DIRECTORY_FIELD_NUMBER: _builtins.int
     HOME_FIELD_NUMBER: _builtins.int
     COMPOSE_FILES_FIELD_NUMBER: _builtins.int
@@ -406,6 +430,7 @@ class RevisionContent(_message.Message):
     EMPTY_FOLDERS_FIELD_NUMBER: _builtins.int
     LEFT_OUT_FIELD_NUMBER: _builtins.int
     SECRET_NAMES_FIELD_NUMBER: _builtins.int
+    INCLUDED_VARIABLES_FIELD_NUMBER: _builtins.int
     directory: _builtins.str
     """The project's folder, and the user's home folder, on the machine that it was deployed from."""
     home: _builtins.str
@@ -437,6 +462,10 @@ class RevisionContent(_message.Message):
     def secret_names(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The names of the services' Secrets, by a key that stands for their content."""
 
+    @_builtins.property
+    def included_variables(self) -> _containers.ScalarMap[_builtins.str, _builtins.bytes]:
+        """The variables that come from the `.env` of an included project. `files` has them too."""
+
     def __init__(
         self,
         *,
@@ -450,10 +479,11 @@ class RevisionContent(_message.Message):
         empty_folders: _abc.Iterable[_builtins.str] | None = ...,
         left_out: _abc.Mapping[_builtins.str, Global___LeftOutPath] | None = ...,
         secret_names: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        included_variables: _abc.Mapping[_builtins.str, _builtins.bytes] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_files", b"compose_files", "directory", b"directory", "empty_folders", b"empty_folders", "files", b"files", "home", b"home", "left_out", b"left_out", "profiles", b"profiles", "project_name", b"project_name", "secret_names", b"secret_names", "variables", b"variables"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compose_files", b"compose_files", "directory", b"directory", "empty_folders", b"empty_folders", "files", b"files", "home", b"home", "included_variables", b"included_variables", "left_out", b"left_out", "profiles", b"profiles", "project_name", b"project_name", "secret_names", b"secret_names", "variables", b"variables"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

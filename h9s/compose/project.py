@@ -90,10 +90,12 @@ class Project:
     files_read: FilesRead = field(default_factory=FilesRead)
     #: The variables from the shell and from `.env` that the files use.
     variables: dict[str, str] = field(default_factory=dict)
+    #: The same for the `.env` files of included projects.
+    included_variables: dict[str, str] = field(default_factory=dict)
     #: The value of COMPOSE_PROJECT_NAME, which is not among `variables`.
     name_variable: str = ""
     #: The variables that have no value and no default. Besides `unset`, these are names without a value under
-    #: `environment`, and variables that an `env_file` uses.
+    #: `environment`, variables that an `env_file` uses, and those of inactive services.
     lacking: frozenset[str] = frozenset()
     #: All variables that the files use and that are not set, including those with a default.
     missed: frozenset[str] = frozenset()

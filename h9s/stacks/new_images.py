@@ -50,8 +50,7 @@ class NewImages:
         it."""
         return [
             f"service {service} gets another version, because its tag means another image on node {node}"
-            " than the"
-            " one that it runs"
+            " than the one that it runs"
             for service, node in sorted(self.nodes.items())
         ]
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 import copy
 import hashlib
 import json
+import re
 import zlib
 from collections.abc import Iterable
 from enum import StrEnum
@@ -50,6 +51,11 @@ DEPLOY, REDEPLOY, ROLL_BACK, PULL, RESTORE = "Deploy", "Redeploy", "Rollback", "
 #: The outcomes of a revision.
 UP, NOT_UP = "Up", "NotUp"
 
+#: The keys of labels and annotations that h9s and kubectl write.
+_OF_CLUSTER = re.compile(r"([^/]*\.)?(h9s|kubernetes)\.io/")
+#: The highest number and the latest time that a revision can have. Only a damaged history has others.
+_MAX_NUMBER, _MAX_TIME = 10**8, 10**11
+
 #: The kinds whose changes are noticed. The stack's Secrets and ConfigMaps are immutable, or hidden from most.
 COMPARED_KINDS = (Deployment, StatefulSet, DaemonSet, Job, Service, Ingress, NetworkPolicy)
 #: The annotations with which a restart replaces pods. They are no change of a service.
@@ -69,6 +75,7 @@ def history_of(config_map: ConfigMap) -> StackHistory:
         else:
             text = config_map.data.get(_KEY, "").encode()
         history = json_format.Parse(text, StackHistory(), ignore_unknown_fields=True)
+        _check_revisions(history)
     except (json_format.ParseError, zlib.error, ValueError, TypeError, RecursionError):
         metadata = config_map.metadata
         raise InvalidError(
@@ -81,6 +88,15 @@ def history_of(config_map: ConfigMap) -> StackHistory:
             revision.copied_from = revision.copied_from or history.namespace
         history.namespace = config_map.metadata.namespace
     return history
+
+
+def _check_revisions(history: StackHistory) -> None:
+    """Raise ValueError unless the revisions have rising numbers, and possible times."""
+    previous = 0
+    for revision in history.revisions:
+        if not (previous < revision.number <= _MAX_NUMBER and 0 <= revision.time <= _MAX_TIME):
+            raise ValueError("a revision has an impossible number or time")
+        previous = revision.number
 
 
 def with_history(config_map: ConfigMap, history: StackHistory) -> ConfigMap:
@@ -127,13 +143,21 @@ def deployed_object(stored: ApiObject) -> DeployedObject:
             obj.spec.ClearField(field)
         for port in obj.spec.ports:
             port.ClearField("node_port")
-    annotations: dict[str, str] = {}
+    text = json.dumps([json_mapping.write(obj.spec), _labels_of_users(obj)], sort_keys=True)
+    return DeployedObject(digest=hashlib.sha256(text.encode()).hexdigest()[:12], replicas=replicas)
+
+
+def _labels_of_users(obj: ApiObject) -> list[dict[str, str]]:
+    """Return the labels and annotations that can come from a Compose file, without the cluster's own."""
     if isinstance(obj, Ingress):
         # An Ingress has its protections in annotations. A hold is the cluster's doing, and no change.
         annotations = dict(released(obj).metadata.annotations)
         annotations.pop(ENTRY_POINTS, None)
-    text = json.dumps([json_mapping.write(obj.spec), annotations], sort_keys=True)
-    return DeployedObject(digest=hashlib.sha256(text.encode()).hexdigest()[:12], replicas=replicas)
+        return [annotations]
+    if isinstance(obj, Deployment | DaemonSet):
+        parts = (obj.metadata.labels, obj.metadata.annotations)
+        return [{key: value for key, value in part.items() if not _OF_CLUSTER.match(key)} for part in parts]
+    return []
 
 
 class Change(StrEnum):

@@ -39,8 +39,7 @@ class DockerBuilder:
         if denial := next(filter(None, review.denials), ""):
             raise CommandError(
                 f"service {builds[0].service} has `build`, and you may not load images: {denial}. Without"
-                " that,"
-                " give it an `image` and add --no-build"
+                " that, give it an `image` and add --no-build"
             )
 
     async def build(self, builds: Sequence[Build]) -> dict[str, str]:

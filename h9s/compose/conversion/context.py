@@ -138,7 +138,9 @@ class Stack:
             key = content_key(stem, service, contents)
             if key in self.named_secrets:
                 return self.named_secrets[key]
-            name = self.named_secrets[key] = self.secret_names.name(key, stem, name, self._has_secret)
+            stack_mark = "" if service else digest(self.name)[:4]
+            name = self.secret_names.name(key, stem, name, stack_mark, self._has_secret)
+            self.named_secrets[key] = name
         self.add(f"v1/{kind}", name, body, origin, metadata)
         return name
 

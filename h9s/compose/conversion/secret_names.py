@@ -4,7 +4,8 @@ A Secret's name must change with its content, so that pods are replaced. But who
 name, and could test guessed passwords against a hash in it. So the rules are:
 
 1. A Secret that exists with the same content keeps its name, whichever release has named it.
-2. A new one has the number of the stack's revision in its name, as in `db-env-r7`.
+2. A new one has the number of the stack's revision in its name, as in `db-env-r7`. One that belongs to no
+   service also has a hash of the stack's name, because stacks can share a namespace.
 3. Without a cluster there is no number, so printed manifests have a hash.
 """
 
@@ -15,7 +16,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
-_NUMBER = re.compile(r"-r([0-9]{1,9})(?:n[0-9]+)?$")
+_NUMBER = re.compile(r"-(?:[0-9a-f]{4})?r([0-9]{1,9})(?:n[0-9]+)?$")
 
 
 def content_key(stem: str, service: str, data: Mapping[str, bytes]) -> str:
@@ -38,16 +39,18 @@ class SecretNames:
     #: The names of existing Secrets, by `content_key`.
     known: Mapping[str, str] = field(default_factory=dict)
 
-    def name(self, key: str, stem: str, hashed_name: str, is_taken: Callable[[str], bool]) -> str:
-        """Return the name for the Secret with this `content_key`."""
+    def name(
+        self, key: str, stem: str, hashed_name: str, stack_mark: str, is_taken: Callable[[str], bool]
+    ) -> str:
+        """Return the name for the Secret with this `content_key`. `stack_mark` comes before the number."""
         if key in self.known:
             return self.known[key]
         if not self.number:
             return hashed_name
-        name = f"{stem}-r{self.number}"
+        first = name = f"{stem}-{stack_mark}r{self.number}"
         count = 1
         # A service can have several Secrets of one stem, such as one for each mounted folder.
         while is_taken(name):
             count += 1
-            name = f"{stem}-r{self.number}n{count}"
+            name = f"{first}n{count}"
         return name

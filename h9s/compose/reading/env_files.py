@@ -15,6 +15,7 @@ from h9s.api.manifests import text_encoding
 from h9s.compose import files
 from h9s.compose.reading.interpolation import interpolate
 from h9s.errors import InvalidError
+from h9s.syntax.control_characters import printable
 from h9s.syntax.patterns import possessive
 
 _SPACE = r"[^\S\n]"
@@ -33,6 +34,8 @@ _ESCAPE = re.compile(r'\\(?:([abfnrtv"\\$])|0([0-3][0-7]{2}))')
 #: that a database was set up with.
 _ONCE_MISREAD = re.compile(r"\\(?:'|\\\$|0[0-3][0-7]{2})")
 _ESCAPED = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+_NEEDS_NO_QUOTES = re.compile(r"[A-Za-z0-9_./:@,+=-]*")
+_ESCAPES = {"\\": "\\\\", '"': '\\"', "$": "$$", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 _WRONG_REFERENCE = "a value has an invalid variable reference: put it in single quotes to keep a literal $"
 
 
@@ -144,3 +147,19 @@ def _raw(text: str, known: Mapping[str, str]) -> dict[str, str]:
         elif name in known:
             variables[name] = known[name]
     return variables
+
+
+def quoted(value: str) -> str:
+    """Return a value as one line, in a form that h9s and Compose both read back exactly from an env file."""
+    if _NEEDS_NO_QUOTES.fullmatch(value):
+        return value
+    if value.isprintable() and "'" not in value and "\\" not in value:
+        return f"'{value}'"
+    return '"' + "".join(map(_escaped, value)) + '"'
+
+
+def _escaped(character: str) -> str:
+    if character in _ESCAPES:
+        return _ESCAPES[character]
+    is_control = printable(character) != character
+    return f"\\0{ord(character):03o}" if is_control else character

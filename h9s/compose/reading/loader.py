@@ -15,6 +15,7 @@ from h9s.compose.project import SECTIONS, KeyPath, Model, Places, Project, refus
 from h9s.compose.reading import references, schema
 from h9s.compose.reading.document import Document, read_documents
 from h9s.compose.reading.env_files import read_env_file
+from h9s.compose.reading.included_variables import IncludedEnvFiles
 from h9s.compose.reading.long_syntax import LongSyntax
 from h9s.compose.reading.merge import merge
 from h9s.compose.reading.short_syntax import boolean, listed
@@ -130,12 +131,11 @@ def _recorded_project(
             stand_in = str(directory / "standard-input.yaml")
         paths[files.index(_STDIN)] = stand_in
         files_read.files[stand_in] = FileRead(loader.stdin, 0o644)
-    passed_on = {
-        variable
-        for service in project.services.values()
-        for variable, value in service.get("environment", {}).items()
-        if value is None
-    }
+    # A file that was also read whole, as an `env_file` is, is stored whole.
+    files_read.files = loader.included_env_files.to_store(variables) | files_read.files
+    included_variables: dict[str, str] = {}
+    for used in variables.used_of_files.values():
+        included_variables |= used
     return replace(
         project,
         files=paths,
@@ -143,7 +143,7 @@ def _recorded_project(
         files_read=files_read,
         variables={key: value for key, value in variables.used.items() if key != PROJECT_NAME},
         name_variable=values.get(PROJECT_NAME, ""),
-        lacking=frozenset({*project.unset, *passed_on, *loader.unset_in_env_files}),
+        included_variables=included_variables,
         missed=frozenset(variables.missed),
     )
 
@@ -174,6 +174,7 @@ def _project(
         # "" comes from an empty COMPOSE_PROFILES, and "*" stands for all profiles.
         for profile in sorted(active - known - {"", "*"})
     )
+    lacking = _lacking_variables(loader, services)
     inactive = {key: services.pop(key) for key in list(services) if not loader.is_active(services[key])}
     warnings[:0] = [*loader.stray_characters, *loader.unset_variables(inactive)]
     if not services:
@@ -201,7 +202,16 @@ def _project(
         frozenset(loader.included),
         frozenset(loader.extended.difference(map(disk().real_path, files))),
         frozenset(name for name, _, _ in loader.unset(inactive)),
+        lacking=lacking,
     )
+
+
+def _lacking_variables(loader: _Loader, services: Mapping[str, Model]) -> frozenset[str]:
+    """Return the variables that the files need and that have no value, also in services of other profiles."""
+    lacking = {name for name, _, _ in loader.unset({})} | loader.unset_in_env_files
+    for service in services.values():
+        lacking.update(name for name, value in service.get("environment", {}).items() if value is None)
+    return frozenset(lacking)
 
 
 def _stack_name(name: str) -> str:
@@ -215,20 +225,13 @@ def _variables(
     environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
 ) -> dict[str, str]:
     """Return the variables of the env files, or else of the folder's `.env`, with `environment` on top."""
-    return _of_env_files(environment, env_files, directory, warnings) | dict(environment)
-
-
-def _of_env_files(
-    environment: Mapping[str, str], env_files: Sequence[str | Path], directory: Path, warnings: list[str]
-) -> dict[str, str]:
-    """Return the variables of the env files, or else of the folder's `.env`."""
     default_file = directory / ".env"
     if not env_files and disk().is_file(admitted(default_file)):
         env_files = [default_file]
     found: dict[str, str] = {}
     for path in env_files:
         found |= read_env_file(path, environment, warnings.append, earlier=found)
-    return found
+    return found | dict(environment)
 
 
 def _source(file: str) -> str:
@@ -257,6 +260,7 @@ class _Loader:
         self.uses_name = False
         #: By service and path, the variables that an `env_file` sees: those of the project that names it.
         self._scopes: dict[tuple[str, str], Variables] = {}
+        self.included_env_files = IncludedEnvFiles()
         #: The variables that an `env_file` uses, and that have no value.
         self.unset_in_env_files: set[str] = set()
         #: How many files or documents have been read, and how many characters `extends` has copied. Both are
@@ -267,7 +271,7 @@ class _Loader:
         #: document.
         self._used: list[tuple[Document, KeyPath]] = []
         #: The documents of extended files, by the file and its variables.
-        self._extended_documents: dict[tuple[str, frozenset[tuple[str, str]]], list[Document]] = {}
+        self._extended_documents: dict[object, list[Document]] = {}
         #: The included projects, by their files, folder and variables.
         self._projects: dict[object, Model] = {}
 
@@ -444,7 +448,7 @@ class _Loader:
                 continue
             folder = Path(os.path.normpath(directory / long.get("project_directory", Path(files[0]).parent)))
             env_files = [directory / path for path in listed(long.get("env_file", []))]
-            own = variables.with_defaults(_of_env_files(variables, env_files, folder, self.warnings))
+            own = self.included_env_files.read(variables, env_files, folder, self.warnings.append)
             for section, entries in self._included_project(files, folder, own, chain).items():
                 for name, value in entries.items():
                     known = included.setdefault(section, {})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Iterator, Mapping
 
 #: Compose sets this variable itself. Its value is a name, and never a secret.
@@ -17,9 +18,12 @@ class Variables(Mapping[str, str]):
 
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
-        #: Values that count only where `_values` has none. They come from files that are stored anyway.
-        self.defaults: dict[str, str] = {}
+        #: Values that count only where `_values` has none, and the included env file that each comes from.
+        self._defaults: dict[str, str] = {}
+        self._origins: dict[str, str] = {}
         self.used: dict[str, str] = {}
+        #: The defaults that were used, by their env file.
+        self.used_of_files: dict[str, dict[str, str]] = {}
         #: The names that were asked for and have no value.
         self.missed: set[str] = set()
 
@@ -27,24 +31,29 @@ class Variables(Mapping[str, str]):
         if name in self._values:
             self.used[name] = self._values[name]
             return self._values[name]
-        self.missed.add(name)
-        return self.defaults[name]
+        if name not in self._defaults:
+            self.missed.add(name)
+            raise KeyError(name)
+        if name in self._origins:
+            self.used_of_files.setdefault(self._origins[name], {})[name] = self._defaults[name]
+        return self._defaults[name]
 
     def __iter__(self) -> Iterator[str]:
-        return iter({*self._values, *self.defaults})
+        return iter({*self._values, *self._defaults})
 
     def __len__(self) -> int:
-        return len({*self._values, *self.defaults})
+        return len({*self._values, *self._defaults})
 
-    def with_defaults(self, defaults: Mapping[str, str]) -> Variables:
+    def with_defaults(
+        self, defaults: Mapping[str, str], origins: Mapping[str, str] | None = None
+    ) -> Variables:
         """Return these variables on top of further ones. Lookups in the result are noted here too."""
-        extended = Variables(self._values)
-        extended.defaults = {**defaults, **self.defaults}
-        extended.used = self.used
-        extended.missed = self.missed
+        extended = copy.copy(self)
+        extended._defaults = {**defaults, **self._defaults}
+        extended._origins = {**(origins or {}), **self._origins}
         return extended
 
     @property
-    def key(self) -> frozenset[tuple[str, str]]:
+    def key(self) -> frozenset[tuple[str, str, str]]:
         """A value that is equal for those results of `with_defaults` that have the same variables."""
-        return frozenset(self.defaults.items())
+        return frozenset((name, value, self._origins.get(name, "")) for name, value in self._defaults.items())

@@ -41,6 +41,8 @@ def capture(project: Project, conversion: Conversion, read_in_conversion: files.
             variable = content.variables[name]
             variable.value = source.reveal(written)
             variable.encrypted = variable.value != written
+    for name, value in project.included_variables.items():
+        content.included_variables[name] = source.reveal(value.encode(errors="surrogateescape"))
 
     read = project.files_read.files | read_in_conversion.files
     for name, file in read.items():

@@ -63,26 +63,41 @@ def convert_stack(
     )
 
 
-def secret_names(existing: Existing, last_revision: int, preferred: Mapping[str, str]) -> SecretNames:
-    """Return how the Secrets of the next revision are named. `preferred` has the names of a rollback."""
-    secrets = [each for each in existing.members if isinstance(each, Secret) and each.immutable]
+def secret_names(
+    existing: Existing, last_revision: int, last_names: Mapping[str, str], restored_names: Mapping[str, str]
+) -> SecretNames:
+    """Return how the Secrets of the next revision are named. Each mapping has names by `content_key`.
+
+    The names of a revision that is restored come first, then those of existing Secrets, and then those of the
+    last revision, whose Secrets somebody may have deleted.
+    """
+    keys_by_name = _existing_secrets(existing)
+
+    def still_free(names: Mapping[str, str]) -> dict[str, str]:
+        # A name can have been given to another content since, if the history was deleted or restored.
+        return {key: name for key, name in names.items() if keys_by_name.get(name, key) == key}
+
+    existing_names = {key: name for name, key in keys_by_name.items()}
+    known = still_free(last_names) | existing_names | still_free(restored_names)
+    number = max(last_revision, highest_number([*keys_by_name, *known.values()])) + 1
+    return SecretNames(number, known)
+
+
+def _existing_secrets(existing: Existing) -> dict[str, str]:
+    """Return the `content_key` of each Secret by its name. Those that a workload uses come last, so that they
+    win over others with the same content."""
     in_templates: set[str] = set()
     for workload in existing.workloads:
         spec = workload.spec.template.spec
         in_templates.update(
             pods.references_in((*spec.init_containers, *spec.containers), spec.volumes).secrets
         )
-    keys_by_name = {}
-    # If several have the same content, the one that a workload uses comes last and wins.
+    secrets = [each for each in existing.members if isinstance(each, Secret) and each.immutable]
+    keys = {}
     for secret in sorted(secrets, key=lambda each: each.metadata.name in in_templates):
         stem = secret.metadata.name.rpartition("-")[0]
-        keys_by_name[secret.metadata.name] = content_key(stem, service_of(secret), secret.data)
-    known = {key: name for name, key in keys_by_name.items()}
-    # Secrets can have higher numbers than the history, if that was deleted or restored.
-    number = max(last_revision, highest_number(each.metadata.name for each in secrets)) + 1
-    # In that case a preferred name can also have been given to another content since.
-    known |= {key: name for key, name in preferred.items() if keys_by_name.get(name, key) == key}
-    return SecretNames(number, known)
+        keys[secret.metadata.name] = content_key(stem, service_of(secret), secret.data)
+    return keys
 
 
 def services_that_may_be_plain(workloads: Sequence[Workload]) -> set[str]:

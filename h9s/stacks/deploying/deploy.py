@@ -24,11 +24,13 @@ from h9s._pb.stack_history_pb2 import StackHistory
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.details import Details, Fault
 from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.stacks.stopped_services import is_stopped
 from h9s.client.objects.unchanged import require_unchanged
 from h9s.client.objects.updates import read_merge_write
 from h9s.client.reporter import Reporter, ReporterWithoutRepeats
 from h9s.compose import LOST, Conversion, files
 from h9s.compose.conversion.traefik.proxy import Proxy
+from h9s.diagnosis.verdict import listed
 from h9s.errors import ForbiddenError, H9sError
 from h9s.stacks.deploying import service_images
 from h9s.stacks.deploying.checks import check_plan
@@ -50,7 +52,7 @@ from h9s.stacks.deploying.unnamed_volumes import UnnamedVolumes
 from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.history.revisions import pods_for_rollback
 from h9s.stacks.images import built_images, remove_unused_images
-from h9s.stacks.members import WORKLOAD_KINDS, advising_own_namespace
+from h9s.stacks.members import WORKLOAD_KINDS, advising_own_namespace, service_of
 from h9s.stacks.proxies import read_surroundings
 
 if TYPE_CHECKING:
@@ -116,10 +118,11 @@ async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Att
     existing = writer.before.existing
     claims = await read_claims(client, stack)
     externals = await read_externals(client, stack, request.project)
+    last_names = writer.before.content.secret_names if writer.before.content else {}
     deployed = replace(
         deployed_of(stack, claims, existing.workloads, surroundings, externals),
         unmounts=request.unmount_volumes,
-        secret_names=secret_names(existing, writer.last_number, request.secret_names),
+        secret_names=secret_names(existing, writer.last_number, last_names, request.secret_names),
     )
     return _Attempt(
         client,
@@ -185,7 +188,11 @@ class _Attempt:
         """Convert the project, and try the result in a dry run. This changes nothing."""
         reporter = self.caller.reporter
         wanted = await self.preparation.wanted(images)
+        if self.request.basis is not None:
+            wanted = replace(wanted, objects=service_images.with_digests(wanted.objects, self.request.basis))
         if (restored := self.request.restored) is not None:
+            if stopped := sorted(service_of(each) for each in self.existing.workloads if is_stopped(each)):
+                reporter.warn(f"a rollback starts the services that were stopped: {listed(stopped)}")
             history = self.writer.before.history
             objects = service_images.with_earlier_images(
                 wanted.objects, restored, history, self.existing, reporter
@@ -230,11 +237,12 @@ class _Attempt:
                 await builder.load()
             for each in carries:
                 await unnamed.carry(each)
-            is_outdated = bool(request.builds or carries or self.volumes.to_push(conversion))
-            if self.volumes.to_push(conversion):
+            has_folders = bool(self.volumes.to_push(conversion))
+            if has_folders:
                 async with self.caller.push_limit:
                     await self.volumes.push(conversion, checked.plan.ties.nodes)
-            first = await self._plan_again(checked.wanted) if is_outdated else checked.plan
+            needs_new_plan = bool(request.builds or carries or has_folders)
+            first = await self._plan_again(checked.wanted) if needs_new_plan else checked.plan
             done = await self._until_no_race(checked.wanted, first, commit)
         except H9sError:
             if builder is not None and request.builds:
@@ -283,10 +291,14 @@ class _Attempt:
     ) -> DeployPlan:
         """Write the plan. If an object has changed in between, as a status often does, plan and write
         again."""
-        unused = [first]
+        is_first = True
 
         async def next_plan() -> DeployPlan:
-            return unused.pop() if unused else await self._plan_again(wanted)
+            nonlocal is_first
+            if is_first:
+                is_first = False
+                return first
+            return await self._plan_again(wanted)
 
         return await read_merge_write(self.client, next_plan, write)
 

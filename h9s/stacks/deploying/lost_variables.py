@@ -20,8 +20,8 @@ class LostVariablesError(RefusedError):
         self.fact = f"the files use {listed(names)}, which revision {revision} has and this deploy lacks"
         super().__init__(
             f"{self.fact}. Nothing was changed. Is .env missing? To keep the stored values, add"
-            " --keep-variables."
-            f" To clear one, set it to an empty value, as in `{names[0]}= howbectl stack deploy`"
+            f" --keep-variables. To clear one, set it to an empty value, as in `{names[0]}= howbectl stack"
+            " deploy`"
         )
 
 
@@ -29,11 +29,11 @@ def require_variables(project: Project, last: RevisionContent, revision: int, re
     """Raise LostVariablesError if the last revision had a value that the project needs and lacks. A variable
     that falls back to its default gets a warning."""
     had = {name for name, variable in last.variables.items() if variable.value}
+    had |= {name for name, value in last.included_variables.items() if value}
     if lost := sorted(had & project.lacking & project.missed):
         raise LostVariablesError(lost, revision)
     if defaulted := sorted(had & project.missed):
         reporter.warn(
-            f"revision {revision} has a value for {listed(defaulted)}, and this deploy has none: the"
-            " default in"
-            " the files takes its place"
+            f"revision {revision} has a value for {listed(defaulted)}, and this deploy has none: the default"
+            " in the files takes its place"
         )

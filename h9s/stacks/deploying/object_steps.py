@@ -3,8 +3,8 @@
 A deploy applies the converted object, as `howbectl apply` would, with these exceptions:
 
 - A stopped service is started, as by `docker compose up`.
-- A pod template that somebody has changed since the last revision, or that the cluster has rolled back,
-  becomes that of the files. An apply would keep the fields that the files say nothing about.
+- A workload that somebody has changed since the last revision, or that the cluster has rolled back,
+  gets the spec of the files. An apply would keep the fields that the files say nothing about.
 - An object that cannot be updated is replaced.
 """
 
@@ -16,6 +16,7 @@ from dataclasses import replace
 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.batch_pb2 import Job
+from h9s._pb.core_pb2 import PodTemplateSpec
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
 from h9s.api import conditions
@@ -91,20 +92,28 @@ def _without_leftovers(
 ) -> Deployment | DaemonSet:
     """Return a copy of the workload without what must go, and what an apply would keep."""
     live = copy.deepcopy(current)
-    template = live.spec.template
     if not mark_of(manifest):
         # A rollback takes the mark back, although `stack pull` has set it and not a deploy.
-        template.metadata.annotations.pop(NEW_IMAGE, None)
+        live.spec.template.metadata.annotations.pop(NEW_IMAGE, None)
     is_rolled_back = live.metadata.annotations.get(ROLLBACK, "").startswith(ROLLED_BACK)
     if is_rolled_back:
         del live.metadata.annotations[ROLLBACK]
-    if (is_rolled_back or was_changed) and not same_template(
-        without_restart_marks(template), manifest.spec.template
-    ):
+    if is_rolled_back or was_changed:
+        _clear_template(live.spec.template, manifest.spec.template)
+    if was_changed:
+        # These are the settings of updates, such as `paused`.
+        for field, _ in live.spec.ListFields():
+            if field.name not in ("selector", "template", "replicas"):
+                live.spec.ClearField(field.name)  # type: ignore[arg-type]
+    return live
+
+
+def _clear_template(template: PodTemplateSpec, wanted: PodTemplateSpec) -> None:
+    """Clear a template that is not the wanted one. The marks of restarts stay."""
+    if not same_template(without_restart_marks(template), wanted):
         marks = {key: value for key, value in template.metadata.annotations.items() if key in RESTART_MARKS}
         template.Clear()
         template.metadata.annotations.update(marks)
-    return live
 
 
 def _without_first_check(manifest: ApiObject, current: ApiObject | None) -> ApiObject | None:

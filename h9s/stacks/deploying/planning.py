@@ -13,7 +13,8 @@ from h9s._pb.rbac_pb2 import ClusterRoleBinding
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
-from h9s.api.stacks.stack_history import Change
+from h9s.api.stacks.docker_view import DESCRIPTION_TYPE
+from h9s.api.stacks.stack_history import REDEPLOY, Change
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
@@ -25,7 +26,7 @@ from h9s.stacks.deploying.recording import Before
 from h9s.stacks.deploying.request import Compute, DeployRequest, OvertakenError
 from h9s.stacks.history.revisions import pods_for_rollback
 from h9s.stacks.host_folders import HostFolders
-from h9s.stacks.members import advising_own_namespace, namespace_of, service_of, stack_of
+from h9s.stacks.members import Stack, advising_own_namespace, namespace_of, service_of, stack_of
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -52,10 +53,8 @@ async def make_plan(
     if not request.unmount_volumes:
         data.require_data_kept(members, manifests)
 
-    inactive = set(request.project.inactive)
-    if request.restored is not None:
-        # They ran beside that revision too.
-        inactive.update(request.restored.orphans)
+    # These services stay although they are not converted, also with `prune`.
+    inactive = set(request.project.inactive if request.restored is None else request.restored.orphans)
     staying = inactive if request.prune else {service_of(each) for each in members}
     in_use = existing.pods_in_use()
     folders = HostFolders(stack, manifests, members, in_use, staying)
@@ -80,6 +79,10 @@ async def make_plan(
         steps.append(Step(Action.PRUNE, each, before=each))
     if request.basis is not None or request.has_unseen_files:
         _require_within_namespace(steps)
+    if request.action == REDEPLOY:
+        _require_same_protections(stack, steps)
+        if not request.force:
+            _require_same_labels(stack, steps)
     steps = [with_entry_points(step, wanted.converted.conversion.entry_points) for step in steps]
     return replace(plan, steps=steps, ties=ties)
 
@@ -125,6 +128,35 @@ def _require_within_namespace(steps: Sequence[Step]) -> None:
             raise RefusedError(
                 f"the stored files would write {object_name(step.message)}, which is outside of the stack's"
                 " namespace. Nothing was changed: read the files with `howbectl stack config`, and deploy"
-                " them"
-                " with `howbectl stack deploy`"
+                " them with `howbectl stack deploy`"
+            )
+
+
+def _require_same_protections(stack: Stack, steps: Sequence[Step]) -> None:
+    """Refuse a redeploy that would give a proxy's entry points other protections.
+
+    Those close the routes of other stacks if an administrator writes them, who may be deploying all stacks at
+    once.
+    """
+    before = proxies.record_of(stack, [step.before for step in steps]).proxy.guards
+    after = proxies.record_of(stack, [step.message for step in steps]).proxy.guards
+    if before != after:
+        raise RefusedError(
+            f"the stored files would change the protection of the entry points of stack {stack.name}."
+            " Nothing was changed: read the files with `howbectl stack config`, and deploy them with"
+            " `howbectl stack deploy`"
+        )
+
+
+def _require_same_labels(stack: Stack, steps: Sequence[Step]) -> None:
+    """Refuse to replace the labels that a proxy reads. They are in a Secret, so no gap shows their change."""
+    for step in steps:
+        if (
+            step.action is Action.UPDATE
+            and isinstance(step.message, Secret)
+            and step.message.type == DESCRIPTION_TYPE
+        ):
+            raise RefusedError(
+                f"service {service_of(step.message)} of stack {stack.name} has other labels than the stored"
+                " files give it. Deploy its current files with `howbectl stack deploy`, or add --force"
             )

@@ -60,17 +60,26 @@ class Preparation:
         else:
             converted, new_marks = await self._convert_with_few_restarts(images)
             marks = current_marks(converted.conversion.objects, self.existing.workloads) | new_marks
-        if self.author.secrets_denial and converted.plain_services:
-            self.caller.reporter.warn(
-                f"whoever may see the pods of {', '.join(sorted(converted.plain_services))} sees the values"
-                f" of their variables, because you cannot add Secrets: {self.author.secrets_denial}"
-            )
+        if converted.plain_services:
+            self._warn_of_plain_services(converted.plain_services)
         objects = with_marks(converted.conversion.objects, marks)
         return Wanted(converted, [self._with_origin(each) for each in objects])
 
+    def _warn_of_plain_services(self, services: Collection[str]) -> None:
+        fact = f"whoever may see the pods of {', '.join(sorted(services))} sees the values of their variables"
+        if denial := self.author.secrets_denial:
+            self.caller.reporter.warn(f"{fact}, because you cannot add Secrets: {denial}")
+        else:
+            self.caller.reporter.warn(
+                f"{fact}, until a deploy replaces these pods. Any change to a service does that"
+            )
+
     async def _convert_with_few_restarts(self, images: Mapping[str, str]) -> tuple[Converted, dict[str, str]]:
-        """Return the conversion in which only those services are plain that keep their pods, and the marks of
-        the services that get a new image."""
+        """Return the conversion, and the marks of the services that get a new image.
+
+        The services that may be plain are first converted as plain. If the pods of one would be replaced all
+        the same, the project is converted again without it.
+        """
         workloads = self.existing.workloads
         converted = await self._convert(images, converting.services_that_may_be_plain(workloads))
         new_marks = await self._new_marks(converted)

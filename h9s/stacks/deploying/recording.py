@@ -40,30 +40,38 @@ def next_history(
     """
     converted, conversion = wanted.converted, wanted.converted.conversion
     steps = plan.stored_steps()
-    changes = revisions.service_changes(before.existing.members, steps)
-    last = before.history.revisions[-1] if before.history.revisions else None
-    if last is not None and before.content is not None:
-        changes += revisions.content_changes(before.content, converted.content)
-        if last.options != conversion.record.options:
-            changes.append("options")
-        is_changed_outside = any(each.change is not Change.SCALED for each in before.gap)
-        has_other_origin = (last.git.sync, last.git.folder) != (header.git.sync, header.git.folder)
-        if not (changes or plan.has_changes or is_changed_outside or has_other_origin or last.copied_from):
-            return None
-
+    after = revisions.members_after(before.existing.members, steps)
+    services = revisions.services_of(wanted.objects, converted.plain_services)
     revision = StackRevision(
-        changes=revisions.shortened(changes),
         gap=revisions.shortened([str(each) for each in before.gap]),
-        services=revisions.services_of(wanted.objects, converted.plain_services),
-        orphans=plan.orphans,
+        services=services,
+        orphans=sorted(revisions.services_of(after, ()).keys() - services.keys()),
         options=conversion.record.options,
         copies=[folder.claim for folder in conversion.folders if folder.is_copy],
     )
     revision.MergeFrom(header)
-    history = revisions.appended(
-        before.history, revision, revisions.members_after(before.existing.members, steps)
-    )
+
+    changes = revisions.service_changes(before.existing.members, steps)
+    if before.history.revisions and before.content is not None:
+        last = before.history.revisions[-1]
+        other_changes = revisions.content_changes(before.content, converted.content)
+        if last.options != revision.options:
+            other_changes.append("options")
+        changes += other_changes
+        revision.repeats_previous = not other_changes and _parts(last) == _parts(revision)
+        is_changed_outside = any(each.change is not Change.SCALED for each in before.gap)
+        has_other_origin = (last.git.sync, last.git.folder) != (header.git.sync, header.git.folder)
+        if not (changes or plan.has_changes or is_changed_outside or has_other_origin):
+            return None
+    revision.changes[:] = revisions.shortened(changes)
+
+    history = revisions.appended(before.history, revision, after)
     history.namespace = namespace
-    warnings = [*conversion.losses, *conversion.notes, *plan.ties.warnings]
-    history.warnings[:] = revisions.without_values(warnings, converted.content)
+    history.warnings[:] = revisions.shortened([*conversion.losses, *conversion.notes, *plan.ties.warnings])
     return history
+
+
+def _parts(revision: StackRevision) -> object:
+    """Return what can differ between revisions with the same files: images, orphans and copies of folders."""
+    images = {name: (service.image, service.new_image_at) for name, service in revision.services.items()}
+    return images, list(revision.orphans), list(revision.copies)

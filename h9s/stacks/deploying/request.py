@@ -58,6 +58,8 @@ class DeployRequest:
     folder: str = ""
     #: For a rollback or a redeploy: the revision whose files these are. The services get its images.
     basis: StackRevision | None = None
+    #: For a redeploy: also replace what was changed since that revision.
+    force: bool = False
     #: For a rollback: the names that its Secrets had, so that the pods become exactly what they were.
     secret_names: Mapping[str, str] = field(default_factory=dict)
 

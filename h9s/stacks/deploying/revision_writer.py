@@ -132,8 +132,7 @@ class RevisionWriter:
         if request.if_stack_revision not in (None, self.last_number):
             raise RefusedError(
                 f"stack {request.stack.name} has changed meanwhile, and is at revision {self.last_number}"
-                " now."
-                " Nothing was changed: look at it again"
+                " now. Nothing was changed: look at it again"
             )
 
     async def _prepare_revision(self, wanted: Wanted, plan: DeployPlan) -> None:

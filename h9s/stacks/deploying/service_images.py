@@ -41,12 +41,14 @@ def running_images(existing: Existing) -> dict[str, str]:
 
 
 def images_without_building(request: DeployRequest, existing: Existing) -> dict[str, str]:
-    """Return the images by service if nothing is built: those of the revision that is deployed again, or else
-    the built ones that run."""
+    """Return the built images by service if nothing is built now: those of the revision that is deployed
+    again, or else those that run."""
     if request.basis is not None:
-        services = request.basis.services
-        names = [name for name in request.project.services if label_value(name) in services]
-        return {name: services[label_value(name)].image for name in names}
+        # Only built images are taken from the history. The others follow from the revision's files.
+        images = {name: request.basis.services.get(label_value(name)) for name in request.project.services}
+        return {
+            name: each.image for name, each in images.items() if each and each.image.startswith(BUILT_PREFIX)
+        }
     running = running_images(existing)
     built = {}
     for build in request.builds:
@@ -106,9 +108,20 @@ async def require_built_images(client: Client, revision: StackRevision, existing
     if lacking := sorted(name for name, image in needed.items() if image not in present):
         raise RefusedError(
             f"the image that was built for {', '.join(lacking)} in revision {revision.number} is gone."
-            " Nothing was"
-            " changed: check out the sources of that revision, and run `howbectl stack deploy`"
+            " Nothing was changed: check out the sources of that revision, and run `howbectl stack deploy`"
         )
+
+
+def with_digests(objects: Sequence[ApiObject], revision: StackRevision) -> list[ApiObject]:
+    """Return the objects with the digests that `with_earlier_images` once added to this revision's images."""
+    result = [copy.deepcopy(each) if isinstance(each, Workload) else each for each in objects]
+    for workload in result:
+        if isinstance(workload, Workload):
+            for name, image in images_of(workload.spec.template, service_of(workload)).items():
+                service = revision.services.get(name)
+                if service is not None and service.image.startswith(f"{image}@sha256:"):
+                    _replace_image(workload, image, service.image)
+    return result
 
 
 def with_earlier_images(

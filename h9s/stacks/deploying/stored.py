@@ -80,7 +80,7 @@ async def redeploy_request(
         _require_no_gap(stack, revision, differences(record, members))
         _require_running(stack, members)
     request, _ = await _request_for_revision(client, history, revision, compute)
-    return replace(request, action=REDEPLOY, basis=revision)
+    return replace(request, action=REDEPLOY, basis=revision, force=force)
 
 
 async def _request_for_revision(
@@ -97,9 +97,8 @@ def _require_no_gap(stack: Stack, revision: StackRevision, gap: Sequence[Differe
     if gap:
         raise RefusedError(
             f"stack {stack.name} is no longer as revision {revision.number} left it:"
-            f" {listed([*map(str, gap)])}."
-            " Its stored files would undo that. Deploy its current files with `howbectl stack deploy`, or add"
-            " --force"
+            f" {listed([*map(str, gap)])}. Its stored files would undo that. Deploy its current files with"
+            " `howbectl stack deploy`, or add --force"
         )
 
 
@@ -107,8 +106,7 @@ def _require_running(stack: Stack, members: Sequence[ApiObject]) -> None:
     if stopped := sorted(service_of(each) for each in members if is_stopped(each)):
         raise RefusedError(
             f"a deploy would start the stopped services of stack {stack.name}: {listed(stopped)}. Add"
-            " --force to"
-            " go on"
+            " --force to go on"
         )
 
 

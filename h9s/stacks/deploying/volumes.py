@@ -60,8 +60,7 @@ class StackVolumes:
                 raise RefusedError(
                     f"the volume {folder.claim} with the files of {files.shown(folder.path)} is gone, and a"
                     " revision does not store such files. Nothing was changed: run `howbectl stack deploy`"
-                    " in a"
-                    " folder that has them"
+                    " in a folder that has them"
                 )
 
     def _needs_push(self, folder: Folder) -> bool:

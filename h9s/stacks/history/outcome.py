@@ -59,19 +59,20 @@ def judged(
     workloads = [
         each for each in members if isinstance(each, Workload) and service_of(each) in revision.services
     ]
-    telling = [
+    unchanged = [
         each
         for each in workloads
         if not is_stopped(each) and changes.get(object_name(each)) in (None, Change.SCALED)
     ]
-    services = {service_of(each) for each in telling}
+    services = {service_of(each) for each in unchanged}
     own_pods = [pod for pod in pods if service_of(pod) in services]
 
-    if Change.ROLLED_BACK in changes.values() or _has_failure(telling, own_pods, now):
+    if Change.ROLLED_BACK in changes.values() or _has_failure(unchanged, own_pods, now):
         revision.outcome = NOT_UP
-    elif not all(_has_rolled_out(each, own_pods) for each in telling):
-        revision.outcome = revision.outcome or NOT_UP
-    elif workloads and len(telling) == len(workloads):
+    elif not all(_has_rolled_out(each, own_pods) for each in unchanged):
+        if revision.outcome != UP:
+            revision.outcome = NOT_UP
+    elif workloads and len(unchanged) == len(workloads):
         revision.outcome = UP
 
     _note_digests(revision, own_pods, pins)

@@ -28,8 +28,6 @@ from h9s.stacks.new_images import mark_of
 #: How many lines a revision keeps of its changes and its gap, and the history of its warnings.
 _MAX_LINES = 20
 _MAX_LINE_LENGTH = 500
-#: A shorter value, such as `1` or `on`, is no password, and would be found in many words.
-_SHORTEST_SECRET = 3
 
 
 def appended(history: StackHistory, revision: StackRevision, members: Iterable[ApiObject]) -> StackHistory:
@@ -138,25 +136,13 @@ def shortened(lines: Sequence[str]) -> list[str]:
     return kept
 
 
-def without_values(lines: Sequence[str], content: RevisionContent) -> list[str]:
-    """Return `shortened` lines with `${NAME}` in place of each variable's value, since viewers read them."""
-    values = {variable.value.decode(errors="replace"): name for name, variable in content.variables.items()}
-    # Longer values come first, because they may contain shorter ones.
-    longest_first = sorted((each for each in values if len(each) >= _SHORTEST_SECRET), key=len, reverse=True)
-    cleaned = list(lines)
-    for index, line in enumerate(lines[:_MAX_LINES]):
-        cleaned[index] = line
-        for value in longest_first:
-            cleaned[index] = cleaned[index].replace(value, f"${{{values[value]}}}")
-    return shortened(cleaned)
-
-
 def rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRevision | None:
     """Return the revision that a rollback returns to unless the user names one, or None if there is none.
 
     1. A revision that was not up is passed over. One whose outcome is unknown is not.
     2. If the stack was changed since its last revision (`gap`), the rollback takes back only that change.
-    3. After a rollback, the next one goes further back, and not to the revision that was just left.
+    3. Otherwise it goes to a revision before the one that first had the current files and images. So a second
+       rollback goes further back, and not to the revision that was just left.
     """
     if not history.revisions:
         return None
@@ -164,13 +150,22 @@ def rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRe
     # An autoscaler changes replicas all the time.
     if latest.outcome != NOT_UP and any(each.change is not Change.SCALED for each in gap):
         return latest
-    limit = latest.restored or latest.number
+    original = _original_of_latest(history)
     for revision in reversed(history.revisions):
-        if revision.number == limit and revision.restored:
-            limit = revision.restored
-        elif revision.number < limit and revision.outcome != NOT_UP:
+        if revision.number < original and revision.outcome != NOT_UP:
             return revision
     return None
+
+
+def _original_of_latest(history: StackHistory) -> int:
+    """Return the number of the revision that the last one goes back to, through rollbacks and repetitions."""
+    number = history.revisions[-1].number
+    for revision in reversed(history.revisions):
+        if revision.number == number and revision.restored:
+            number = revision.restored
+        elif revision.number == number and revision.repeats_previous:
+            number -= 1
+    return number
 
 
 def pods_for_rollback(history: StackHistory) -> list[Pod]:

@@ -5,14 +5,17 @@ from __future__ import annotations
 import base64
 import json
 import os
+import zlib
 from pathlib import Path
 
 import pytest
 
 from h9s._pb.config_pb2 import ConfigMap
+from h9s._pb.stack_history_pb2 import RevisionContent
 from h9s.api.manifests.codec import from_dict
 from h9s.api.stacks.stack_history import history_of
 from h9s.client.client import Client
+from tests.builders.stacks import USERS, traefik_stack
 from tests.waiting import TIMEOUT_SECONDS
 
 SHOP = """\
@@ -285,3 +288,110 @@ def test_the_history_of_the_largest_stack_fits(howbectl, run):
         stack.deploy(text=json.dumps({"services": services}), env=f"TAG={tag}")
     assert [len(each.services) for each in stack.revisions()] == [500, 500]
     assert stack.changes("redeploy") == []
+
+
+def stored_content(shop):
+    (name,) = shop.revisions()[-1].content_secrets
+    compressed = base64.b64decode(shop.get(f"secret/{name}")["data"]["content-v1"])
+    return RevisionContent.FromString(zlib.decompress(compressed))
+
+
+def test_the_env_file_of_an_included_project_is_guarded_and_stored_in_part(howbectl, run):
+    Path("db").mkdir()
+    Path("db/compose.yaml").write_text(SHOP)
+    Path("db/.env").write_text("DB_PASSWORD='fir$t \\ word'\nOF_ANOTHER_STACK=unrelated")
+    shop = Shop(howbectl, run, "includes")
+    shop.deploy(text="include: [db/compose.yaml]")
+    assert "unrelated" not in str(stored_content(shop))
+    assert shop.changes("redeploy") == []
+    Path("db/.env").unlink()
+    assert "DB_PASSWORD" in shop.refusal("deploy")
+    assert shop.deploy("--keep-variables") == []
+    assert shop.password() == "fir$t \\ word"
+
+
+def test_a_service_of_another_profile_keeps_its_variable_and_leaves_with_a_rollback(shop):
+    text = SHOP.replace("  db:\n", "  debug: {image: a, profiles: [debug], command: run $KEY}\n  db:\n")
+    shop.deploy(text=text, env="DB_PASSWORD=first-password\nKEY=k")
+    shop.deploy("--profile debug")
+    Path(".env").write_text("DB_PASSWORD=first-password")
+    assert "KEY" in shop.refusal("deploy")
+    assert "deployment.apps/debug pruned" in shop.changes("rollback --to 2")
+
+
+def test_stacks_in_one_namespace_can_have_secrets_of_the_same_name(run):
+    for stack in ("one", "other"):
+        text = f"services: {{{stack}: {{image: a, secrets: [key]}}}}\nsecrets: {{key: {{file: key}}}}"
+        Path("key").write_text(stack)
+        run(f"stack deploy -d -c - -n together {stack}", stdin=text)
+    assert len(run("get secrets -n together -l h9s.io/stack -o name").split()) == 2
+
+
+def test_a_deleted_secret_comes_back_under_its_name(shop):
+    before = shop.template("db")
+    shop.run(f"delete secret -n {shop.name} db-variables-r1")
+    assert shop.deploy() == ["secret/db-variables-r1 created"]
+    assert shop.template("db") == before
+
+
+def test_a_deploy_resumes_what_was_paused_by_hand(shop):
+    shop.run(f"rollout pause -n {shop.name} deployment/web")
+    assert shop.deploy() == ["deployment.apps/web configured"]
+    assert "paused" not in shop.get("deployment/web")["spec"]
+
+
+def rewrite_history(shop, change):
+    config_map = shop.get(f"configmap/{shop.name}-stack-history")
+    history = json.loads(config_map["data"]["history-v1.json"])
+    change(history["revisions"])
+    config_map["data"]["history-v1.json"] = json.dumps(history)
+    shop.run("replace -f -", stdin=json.dumps(config_map))
+
+
+def test_a_rollback_passes_over_revisions_that_repeat_the_current_one(shop):
+    shop.deploy(env="DB_PASSWORD=first-password\nTAG=2")
+    shop.run(f"stack stop -d -y {shop.name}")
+    shop.deploy()
+    rewrite_history(shop, lambda revisions: [each.update(outcome="Up") for each in revisions])
+    shop.changes("rollback")
+    assert shop.container("web")["image"] == "web:1"
+
+
+def test_the_history_alone_cannot_choose_an_image_or_break_a_deploy(shop):
+    rewrite_history(shop, lambda revisions: revisions[0]["services"]["db"].update(image="other:1"))
+    assert shop.changes("redeploy") == []
+    rewrite_history(shop, lambda revisions: revisions[-1].update(number=2**31 - 1))
+    result = shop.howbectl(f"stack deploy -d {shop.name}")
+    assert (result.exit_code, "is damaged" in result.stderr) == (0, True)
+
+
+def test_a_redeploy_keeps_the_digest_that_a_rollback_has_given_a_task(shop):
+    shop.deploy(text=SHOP.replace("  db:\n", "  task: {image: 'task:1', restart: 'no'}\n  db:\n"))
+    shop.deploy("--pull")
+    digest = "sha256:" + "a" * 64
+    rewrite_history(shop, lambda revisions: revisions[1]["services"]["task"].update(digest=digest))
+    shop.changes("rollback --to 2")
+    (job,) = shop.get("jobs")["items"]
+    assert job["spec"]["template"]["spec"]["containers"][0]["image"] == f"task:1@{digest}"
+    assert shop.changes("redeploy") == []
+
+
+@pytest.mark.parametrize("label", ["traefik.http.routers.web.middlewares", USERS])
+def test_a_redeploy_does_not_write_back_labels_that_were_changed_without_a_revision(howbectl, run, label):
+    def text(value):
+        labels = {"traefik.http.routers.web.rule": "Host(`a.test`)", label: value}
+        return json.dumps({"services": {"web": {"image": "a", "deploy": {"replicas": 1, "labels": labels}}}})
+
+    shop = Shop(howbectl, run, f"labels-{len(label)}")
+    shop.deploy("--routing proxy", text=text("old"))
+    printed = run(f"stack deploy --print --routing proxy -c - {shop.name}", stdin=text("new"))
+    run("apply -f -", stdin=printed)
+    assert "--force" in shop.refusal("redeploy")
+    assert shop.changes("redeploy --force") != []
+
+
+def test_a_redeploy_gives_entry_points_no_protection(howbectl, run):
+    shop = Shop(howbectl, run, "edge")
+    shop.deploy(text=json.dumps({"services": traefik_stack("office")}))
+    run("delete configmap -n edge edge-stack-options")
+    assert "protection of the entry points" in shop.refusal("redeploy --force")

@@ -7,9 +7,10 @@ import pytest
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import EndpointSlice, Service
 from h9s.cli.commands.create.services import add_rule
-from h9s.compose import convert, read_pasted
+from h9s.compose import convert
 from tests.integration.ingress.ingress_process import running
 from tests.integration.ingress.upstreams import Upstream
+from tests.unit.compose.projects import pasted
 
 pytestmark = pytest.mark.haproxy
 
@@ -24,7 +25,7 @@ async def web():
 
 async def deploy(client, keys: str, upstream: Upstream) -> None:
     """Create the Service and Ingresses of a Compose service, and the endpoint that its pod would get."""
-    project = read_pasted(f"services: {{web: {{image: a, {keys}}}}}", default_name="shop")
+    project = pasted(f"services: {{web: {{image: a, {keys}}}}}", name="shop")
     for each in convert(project, stack="shop", namespace="default").objects:
         if isinstance(each, Service | Ingress):
             await client.create(each)

@@ -61,7 +61,7 @@ def test_the_files_are_stored_as_they_were_written():
     )
     files = {
         "part/compose.yaml": "services: {db: {image: 'db:$V'}}",
-        "part/.env": "V=2",
+        "part/.env": "V=2\n",
         "web.env": "A=b # why",
     }
     write(files | {"conf/run.sh": "#!/bin/sh", "unrelated.txt": "x"})

@@ -5,8 +5,9 @@ import pytest
 from h9s._pb.core_pb2 import Node
 from h9s._pb.networking_pb2 import Ingress, IngressClass, NetworkPolicy
 from h9s._pb.services_pb2 import EndpointSlice, Service
-from h9s.compose import convert, read_pasted
+from h9s.compose import convert
 from h9s.diagnosis.rules import diagnose
+from tests.unit.compose.projects import pasted
 from tests.unit.diagnosis.cases import SERVICE, SLICE
 from tests.unit.diagnosis.objects import NOBODY, SERVER, ingress, made, shop_pod, sized_node, snapshot_of
 
@@ -15,7 +16,7 @@ ISOLATED = "networks: [back]"
 
 def stack(keys="", *, node="n2"):
     """The objects of the Compose service `shop`, with its pod and endpoint."""
-    project = read_pasted(f"services: {{shop: {{image: a, {keys}}}}}\nnetworks: {{back: }}", default_name="a")
+    project = pasted(f"services: {{shop: {{image: a, {keys}}}}}\nnetworks: {{back: }}", name="a")
     found = convert(project, stack="a", namespace="shop").objects
     (service,) = (each for each in found if isinstance(each, Service))
     pod = shop_pod("a", node=node)

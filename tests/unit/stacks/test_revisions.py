@@ -4,7 +4,7 @@ import pytest
 
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.core_pb2 import Pod
-from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision, StoredVariable
+from h9s._pb.stack_history_pb2 import StackHistory, StackRevision
 from h9s.api.stacks.stack_history import NOT_UP, UP, Change, Difference
 from h9s.api.stacks.stopped_services import stopped
 from h9s.stacks.history import revisions
@@ -94,10 +94,3 @@ def test_a_service_that_was_stopped_or_changed_by_hand_tells_nothing():
     changed.spec.template.spec.containers[0].image = "broken"
     assert outcome(rolled_out(), changed, [pod(changed, 9)]) == ""
     assert outcome(rolled_out(), stopped(rolled_out()), []) == ""
-
-
-def test_a_warning_in_the_history_has_no_value():
-    values = {"P": b"s3cret", "URL": b"db://s3cret@host", "N": b"1"}
-    content = RevisionContent(variables={name: StoredVariable(value=each) for name, each in values.items()})
-    found = revisions.without_values(["line 1: db://s3cret@host and s3cret"], content)
-    assert found == ["line 1: ${URL} and ${P}"]

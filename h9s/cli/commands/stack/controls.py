@@ -13,12 +13,12 @@ from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.volumes import host_folders
 from h9s.cli.commands.stack.arguments import (
-    complete_stacks,
     existing_stack,
     services_argument,
     stack_argument,
     waiting_options,
 )
+from h9s.cli.completion import complete_stacks
 from h9s.cli.errors import print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import print_reports

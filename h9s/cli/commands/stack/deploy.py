@@ -178,8 +178,7 @@ def deploy_command(
         raise UsageError("--print asks no cluster: leave out --keep-variables")
     require_stack_name(name)
     read = project_reader(name, files, profiles, env_files)
-    kept = _stored_variables(session, name or read({}).name) if keep_variables else {}
-    project = read(kept)
+    project = _read_with_stored_variables(session, read, name) if keep_variables else read({})
     stack = named_stack(session, project.name if name is None else name)
     builds = compose.builds(project, stack=stack.name) if build else []
     options = StackOptions(
@@ -216,19 +215,33 @@ def require_stack_name(name: str | None) -> None:
         )
 
 
-def _stored_variables(session: Session, name: str) -> dict[str, str]:
-    """Return the variables of the stack's last revision, for --keep-variables."""
+def _read_with_stored_variables(
+    session: Session, read: Callable[[Mapping[str, str]], Project], name: str | None
+) -> Project:
+    """Read the project for --keep-variables, with the last revision's values for variables that are not
+    set."""
+    from h9s._pb.stack_history_pb2 import RevisionContent
     from h9s.stacks.history.storage import read_content, read_history
 
-    async def read(client: Client) -> dict[str, str]:
-        history = await read_history(client, named_stack(session, name))
-        if history.latest is None:
-            print_warning(f"--keep-variables has no effect: stack {name} has no stored variables yet")
-            return {}
-        content = await read_content(client, history.stack, history.latest)
-        return {key: each.value.decode(errors="surrogateescape") for key, each in content.variables.items()}
+    stack = named_stack(session, name or read({}).name)
 
-    return session.run(read)
+    async def last_content(client: Client) -> RevisionContent:
+        history = await read_history(client, stack)
+        if history.latest is None:
+            print_warning(f"--keep-variables has no effect: stack {stack.name} has no stored variables yet")
+            return RevisionContent()
+        return await read_content(client, stack, history.latest)
+
+    content = session.run(last_content)
+    kept = {key: each.value.decode(errors="surrogateescape") for key, each in content.variables.items()}
+    project = read(kept)
+    # These would override the `.env` of an included project, so they count only where that is missing.
+    included = {
+        key: value.decode(errors="surrogateescape")
+        for key, value in content.included_variables.items()
+        if key in project.missed
+    }
+    return read(included | kept) if included else project
 
 
 def _print_manifests(

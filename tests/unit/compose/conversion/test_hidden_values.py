@@ -3,6 +3,7 @@
 import pytest
 
 from h9s._pb.config_pb2 import Secret
+from h9s.api.stacks.stack_names import digest
 from h9s.compose import Deployed, convert
 from h9s.compose.conversion.secret_names import SecretNames
 from tests.unit.compose.projects import Converted, read, web, write
@@ -82,7 +83,13 @@ def test_no_name_depends_on_a_password():
         return [each.metadata.name for each in objects if isinstance(each, Secret)], visible(objects)
 
     assert seen("first") == seen("other")
-    assert seen("first")[0] == ["web-env-r7", "web-variables-r7", "web-files-r7", "web-files-r7n2", "key-r7"]
+    assert seen("first")[0] == [
+        "web-env-r7",
+        "web-variables-r7",
+        "web-files-r7",
+        "web-files-r7n2",
+        f"key-{digest('s')[:4]}r7",
+    ]
 
 
 def test_values_that_one_secret_cannot_hold_get_several():
