@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 import click
 
 from h9s._pb.core_pb2 import Namespace
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.cli.errors import print_warning
 from h9s.cli.options import all_namespaces_option, command, objects_argument, output_option, pass_session
 from h9s.cli.printers.objects import print_document
@@ -178,18 +179,27 @@ async def _servers(client: Client, names: Sequence[str]) -> _Found:
 
 async def _objects(client: Client, arguments: Sequence[ObjectArgument], query: Query) -> _Found:
     objects = [obj for each in await read_arguments(client, arguments, query) for obj in each.objects]
-    return list(zip(map(subject_of, objects), await Reader(client).diagnose(objects), strict=True))
+    reader = Reader(client)
+    verdicts = await reader.diagnose(objects)
+    are_named = all(each.name for each in arguments)
+    if are_named and any(STACK_LABEL in each.metadata.labels for each in objects):
+        # This is imported here, because the other questions are answered sooner without it.
+        from h9s.stacks.standing import of_object_with_history
+
+        verdicts = await reader.ask_each(of_object_with_history, objects)
+    return list(zip(map(subject_of, objects), verdicts, strict=True))
 
 
 async def _stack(client: Client, session: Session, name: str) -> _Found:
     # This is imported here, because the other questions are answered sooner without it.
     from h9s.cli.commands.stack.arguments import existing_stack
-    from h9s.diagnosis.stacks import STACK, of_stack
+    from h9s.diagnosis.stacks import STACK
     from h9s.stacks.members import no_such_stack
+    from h9s.stacks.standing import of_stack_with_history
 
     stack = await existing_stack(session, client, name)
     subject = Subject(STACK, stack.namespace, name)
     try:
-        return [(subject, await Reader(client).ask(of_stack, subject))]
+        return [(subject, await Reader(client).ask(of_stack_with_history, subject))]
     except NotFoundError:
         raise await no_such_stack(client, stack) from None

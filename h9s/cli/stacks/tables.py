@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
@@ -19,18 +19,24 @@ from h9s.stacks.ports import published_ports
 from h9s.syntax.durations import human_duration
 
 
-def stack_rows(workloads: Sequence[Workload], are_up: Sequence[bool], now: float) -> list[list[str]]:
+def stack_rows(
+    workloads: Sequence[Workload],
+    are_up: Sequence[bool],
+    revisions: Mapping[tuple[str, str], int],
+    now: float,
+) -> list[list[str]]:
     """Return one row for each stack that has a workload. `are_up` says for each workload whether it is
-    up."""
+    up. `revisions` has the last revisions by the stacks' names and namespaces."""
     stacks: defaultdict[tuple[str, str], list[tuple[Workload, bool]]] = defaultdict(list)
     for each, is_up in zip(workloads, are_up, strict=True):
         stacks[stack_of(each), each.metadata.namespace].append((each, is_up))
-    rows = [["NAME", "SERVICES", "UP", "NAMESPACE", "AGE", "STOPPED"]]
+    rows = [["NAME", "SERVICES", "UP", "NAMESPACE", "AGE", "STOPPED", "REVISION"]]
     for (name, namespace), services in sorted(stacks.items()):
         up = sum(is_up for _, is_up in services)
         stopped = sum(is_stopped(each) for each, _ in services)
         age = human_duration(now - min(each.metadata.creation_timestamp.seconds for each, _ in services))
-        rows.append([name, str(len(services)), str(up), namespace, age, str(stopped)])
+        revision = str(revisions.get((name, namespace), "<none>"))
+        rows.append([name, str(len(services)), str(up), namespace, age, str(stopped), revision])
     return rows
 
 

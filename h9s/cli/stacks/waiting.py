@@ -18,9 +18,10 @@ from h9s.cli.resources.last_lines import last_lines
 from h9s.client.retry import is_retriable
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import ServiceState, service_state
-from h9s.diagnosis.verdict import State, one_line
+from h9s.diagnosis.verdict import State, one_line, sentence
 from h9s.errors import CommandError, ForbiddenError, H9sError
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, Workload, read_members, service_of
+from h9s.stacks.standing import rollback_advice
 from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
@@ -184,4 +185,8 @@ async def _explain(client: Client, stack: Stack, states: Sequence[ServiceState])
             lines.append(f"  {_line(state)}")
             lines += await _log_lines(client, stack, state)
             lines += await _next_step(client, stack, state)
-    return "\n".join([*lines, f"`howbectl stack ps {stack.arguments}` shows its pods."])
+    lines.append(f"`howbectl stack ps {stack.arguments}` shows its pods.")
+    with _unless_busy("read the stack's history"):
+        if advice := await Reader(client).ask(rollback_advice, stack):
+            lines.append(sentence(advice))
+    return "\n".join(lines)

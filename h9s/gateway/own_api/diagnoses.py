@@ -11,13 +11,14 @@ from h9s.api.fields import FieldRequirement
 from h9s.api.kinds import ApiObject
 from h9s.client.objects.history import Point
 from h9s.diagnosis.reading import Reader
-from h9s.diagnosis.stacks import STACK, of_stack
+from h9s.diagnosis.stacks import STACK
 from h9s.diagnosis.verdict import Subject, diagnosis_document, subject_of
 from h9s.errors import InvalidError
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.history.queries import find_any_kind, find_point, selected_fields
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.status import StatusError, bad_request
+from h9s.stacks.standing import of_stack_with_history
 
 _FIELDS = ("kind", "name", "at")
 _COLUMNS = ("Name", "State", "Cause", "Next Step")
@@ -40,7 +41,7 @@ async def serve(request: ApiRequest) -> web.StreamResponse:
     reader = Reader(request.client, revision=point.revision, now=point.time, run=asyncio.to_thread)
     if kind.lower() == "stack" and name and request.namespace:
         stack = Subject(STACK, request.namespace, name)
-        diagnosed = [(stack, await reader.ask(of_stack, stack))]
+        diagnosed = [(stack, await reader.ask(of_stack_with_history, stack))]
     elif kind.lower() in ("server", "servers") and not request.namespace:
         diagnosed = [each for each in await reader.servers() if name in ("", each[0].name)]
         if request.name and not diagnosed:

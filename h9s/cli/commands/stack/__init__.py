@@ -12,7 +12,7 @@ from h9s._pb.core_pb2 import Pod
 from h9s._pb.services_pb2 import Service
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stopped_services import is_stopped
-from h9s.cli.commands.stack import controls, deploy, stored
+from h9s.cli.commands.stack import controls, deploy, revisions, stored
 from h9s.cli.commands.stack.arguments import existing_stack, in_listed_namespaces, stack_argument
 from h9s.cli.commands.stack.exec import exec_command
 from h9s.cli.commands.stack.logs import logs_command
@@ -21,6 +21,7 @@ from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
 from h9s.cli.stacks import tables
+from h9s.cli.stacks.history import last_revisions
 from h9s.diagnosis.reading import Reader
 from h9s.diagnosis.stacks import is_up
 from h9s.diagnosis.verdict import one_line
@@ -64,6 +65,9 @@ def stack_command() -> None:
 for _command in (
     deploy.deploy_command,
     deploy.check_command,
+    revisions.history_command,
+    revisions.config_command,
+    revisions.diff_command,
     stored.redeploy_command,
     stored.rollback_command,
     controls.stop_command,
@@ -86,7 +90,8 @@ def _list(session: Session, quiet: bool, output: str) -> None:
     async def read(client: Client, namespace: str) -> list[list[str]]:
         found = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
         workloads = [each for each in found if isinstance(each, Workload) and was_deployed(each)]
-        return tables.stack_rows(workloads, await Reader(client).ask_each(is_up, workloads), session.now)
+        are_up = await Reader(client).ask_each(is_up, workloads)
+        return tables.stack_rows(workloads, are_up, await last_revisions(client, namespace), session.now)
 
     rows = session.run(lambda client: in_listed_namespaces(session, partial(read, client)))
     _print_rows(rows, quiet=quiet, output=output)
