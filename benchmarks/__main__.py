@@ -16,6 +16,7 @@ import uvloop
 
 from benchmarks.backup import BackupSettings, describe_storage, run_backup
 from benchmarks.cli import CliSettings, run_cli
+from benchmarks.deploy import DeploySettings, run_deploy
 from benchmarks.failover import FailoverSettings, run_failover
 from benchmarks.gateway import GatewaySettings, run_gateway
 from benchmarks.growth import GrowthSettings, run_growth
@@ -51,6 +52,7 @@ S = TypeVar(
     VolumesSettings,
     BackupSettings,
     SyncSettings,
+    DeploySettings,
 )
 
 NAMES = (
@@ -68,7 +70,10 @@ NAMES = (
     "volumes",
     "backup",
     "sync",
+    "deploy",
 )
+#: These measure another version themselves. For the rest, its own benchmark runs.
+_COMPARE_VERSIONS = ("idle", "deploy")
 
 
 @click.command(context_settings={"help_option_names": ["-h", "--help"]})
@@ -84,7 +89,7 @@ NAMES = (
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="store, failover, startup, machines, services, cli, gateway, web, volumes, sync: how often.",
+    help="store, failover, startup, machines, services, cli, gateway, web, volumes, sync, deploy: how often.",
 )
 @click.option(
     "--objects",
@@ -161,6 +166,7 @@ def main(
     apiserver if its programs are there. web: the web page in Chromium, also with a large recorded cluster.
     backup, as root: backups and restores beside plain restic; with reflinks if --data-dir is on XFS or Btrfs.
     sync: a commit that changes one of 100 stacks in Git, and polls without news; needs git and sshd.
+    deploy: `howbectl stack deploy -d` for a new, an unchanged and a changed stack.
 
     In a laboratory of hosts, as root: idle: what h9s and Docker take of one of three idle servers.
     machines: how soon four machines are a cluster, and its pauses at power cuts and in an upgrade.
@@ -190,10 +196,9 @@ def main(
             "soak_minutes": soak,
         }
         machine = describe_machine(folder) | (describe_storage(folder) if benchmark == "backup" else {})
-        # `idle` installs the other version in its own laboratory.
-        theirs = (
-            measure_version(commit, [benchmark, *_load_options()]) if commit and benchmark != "idle" else []
-        )
+        theirs = []
+        if commit and benchmark not in _COMPARE_VERSIONS:
+            theirs = measure_version(commit, [benchmark, *_load_options()])
         settings, measurement = _choose(benchmark, folder, peer=peer, requested=requested)
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             results = runner.run(measurement)
@@ -268,6 +273,9 @@ def _choose(
         case "sync":
             sync = _changed(SyncSettings(), requested)
             return sync, run_sync(folder, sync)
+        case "deploy":
+            deploy = _changed(DeploySettings(), requested)
+            return deploy, run_deploy(folder, deploy)
         case _:
             idle = _changed(IdleSettings(), requested)
             return idle, run_idle(idle, peer=peer)

@@ -79,6 +79,14 @@ async def test_the_gateway_is_measured_without_a_peer(tmp_path: Path, monkeypatc
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
+async def test_a_deploy_is_measured_beside_another_version(tmp_path: Path):
+    results = check_form(await bench("deploy", "--rounds=1", "--beside=HEAD", data_dir=tmp_path), "deploy")
+    assert {"3 services: first deploy", "50 services: a changed variable"} < results.keys()
+    assert all(result["peer"] > 0 for result in results.values())
+    assert list(tmp_path.iterdir()) == []
+
+
 async def test_failover_is_measured(tmp_path: Path):
     results = check_form(await bench("failover", "--rounds=2", data_dir=tmp_path), "failover")
     assert results["best gap"]["value"] <= results["median gap"]["value"] <= results["worst gap"]["value"]

@@ -502,7 +502,7 @@ SLOW_AREAS = (
     ),
     Step(
         "long-benchmarks",
-        "the benchmarks of backups, machines and volumes run and report",
+        "the benchmarks of backups, machines, volumes, syncs and deploys run and report",
         (Tests("e2e/test_benchmarks.py"),),
         _GUESTS,
     ),
