@@ -16,8 +16,9 @@ from typing import TYPE_CHECKING
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.stack_history_pb2 import RevisionContent, RevisionService, StackRevision, StoredFile
 from h9s.api.stacks.syncs import SOPS_MARK
-from h9s.cli.stacks.stored_files import is_env_file, ordered_paths, quoted, shown_name, shown_text, text_of
+from h9s.cli.stacks.stored_files import is_env_file, ordered_paths, shown_name, shown_text, text_of
 from h9s.compose import Project
+from h9s.compose.reading.env_files import quoted
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks.deploying.converting import convert_stack
 from h9s.stacks.deploying.existing import deployed_of, read_claims

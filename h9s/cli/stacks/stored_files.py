@@ -16,13 +16,12 @@ import click
 from h9s._pb.stack_history_pb2 import RevisionContent, StoredFile
 from h9s.api.manifests import text_encoding
 from h9s.cli.errors import print_warning
+from h9s.compose.reading.env_files import quoted
 from h9s.diagnosis.verdict import count, listed
 from h9s.errors import InvalidError, RefusedError
 from h9s.syntax.control_characters import printable
 
 _VARIABLE_NAME = re.compile(r"[\w.\[\]-]+")
-_NEEDS_NO_QUOTES = re.compile(r"[A-Za-z0-9_./:@,+=-]*")
-_ESCAPES = {"\\": "\\\\", '"': '\\"', "$": "$$", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 
 def print_note(text: str) -> None:
@@ -126,19 +125,3 @@ def env_file(content: RevisionContent) -> bytes:
             print_warning(f"the value of {name} is not UTF-8, so it is not exact: set it in the shell")
         lines.append(f"{name}={quoted(value)}\n")
     return "".join(lines).encode()
-
-
-def quoted(value: str) -> str:
-    """Return a value as one line, in a form that h9s and Compose both read back exactly from `.env`."""
-    if _NEEDS_NO_QUOTES.fullmatch(value):
-        return value
-    if value.isprintable() and "'" not in value and "\\" not in value:
-        return f"'{value}'"
-    return '"' + "".join(map(_escaped, value)) + '"'
-
-
-def _escaped(character: str) -> str:
-    if character in _ESCAPES:
-        return _ESCAPES[character]
-    is_control = printable(character) != character
-    return f"\\0{ord(character):03o}" if is_control else character
