@@ -276,7 +276,8 @@ OWN_SEARCHES = {
     "machine/commands/doctor.py": "indents the lines of a next step",
     "restic/repository.py": "a JSON message of restic",
     "stacks/installation/check.py": "lists the lines of an error",
-    "sync/follower.py": "a JSON message between two processes",
+    "sync/server/child_process.py": "a JSON message between two processes",
+    "sync/server/follower.py": "a JSON message between two processes",
 }
 #: What the fields and variables that hold a text for people are called.
 _MESSAGE_NAMES = {"message", "cause", "next_step", "advice"}

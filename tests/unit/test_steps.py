@@ -102,7 +102,7 @@ def test_a_change_touches_only_its_areas(path, expected):
         ("compose/files.py", "sync"),
         ("programs/forked_job.py", "sync"),
         ("programs/worker_processes.py", "sync"),
-        ("sync/owned_data.py", "controllers"),
+        ("sync/unprivileged/deploying/owned_data.py", "controllers"),
         ("api/rules/syncs.py", "sync"),
         ("api/ingress/acme_dns.py", "ingress"),
         ("apiserver/auth/acme.py", "ingress"),

@@ -171,9 +171,10 @@ def _what_runs(folder: SyncFolder, rollback: StackRevision | None) -> str:
         if folder.state in (syncs.FAILED, syncs.SKIPPED) and folder.deployed_commit:
             return f"commit {syncs.short(folder.deployed_commit)} stays deployed"
         return ""
-    rolled_back = describe_rollback(rollback)
-    if rolled_back in folder.message:
+    if folder.state == syncs.DIFFERS and folder.deployed_commit:
+        # Only a rollback gives this state to a folder that was deployed, so the sync has noticed it.
         return ""
+    rolled_back = describe_rollback(rollback)
     if rollback.number > folder.stack.revision:
         return f"{rolled_back}, and stays so until a commit changes the folder"
     # A later commit is waiting to be deployed, or has failed.
