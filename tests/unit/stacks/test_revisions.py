@@ -55,7 +55,7 @@ def rolled_out(reason="NewReplicaSetAvailable"):
     return deployment
 
 
-def pod(deployment, restarts=0, running_for=None):
+def running_pod(deployment, restarts=0, running_for=None):
     found = Pod(metadata=deployment.spec.template.metadata, spec=deployment.spec.template.spec)
     status = found.status.container_statuses.add(restart_count=restarts)
     if running_for is None:
@@ -80,7 +80,7 @@ def outcome(deployed, now, pods, earlier=""):
 )
 def test_a_service_that_keeps_crashing_was_not_up_even_if_it_seemed_so(restarts, running_for, expected):
     service = rolled_out()
-    assert outcome(service, service, [pod(service, restarts, running_for)], earlier=UP) == expected
+    assert outcome(service, service, [running_pod(service, restarts, running_for)], earlier=UP) == expected
 
 
 def test_a_finished_rollout_counts_although_its_machine_has_failed():
@@ -92,5 +92,5 @@ def test_a_finished_rollout_counts_although_its_machine_has_failed():
 def test_a_service_that_was_stopped_or_changed_by_hand_tells_nothing():
     changed = rolled_out()
     changed.spec.template.spec.containers[0].image = "broken"
-    assert outcome(rolled_out(), changed, [pod(changed, 9)]) == ""
+    assert outcome(rolled_out(), changed, [running_pod(changed, 9)]) == ""
     assert outcome(rolled_out(), stopped(rolled_out()), []) == ""
