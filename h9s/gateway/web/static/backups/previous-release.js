@@ -23,3 +23,7 @@ export function stepsOf({ plan = [], steps = [] } = {}) {
   const isTyped = plan.length === steps.length && plan.every((step, index) => step.text === steps[index]);
   return isTyped ? plan : steps.map(fromSentence);
 }
+
+/** Whether a gateway of 0.4.0 has refused the field `spec.stack` of a Submission. */
+export const refusesStackField = (error) =>
+  error?.status?.details?.causes?.some(({ field, message }) => field === "spec.stack" && /unknown field/.test(message));

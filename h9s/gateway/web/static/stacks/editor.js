@@ -6,6 +6,7 @@ import { selectField, textField } from "../components/fields.js";
 import { perArguments } from "../core/async.js";
 import { draw, h } from "../core/dom.js";
 import { bytes } from "../core/format.js";
+import { refusesStackField } from "../backups/previous-release.js";
 import { route } from "../core/router.js";
 import { checkbox } from "../nodes/plan.js";
 import { Editor, goToLine } from "../run/editor.js";
@@ -21,10 +22,6 @@ const ROUTINGS = [
   ["ingress", "By Ingresses"],
 ];
 const NAME_LINE = /^["']?name["']?[ \t]*:[ \t]*["']?([\w.-]+)/m;
-
-/** Whether a gateway of 0.4.0 has refused the field `spec.stack`. */
-const isFromEarlierRelease = (error) =>
-  error?.status?.details?.causes?.some(({ field, message }) => field === "spec.stack" && /unknown field/.test(message));
 
 /** A button that opens the browser's choice of files. `props` go to the input. */
 function chooser(label, props, onchoose) {
@@ -315,7 +312,7 @@ export function StackEditor({ draft, isNew, hasFocus }, signal) {
   }
 
   return ({ ondeployed, ondiscard }) => {
-    isEarlierRelease ||= isNew && Boolean(isFromEarlierRelease(submission.error));
+    isEarlierRelease ||= isNew && Boolean(refusesStackField(submission.error));
     endOutdatedConsent();
     submission.follow(spec());
     if (submission.result?.stack?.variables) known = submission.result.stack;
