@@ -220,7 +220,8 @@ async def test_a_copy_has_the_history_and_is_not_deployed_from_it(site, stack):
     assert [line for line in plan.splitlines() if "-history" in line] == [
         "create configmap/shop-stack-history"
     ]
-    assert "copied from namespace shop" in (await site.history("copy")).revisions[-1].changes
+    assert "copied from namespace shop" in await site.run("stack history shop -n copy")
+    assert "x-h9s-host: shop.test" in await site.run("stack config shop -n copy")
     assert await site.stored("PASSWORD", "copy") == {1: "first", 2: "second"}
     assert {each.copied_from for each in (await site.history("copy")).revisions} == {"shop"}
     assert await site.gap("copy") == []
