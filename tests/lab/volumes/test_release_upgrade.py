@@ -339,6 +339,8 @@ def give_stacks_their_first_revisions(site):
     for stack in PORTS:
         site.deploy(stack)
     site.run("howbectl sync now home")
+    # A run leaves a folder alone that no commit has changed.
+    site.run(f"howbectl sync now home --redeploy {SYNCED}")
     for stack in STACKS:
         (revision,) = site.revisions(stack)
         assert (revision.number, revision.git.sync) == (1, "home" if stack == SYNCED else "")
