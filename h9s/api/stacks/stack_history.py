@@ -44,6 +44,8 @@ CONTENT_KEY = "content-v1"
 #: The keys of the ConfigMap. It has the second instead of the first if the history is large.
 _KEY, _COMPRESSED_KEY = "history-v1.json", "history-v1.json.zlib"
 _MAX_PLAIN_BYTES, _MAX_BYTES = 64 * 1024, 8 * 1024 * 1024
+#: Parsing takes about a second for so many values. Ten revisions of 4,000 services have fewer.
+_MAX_VALUES = 250_000
 KEPT_REVISIONS = 10
 
 #: The actions that make a revision.
@@ -74,6 +76,8 @@ def history_of(config_map: ConfigMap) -> StackHistory:
             text = zlib.decompressobj().decompress(config_map.binary_data[_COMPRESSED_KEY], _MAX_BYTES)
         else:
             text = config_map.data.get(_KEY, "").encode()
+        if text.count(b",") > _MAX_VALUES:
+            raise ValueError("it has too many values")
         history = json_format.Parse(text, StackHistory(), ignore_unknown_fields=True)
         _check_revisions(history)
     except (json_format.ParseError, zlib.error, ValueError, TypeError, RecursionError):
