@@ -128,6 +128,8 @@ def write_export(export: Export, target: Path) -> None:
             raise RefusedError(f"{target} exists, and is not an empty folder: name a new one")
         # The files can have passwords, and keep their modes because containers see those.
         target.mkdir(mode=0o700, parents=True, exist_ok=True)
+        # An empty folder that was there before may be open to other users.
+        target.chmod(0o700)
         for folder in export.folders:
             (target / folder).mkdir(parents=True, exist_ok=True)
         for path, file in export.files.items():
