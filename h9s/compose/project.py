@@ -83,6 +83,8 @@ class Project:
     extended: frozenset[str] = frozenset()
     #: The variables that it uses, and that have no value.
     unset: frozenset[str] = frozenset()
+    #: Whether the user or a file has chosen the name. If not, it is that of the folder.
+    is_named: bool = True
     #: The Compose files in the order in which they were merged, and the profiles that were chosen.
     files: Sequence[str] = ()
     profiles: frozenset[str] = frozenset()

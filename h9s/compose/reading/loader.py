@@ -181,7 +181,8 @@ def _project(
         hint = f" without --profile: there are {', '.join(sorted(known))}" if inactive else ""
         raise loader.places.error((), f"there is no service{hint}")
     order = references.resolve(model, inactive, loader.places)
-    written = model.pop("name", "") or default
+    name_in_file = model.pop("name", "")
+    written = name_in_file or default
     compose_name = re.sub(r"[^a-z0-9_-]", "", written.lower()).lstrip("_-")
     if loader.uses_name and not name and variables.get(PROJECT_NAME, compose_name) != compose_name:
         # A file uses COMPOSE_PROJECT_NAME, which h9s has set to the folder's name. Compose would set it to
@@ -202,6 +203,7 @@ def _project(
         frozenset(loader.included),
         frozenset(loader.extended.difference(map(disk().real_path, files))),
         frozenset(name for name, _, _ in loader.unset(inactive)),
+        is_named=bool(name or name_in_file),
         lacking=lacking,
     )
 

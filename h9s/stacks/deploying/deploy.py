@@ -43,6 +43,7 @@ from h9s.stacks.deploying.existing import (
     read_existing,
     read_externals,
 )
+from h9s.stacks.deploying.namesakes import require_same_project
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.deploying.planning import make_plan
 from h9s.stacks.deploying.preparing import Preparation, Wanted
@@ -188,6 +189,7 @@ class _Attempt:
         """Convert the project, and try the result in a dry run. This changes nothing."""
         reporter = self.caller.reporter
         wanted = await self.preparation.wanted(images)
+        require_same_project(self.request, wanted, self.writer.before)
         if self.request.basis is not None:
             wanted = replace(wanted, objects=service_images.with_digests(wanted.objects, self.request.basis))
         if (restored := self.request.restored) is not None:

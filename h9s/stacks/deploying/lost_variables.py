@@ -27,11 +27,16 @@ class LostVariablesError(RefusedError):
 
 def require_variables(project: Project, last: RevisionContent, revision: int, reporter: Reporter) -> None:
     """Raise LostVariablesError if the last revision had a value that the project needs and lacks. A variable
-    that falls back to its default gets a warning."""
+    that becomes empty, or falls back to its default, gets a warning."""
     had = {name for name, variable in last.variables.items() if variable.value}
     had |= {name for name, value in last.included_variables.items() if value}
     if lost := sorted(had & project.lacking & project.missed):
         raise LostVariablesError(lost, revision)
+    given = project.included_variables | project.variables
+    if emptied := sorted(name for name in had if given.get(name) == ""):
+        reporter.warn(
+            f"revision {revision} has a value for {listed(emptied)}, and this deploy makes it empty"
+        )
     if defaulted := sorted(had & project.missed):
         reporter.warn(
             f"revision {revision} has a value for {listed(defaulted)}, and this deploy has none: the default"

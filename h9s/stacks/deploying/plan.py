@@ -185,12 +185,15 @@ def _require_own(stack: Stack, current: ApiObject) -> None:
     ):
         # `volume push` has made it for a stack to come.
         return
-    if not isinstance(current, Namespace) and stack_of(current) != stack.name:
-        whose = f"belongs to stack {stack_of(current)}" if stack_of(current) else "is not part of a stack"
+    if isinstance(current, Namespace) or stack_of(current) == stack.name:
+        return
+    fact = f"{name} exists in namespace {stack.namespace}"
+    if other := stack_of(current):
         raise RefusedError(
-            f"{name} exists in namespace {stack.namespace} and {whose}: delete it, or choose another"
-            " namespace with -n"
+            f"{fact} and belongs to stack {other}: to update that stack, deploy it under its own name. For a"
+            " new stack, choose another namespace with -n"
         )
+    raise RefusedError(f"{fact} and is not part of a stack: delete it, or choose another namespace with -n")
 
 
 def _require_whole(manifest: ApiObject, current: ApiObject) -> None:

@@ -158,8 +158,9 @@ class RevisionWriter:
             self._new_secrets = []
             names = list(self.before.history.revisions[-1].content_secrets)
         else:
-            self._new_secrets = storage.content_secrets(
-                request.stack, header.number, content, self._client.rng
+            token = self._client.rng.randbytes(4).hex()
+            self._new_secrets = await self._caller.compute_objects(
+                partial(storage.content_secrets, request.stack, header.number, content, token)
             )
             names = [each.metadata.name for each in self._new_secrets]
         self._next.revisions[-1].content_secrets.extend(names)

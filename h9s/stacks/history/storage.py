@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import random
+import asyncio
 import zlib
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 MAX_CONTENT_BYTES = 64 * 2**20
 #: A Secret holds up to 1 MiB.
 _PART_BYTES = 1000 * 1024
+#: More than this is unpacked in a thread, so that a server goes on answering.
+_QUICK_BYTES = 4096
 _MAX_PARTS = MAX_CONTENT_BYTES // _PART_BYTES + 2
 
 
@@ -110,22 +112,34 @@ async def read_content(client: Client, stack: Stack, revision: StackRevision) ->
     except ForbiddenError as error:
         error.message = f"{subject} can contain passwords, so they are stored in Secrets: {error.message}"
         raise
-    decompressor = zlib.decompressobj()
-    try:
-        compressed = b"".join(each.data.get(CONTENT_KEY, b"") for each in secrets)
-        content = RevisionContent.FromString(decompressor.decompress(compressed, MAX_CONTENT_BYTES + 1))
-    except (zlib.error, DecodeError):
-        raise ContentGoneError(f"{subject} are damaged") from None
-    if not decompressor.eof:
+    compressed = b"".join(each.data.get(CONTENT_KEY, b"") for each in secrets)
+    if len(compressed) <= _QUICK_BYTES:
+        content = _unpacked(compressed)
+    else:
+        content = await asyncio.to_thread(_unpacked, compressed)
+    if content is None:
         raise ContentGoneError(f"{subject} are damaged")
     return content
 
 
-def content_secrets(stack: Stack, number: int, content: RevisionContent, rng: random.Random) -> list[Secret]:
-    """Return the Secrets that store the content of a revision."""
+def _unpacked(compressed: bytes) -> RevisionContent | None:
+    """Return the content, or None if it is damaged, incomplete or too large."""
+    decompressor = zlib.decompressobj()
+    try:
+        content = RevisionContent.FromString(decompressor.decompress(compressed, MAX_CONTENT_BYTES + 1))
+    except (zlib.error, DecodeError):
+        return None
+    return content if decompressor.eof else None
+
+
+def content_secrets(stack: Stack, number: int, content: RevisionContent, token: str) -> list[Secret]:
+    """Return the Secrets that store the content of a revision.
+
+    `token` is random. It tells them from those of a deploy that was interrupted, or that runs at the same
+    time.
+    """
     compressed = zlib.compress(content.SerializeToString())
-    # The random part tells them from those of a deploy that was interrupted, or that runs at the same time.
-    stem = f"{name_stem(stack.name)}-revision-{number}-{rng.randbytes(4).hex()}"
+    stem = f"{name_stem(stack.name)}-revision-{number}-{token}"
     return [
         Secret(
             metadata=_metadata(stack, f"{stem}-{index}"),

@@ -82,7 +82,7 @@ class Installation:
             folder = self.server.tree / name
             paths = [str(each.relative_to(folder)) for each in folder.rglob("*") if each.is_file()]
             files = [{"path": it, "text": (folder / it).read_text()} for it in (*paths, "../common.yaml")]
-            stack = {"name": name, "files": files}
+            stack: dict[str, object] = {"name": name, "files": files}
             if last := (await read_history(self.client, Stack(name, name))).latest:
                 stack |= {"edit": True, "ifRevision": last.number}
             else:

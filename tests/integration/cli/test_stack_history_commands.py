@@ -67,7 +67,7 @@ def rewrite(name: str, change: Callable[[StackHistory, RevisionContent], None]) 
         history = await storage.read_history(client, stack)
         content = await storage.read_content(client, stack, history.revision())
         change(history.record, content)
-        secrets = storage.content_secrets(stack, 1, content, client.rng)
+        secrets = storage.content_secrets(stack, 1, content, "0a1b2c3d")
         history.revision().content_secrets[:] = [each.metadata.name for each in secrets]
         await client.commit(storage.write_operations(history, history.record, secrets, ()))
 

@@ -123,7 +123,10 @@ def test_a_deploy_without_the_env_file_is_refused(shop):
         "deployment.apps/db configured"
     ]
     assert shop.password() == "first-password"
-    shop.deploy(env="DB_PASSWORD=")
+    Path(".env").write_text("DB_PASSWORD=")
+    assert (
+        "DB_PASSWORD, and this deploy makes it empty" in shop.howbectl(f"stack deploy -d {shop.name}").stderr
+    )
     assert shop.container("db")["env"] == [{"name": "PASSWORD"}]
 
 
@@ -216,6 +219,20 @@ def test_the_name_of_a_file_is_no_name_of_a_stack(howbectl):
     assert result.exit_code != 0
     assert "use -c compose.yaml" in result.stderr
     assert "compose-yaml" not in howbectl("get namespaces").stdout
+
+
+def test_a_folder_of_the_same_name_does_not_replace_another_stack(howbectl, run):
+    def deploy(parent, image, name=""):
+        Path(parent, "namesake").mkdir(parents=True, exist_ok=True)
+        Path(parent, "namesake/compose.yaml").write_text(f"services: {{db: {{image: '{image}'}}}}")
+        return howbectl(f"stack deploy -d -c {parent}/namesake/compose.yaml {name}")
+
+    assert deploy("one", "postgres:16").exit_code == 0
+    assert "there is a stack namesake already" in deploy("other", "mysql:8").stderr
+    assert "postgres:16" in run("stack services namesake")
+    assert deploy("checkout", "postgres:17").exit_code == 0
+    assert deploy("checkout", "pgvector:17").exit_code == 0
+    assert deploy("other", "mysql:8", "namesake").exit_code == 0
 
 
 def test_deploys_at_the_same_time_each_get_a_revision(shop, start):

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
-from h9s.cli.commands.stack.arguments import complete_stacks, existing_stack, stack_argument, waiting_options
+from h9s.cli.commands.stack.arguments import existing_stack, stack_argument, waiting_options
+from h9s.cli.completion import complete_stacks
 from h9s.cli.errors import format_error, print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.plans import Question

@@ -257,8 +257,9 @@ def _add(service: Service, name: str, routes: Sequence[_Route], *, rewrites: boo
         spec["tls"] = [
             {"hosts": [host], "secretName": f"{host[:240].rstrip('.-')}-tls"} for host in hosts if host
         ]
+        secret = spec["tls"][0]["secretName"] if len(spec["tls"]) == 1 else "HOST-tls"
         router.note(
-            "its certificate is the Secret HOST-tls, which h9s gets if it runs with --acme-email",
+            f"its certificate is the Secret {secret}, which h9s gets if it runs with --acme-email",
             harmless=True,
         )
     metadata = {"annotations": {NGINX_PREFIX + key: value for key, value in annotations.items()}}
