@@ -50,18 +50,15 @@ def _taken_by_others(state: RunState, due: DueFolder) -> dict[str, Sequence[Sync
     taken: dict[str, Sequence[SyncObject]] = {}
     for path, record in state.other_records(due.record).items():
         taken[path] = owned(record)
-    comes_first = True
-    for other in state.due:
-        if other is due:
-            comes_first = False
-        elif other.content is None:
-            continue
-        elif comes_first:
-            taken[other.path] = other.content.wanted
-        else:
+    position = [other.path for other in state.due].index(due.path)
+    for earlier in state.due[:position]:
+        if earlier.content is not None:
+            taken[earlier.path] = earlier.content.wanted
+    for later in state.due[position + 1 :]:
+        if later.content is not None:
             # It keeps only what it has and still wants, so that an object can move between folders.
-            has = identities(owned(other.record))
-            taken[other.path] = [entry for entry in other.content.wanted if identity(entry) in has]
+            has = identities(owned(later.record))
+            taken[later.path] = [entry for entry in later.content.wanted if identity(entry) in has]
     return taken
 
 

@@ -112,7 +112,11 @@ async def _deploy_stack(client: Client, state: RunState, due: DueFolder, content
     deployed = await content.deploy(client, prune=state.prunes, if_revision=expected_revision)
 
     set_owned(record, deployed.objects, content.entry)
-    record.stack.revision = deployed.revision or expected_revision or 0
+    if deployed.revision:
+        record.stack.revision = deployed.revision
+    else:
+        # The deploy could not be stored in the history, so the last revision, if any, is still the same.
+        record.stack.revision = expected_revision or 0
     record.orphan_services[:] = deployed.orphan_services
     record.unset_variables[:] = sorted(content.project.unset)
     record.commit = record.deployed_commit = state.status.commit

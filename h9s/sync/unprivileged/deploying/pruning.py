@@ -96,7 +96,8 @@ class _Pruning:
         staying = []
         titles_by_reason: dict[str, list[str]] = defaultdict(list)
         for orphan in record.orphans:
-            if reason := await self._remove(orphan):
+            reason = await self._remove(orphan)
+            if reason is not None:
                 staying.append(orphan)
                 titles_by_reason[reason].append(syncs.title(orphan, with_namespace=True))
         set_orphans(record, staying)
@@ -113,10 +114,11 @@ class _Pruning:
                 sentences.append(f"the repository no longer has {listed(titles)}; {reason}")
             record.message = "; ".join(sentences)[:_MAX_MESSAGE_LENGTH]
 
-    async def _remove(self, orphan: SyncObject) -> str:
-        """Return why something of the orphan stays, or "" if it is no orphan any more."""
-        if identity(orphan) in self._deployed:
-            return ""
+    async def _remove(self, orphan: SyncObject) -> str | None:
+        """Remove what the rules allow. Return why something stays, or None if the orphan can be forgotten."""
+        is_deployed_again = identity(orphan) in self._deployed
+        if is_deployed_again:
+            return None
         try:
             if syncs.is_stack(orphan):
                 return await self._remove_stack(orphan)
@@ -124,26 +126,28 @@ class _Pruning:
         except H9sError as error:
             return error.message
 
-    async def _remove_object(self, orphan: SyncObject) -> str:
+    async def _remove_object(self, orphan: SyncObject) -> str | None:
         (obj,) = await read_entries(self._client, [orphan])
         if isinstance(obj, H9sError):
             raise obj
+        if obj is None:
+            return None
         # One that was not applied is somebody else's, and only has the same name.
-        if obj is None or not was_applied(obj, DEFAULT_MANAGER):
-            return ""
+        if not was_applied(obj, DEFAULT_MANAGER):
+            return None
         if reason := await self._data.obstacle([obj]) or self._why_off() or self._why_maybe_moved(orphan):
             return reason
         await self._client.commit([operations.delete(obj, propagation_policy="Background")])
         self._state.note_pruned(syncs.title(orphan, with_namespace=True))
-        return ""
+        return None
 
-    async def _remove_stack(self, orphan: SyncObject) -> str:
+    async def _remove_stack(self, orphan: SyncObject) -> str | None:
         stack = stack_named_by(orphan)
         members = await read_members(self._client, stack)
         removable = [each for each in members if not isinstance(each, PersistentVolumeClaim)]
         # Its printed manifests may have taken the place of its Compose file.
         if any(identity(entry_of(each)) in self._deployed for each in removable):
-            return ""
+            return None
         if removable:
             reason = (
                 self._why_off()
@@ -156,7 +160,7 @@ class _Pruning:
             await self._delete_stack(orphan)
         if len(removable) < len(members):
             return f"only its volumes are left, which `howbectl stack rm --volumes {stack.arguments}` deletes"
-        return ""
+        return None
 
     async def _delete_stack(self, orphan: SyncObject) -> None:
         title = syncs.title(orphan, with_namespace=True)
@@ -199,10 +203,7 @@ class _Pruning:
 
         origins = [each.metadata.annotations.get(syncs.ORIGIN, "") for each in members]
         is_from_sync = any(origin.startswith(f"{self._state.name}@") for origin in origins)
-        # `stack redeploy --force` brings a pruned stack back, with the annotation that it had.
-        later = revisions_since(history, orphan.revision)
-        is_brought_back = any(revision.action == REDEPLOY and revision.gap for revision in later)
-        if is_brought_back or not is_from_sync:
+        if not is_from_sync or _was_brought_back(history, since=orphan.revision):
             return f"somebody else has deployed or deleted its services since then, {advice}"
         return ""
 
@@ -212,6 +213,15 @@ class _Pruning:
         history = await _read_history(self._client, stack_named_by(record.stack))
         obstacle = await _obstacle_to_services(self._data, record, history)
         return obstacle or f"{_NEXT_DEPLOY} revert a manual change"
+
+
+def _was_brought_back(history: StackHistory, *, since: int) -> bool:
+    """Return whether `stack redeploy --force` may have brought the stack back after it was pruned.
+
+    Its objects do not show that, because they get the sync's annotation again. But pruning makes no revision,
+    so the redeploy after it records a gap.
+    """
+    return any(revision.action == REDEPLOY and revision.gap for revision in revisions_since(history, since))
 
 
 async def _read_history(client: Client, stack: Stack) -> StackHistory:

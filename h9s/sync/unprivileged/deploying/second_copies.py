@@ -4,14 +4,14 @@ A folder whose stack does not exist yet is refused if another stack, which no ot
 *original*:
 
 1. It has the same name in another namespace.
-2. It has volumes, and was deployed from this folder.
-3. It has volumes, and services of the same names. If it still runs although its folder has left the
-   repository, one such service is enough.
+2. It has volumes, and its services have the same names as the folder's.
+3. It has volumes, and was deployed from this folder.
+4. It has volumes, its folder has left the repository, and it still runs one of this folder's services.
 
 A stack's last revision says where it came from, and which services it had even if it was removed since. A
 stack without a revision is judged by the services that it runs.
 
-The option `name` answers the question that rules 2 and 3 ask, and turns them off. The option `namespace`
+The option `name` answers the question that rules 2 to 4 ask, and turns them off. The option `namespace`
 limits all rules to that namespace.
 """
 
@@ -135,7 +135,7 @@ def _refusal(
         return ""
 
     services = _service_names(content.project.services)
-    if services in (existing.running_services, _service_names(existing.revision.services)):
+    if _has_same_services(existing, services):
         likeness = f"it has the same services as the stack {other.name}"
     elif _is_from_folder(state, due, other, existing.revision):
         likeness = f"the stack {other.name} was deployed from this folder"
@@ -150,6 +150,12 @@ def _refusal(
         f"{likeness}. To keep that stack and its volumes, give the folder {options} in {syncs.OPTIONS_FILE}."
         f" For a new stack with empty volumes, give it `name: {own.name}`"
     )
+
+
+def _has_same_services(existing: ExistingStack, services: set[str]) -> bool:
+    if services == existing.running_services:
+        return True
+    return services == _service_names(existing.revision.services)
 
 
 def _is_from_folder(state: RunState, due: DueFolder, other: Stack, revision: StackRevision) -> bool:

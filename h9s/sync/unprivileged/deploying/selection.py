@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from pathlib import Path
 
 from h9s._pb.stack_history_pb2 import StackHistory, StackRevision
@@ -29,6 +30,17 @@ from h9s.sync.unprivileged.reading.folders import Folder
 _TEXT_CHARACTERS = 200_000
 #: In these states, a record's fingerprint is that of files which a run has set out to deploy.
 _STATES_WITH_FINGERPRINT = (syncs.SYNCED, syncs.DIFFERS, syncs.FAILED, syncs.PENDING, syncs.PLANNED)
+
+
+class _Reason(Enum):
+    """Why a folder is due."""
+
+    #: Rule 1.
+    CHANGED = auto()
+    #: Rule 2, after a deploy that has failed.
+    RETRY = auto()
+    #: Rule 2, in its other cases.
+    WORK_LEFT = auto()
 
 
 @dataclass(frozen=True)
@@ -49,31 +61,43 @@ class Selection:
         for folder in folders:
             state.records.setdefault(folder.path, SyncFolder(path=folder.path))
 
-        changed = {folder.path for folder in folders if self._is_changed(folder)}
-        candidates = []
+        reasons: dict[str, _Reason] = {}
         for folder in folders:
-            path = folder.path
-            if path in changed or path in with_services_to_prune or self._is_unfinished(state.records[path]):
-                candidates.append(folder)
-        histories = self.read_histories([state.records[folder.path] for folder in candidates])
+            if reason := self._reason_for(folder, with_services_to_prune):
+                reasons[folder.path] = reason
+        histories = self.read_histories([state.records[path] for path in reasons])
 
-        retried = set()
-        for folder in candidates:
-            record = state.records[folder.path]
-            history = histories.get(folder.path)
-            if folder.path in changed:
-                _note_revision(record, history)
-            elif history is not None and (rollback := rollback_since(history, record.stack.revision)):
-                self._leave_alone(record, rollback)
-                continue
-            if record.state == syncs.FAILED and folder.path not in changed:
-                retried.add(folder.path)
-            else:
-                self._mark_pending(record)
-            self._add_due(folder, history, room=_TEXT_CHARACTERS // len(folders))
+        for folder in folders:
+            if reason := reasons.get(folder.path):
+                room = _TEXT_CHARACTERS // len(folders)
+                self._add_or_leave_alone(folder, reason, histories.get(folder.path), room)
 
         parts.remove_skipped(state, self.checkout)
-        return sorted(state.due, key=lambda due: _rank(due, is_retry=due.path in retried))
+        return sorted(state.due, key=lambda due: _rank(due, is_retry=reasons.get(due.path) is _Reason.RETRY))
+
+    def _reason_for(self, folder: Folder, with_services_to_prune: Container[str]) -> _Reason | None:
+        """Apply rules 1 and 2. This changes no record."""
+        record = self.state.records[folder.path]
+        if self._is_changed(folder):
+            return _Reason.CHANGED
+        if folder.path in with_services_to_prune or self._is_unfinished(record):
+            return _Reason.RETRY if record.state == syncs.FAILED else _Reason.WORK_LEFT
+        return None
+
+    def _add_or_leave_alone(
+        self, folder: Folder, reason: _Reason, history: StackHistory | None, room: int
+    ) -> None:
+        """Apply rule 3, and update the folder's record."""
+        record = self.state.records[folder.path]
+        if reason is _Reason.CHANGED:
+            _note_revision(record, history)
+        elif history is not None and (rollback := rollback_since(history, record.stack.revision)):
+            self._leave_alone(record, rollback)
+            return
+        # A folder that is retried keeps showing its failure meanwhile.
+        if reason is not _Reason.RETRY:
+            self._mark_pending(record)
+        self._add_due(folder, history, room)
 
     def _is_changed(self, folder: Folder) -> bool:
         record = self.state.records[folder.path]
