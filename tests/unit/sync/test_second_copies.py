@@ -70,15 +70,19 @@ LEFT = SyncFolder(path="old", state=syncs.ORPHANED, orphans=[OLD])
 ORIGINALS = {
     "no revision": (existing("old", "web", "db"), "it has the same services as the stack old"),
     "removed": (
-        existing("old", revision=StackRevision(services=dict.fromkeys(("web", "db"), RevisionService()))),
+        existing(
+            "old", revision=StackRevision(number=1, services=dict.fromkeys(("web", "db"), RevisionService()))
+        ),
         "it has the same services as the stack old",
     ),
     "by howbectl": (
-        existing("old", "other", revision=StackRevision(folder="shop")),
+        existing("old", "other", revision=StackRevision(number=1, folder="shop")),
         "the stack old was deployed from this folder",
     ),
     "by the sync": (
-        existing("old", "other", revision=StackRevision(git=GitOrigin(sync="home", folder="apps/shop"))),
+        existing(
+            "old", "other", revision=StackRevision(number=1, git=GitOrigin(sync="home", folder="apps/shop"))
+        ),
         "the stack old was deployed from this folder",
     ),
 }
