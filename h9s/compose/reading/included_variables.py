@@ -29,17 +29,18 @@ class IncludedEnvFiles:
     ) -> Variables:
         """Return the variables of an included project: those of the including one, then those of the `named`
         files, or else of the `.env` in its folder."""
-        paths = [os.path.abspath(each) for each in named]
-        self._named.update(paths)
+        # The paths are read as they are written, because `..` after a link leads elsewhere than it seems.
+        paths = list(named)
+        self._named.update(map(os.path.abspath, named))
         if not named and files.disk().is_file(files.admitted(folder / ".env")):
-            paths = [str(folder / ".env")]
+            paths = [folder / ".env"]
         values: dict[str, str] = {}
         origins: dict[str, str] = {}
         with files.recording() as files_read:
             for path in paths:
                 found = read_env_file(path, outer, warn, earlier=values)
                 values |= found
-                origins |= dict.fromkeys(found, path)
+                origins |= dict.fromkeys(found, os.path.abspath(path))
         self._files |= files_read.files
         return outer.with_defaults(values, origins)
 
