@@ -85,6 +85,23 @@ def test_a_pasted_file_gets_a_name_variables_and_further_files(api, namespace, p
     assert content["variables"] == [{"name": "DB_PASSWORD", "value": PASSWORD}]
 
 
+def test_stored_variables_are_shown_before_the_first_check(api, namespace, page):
+    deploy(api, namespace)
+    page.route("**/submissions?*", lambda _: None)
+    page.goto(f"#/stacks/{namespace}/shop/files")
+    expect(page.get_by_label("DB_PASSWORD", exact=True)).to_have_value(PASSWORD)
+    expect(section(page, "Variables")).to_contain_text("Looking for variables")
+
+
+def test_the_banner_of_a_failed_revision_offers_the_rollback(api, namespace, page):
+    deploy(api, namespace, RUNNING)
+    page.goto(f"#/stacks/{namespace}/shop")
+    expect(page.locator(".object-title .status")).to_have_text("Up")
+    deploy(api, namespace, RUNNING.replace("[sleep, '3600']", "[sh, -c, 'exit 3']\n    restart: always"))
+    click(page, "Roll back")
+    expect(page.get_by_role("dialog")).to_contain_text("back to revision 1")
+
+
 def test_a_chosen_folder_fills_a_writable_mount_once(api, namespace, page, tmp_path):
     (tmp_path / "data").mkdir()
     (tmp_path / "data/greeting").write_text("hello from a folder\n")
@@ -172,9 +189,13 @@ def test_a_service_gets_a_host_name_in_one_step(api, namespace, page):
     dialog.get_by_label("Host name").fill("shop.example.test")
     dialog.get_by_label("Port").fill("8080")
     expect(dialog.locator("ins")).to_contain_text("x-h9s-host: shop.example.test:8080")
+    dialog.get_by_label("Host name").fill("http://shop.example.test")
+    expect(dialog.locator("ins")).to_contain_text("x-h9s-host: http://shop.example.test:8080")
     check_accessibility(page)
     confirm(dialog)
     expect(page.get_by_role("list", name="Published")).to_contain_text("shop.example.test")
+    link = page.get_by_role("list", name="Published").get_by_role("link")
+    expect(link).to_have_attribute("href", re.compile(r"^http://shop\.example\.test"))
 
 
 def test_the_summary_shows_causes_tags_warnings_and_changes_by_hand(api, namespace, page):

@@ -47,6 +47,9 @@ export const clockTime = (time) => TIME.format(new Date(time));
 
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
+/** Like `capitalized`, but a key path or a file's name at the start stays as it is written. */
+export const capitalizedMessage = (message) => (/^\S+[.:]\S/.test(message) ? message : capitalized(message));
+
 /** At most `length` characters, and an ellipsis if there were more. */
 export const truncated = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text);
 

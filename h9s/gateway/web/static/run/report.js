@@ -3,7 +3,7 @@
 import { button, notice, objectLink, status, text } from "../components/basics.js";
 import { icon } from "../components/icons.js";
 import { h, useStyles } from "../core/dom.js";
-import { capitalized, count, integer, truncated } from "../core/format.js";
+import { capitalizedMessage, count, integer, truncated } from "../core/format.js";
 import { goToLine, levelOf } from "./editor.js";
 
 await useStyles(new URL("../styles/run.css", import.meta.url));
@@ -29,7 +29,7 @@ export function checkStatus({ result, error, isChecking, isWriting }, idle = "")
   return h("span", { class: "small", role: "status" }, state.label && status(state));
 }
 
-export const failure = ({ error }) => error && notice("error", text(capitalized(error.message)));
+export const failure = ({ error }) => error && notice("error", text(capitalizedMessage(error.message)));
 
 /** `onsubmit` gets the options of `submit`. */
 export function submitButton(submission, label, onsubmit) {
@@ -83,7 +83,7 @@ function problemRow(problem, onshow) {
     h(
       "div",
       null,
-      h("p", null, text(capitalized(message))),
+      h("p", null, text(capitalizedMessage(message))),
       h(
         "p",
         { class: "muted small" },

@@ -8,7 +8,7 @@ import { nameConfirmation } from "../components/fields.js";
 import { confirmAction, toast } from "../components/overlays.js";
 import { query } from "../core/async.js";
 import { h } from "../core/dom.js";
-import { capitalized, listed } from "../core/format.js";
+import { capitalized, capitalizedMessage, listed } from "../core/format.js";
 import { href, navigate } from "../core/router.js";
 import { losesData } from "../object/actions/consequences.js";
 import { act } from "./api.js";
@@ -87,14 +87,14 @@ const dryRun = (stack, spec) =>
 
 const preview = ({ value, error }, show) =>
   error
-    ? notice("error", text(capitalized(error.message)))
+    ? notice("error", text(capitalizedMessage(error.message)))
     : value
-      ? [show(value), value.warnings.map((each) => notice("warning", text(`${capitalized(each)}.`)))]
+      ? [show(value), value.warnings.map((each) => notice("warning", text(`${capitalizedMessage(each)}.`)))]
       : loadingState();
 
 /** Show the warnings that the dry run did not have. */
 function warnOfNew({ warnings }, planned) {
-  for (const each of warnings) if (!planned.warnings.includes(each)) toast(capitalized(each), "warning");
+  for (const each of warnings) if (!planned.warnings.includes(each)) toast(capitalizedMessage(each), "warning");
 }
 
 function control(stack, { action, about }, service) {

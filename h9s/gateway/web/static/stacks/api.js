@@ -12,7 +12,8 @@ const STACKS = describeResource("h9s.io/v1", "Stack", "stacks");
 const ACTIONS = describeResource("h9s.io/v1", "StackAction", "stackactions");
 /** A stack exists as long as it has an object of one of these kinds. */
 export const STACK_KINDS = ["Deployment", "StatefulSet", "DaemonSet", "Job", "PersistentVolumeClaim"];
-const SOURCES = [...STACK_KINDS, "Pod", "Node", "Service", "EndpointSlice", "Ingress", "Sync", "ConfigMap"];
+const SOURCES = [...STACK_KINDS, "Pod", "Node", "Service", "EndpointSlice", "Ingress", "Sync"];
+const HISTORY_LABEL = "h9s.io/history-of";
 const [LOOK_MS, FRESH_MS, REST_FACTOR] = [1000, 15_000, 10];
 
 export const stackHref = ({ namespace, name }, tab = "") =>
@@ -20,6 +21,15 @@ export const stackHref = ({ namespace, name }, tab = "") =>
 
 /** The health of a stack's status, of one of its services, or of its sync. */
 export const healthIn = ({ diagnosis }) => healthFrom(diagnosis);
+
+/** A text that changes with the history of any stack, and with no other ConfigMap. */
+const historyVersions = memoized(["ConfigMap"], () =>
+  cluster
+    .all("ConfigMap")
+    .filter(({ metadata }) => metadata.labels?.[HISTORY_LABEL])
+    .map(({ metadata }) => metadata.resourceVersion)
+    .join(),
+);
 
 /**
  * Returns a function that gives the query for the stacks in some namespaces, where "" means all. The gateway is
@@ -33,7 +43,7 @@ export function followStacks(signal) {
     let last = { version: null, time: 0, items: [] };
     let restUntil = 0;
     async function load() {
-      const [current, time] = [version(), performance.now()];
+      const [current, time] = [version(historyVersions()), performance.now()];
       if (current === last.version && (at || time - last.time < FRESH_MS)) return last.items;
       // On a large and busy cluster, this keeps the gateway from working for one tab all the time.
       if (time < restUntil) return last.items;

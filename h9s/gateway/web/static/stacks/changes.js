@@ -8,7 +8,7 @@ import { selectField, textField } from "../components/fields.js";
 import { confirmAction, toast } from "../components/overlays.js";
 import { perArguments, query, sleep } from "../core/async.js";
 import { h } from "../core/dom.js";
-import { capitalized } from "../core/format.js";
+import { capitalizedMessage } from "../core/format.js";
 import { checkbox } from "../nodes/plan.js";
 import { act, submit } from "./api.js";
 import { Preview, asSentence } from "./preview.js";
@@ -73,7 +73,7 @@ function confirmChange({ title, label, intro, input = () => true, pause = 0, run
   async function action() {
     const planned = current().value;
     const done = await run({});
-    for (const each of done.warnings) if (!planned.warnings.includes(each)) toast(capitalized(each), "warning");
+    for (const each of done.warnings) if (!planned.warnings.includes(each)) toast(capitalizedMessage(each), "warning");
     return ondone(done);
   }
 
@@ -138,7 +138,8 @@ export function confirmHost(stack) {
         { class: "muted small" },
         withCode(
           "The name is written into the Compose file as `x-h9s-host`, in place of any that the key has. " +
-            "Leave the port empty if the file names only one.",
+            "Leave the port empty if the file names only one. " +
+            "`http://HOST` gives plain HTTP, which needs no certificate.",
         ),
       ),
     ],

@@ -47,6 +47,7 @@ export class StackDraft {
   /** `stack` is the one to change, if any, and `content` its stored files and variables. */
   constructor(stack = null, content = null) {
     this.isEdit = Boolean(content);
+    this.storedVariables = content?.variables ?? [];
     this.files = content ? [...content.files] : [{ path: MAIN_FILE, text: "", size: 0 }];
     if (stack) {
       Object.assign(this.fields, { name: stack.metadata.name, namespace: stack.metadata.namespace });

@@ -49,7 +49,10 @@ export const noText = ({ size, data }) =>
     detail: `It has ${bytes(size)}.`,
   });
 
-/** Props: the `variables` that the files use, the `typed` values, and `onenv(files)` for a chosen `.env`. */
+/**
+ * Props: the `variables` that the files use, `isLoading` while more may come, the `typed` values, and `onenv(files)`
+ * for a chosen `.env`.
+ */
 function Variables() {
   let isRevealed = false;
 
@@ -86,7 +89,7 @@ function Variables() {
     );
   }
 
-  return ({ variables, typed, onenv }) =>
+  return ({ variables, isLoading, typed, onenv }) =>
     card(
       {
         title: "Variables",
@@ -103,7 +106,10 @@ function Variables() {
         "div",
         { class: "stacks-fields" },
         variables.map((each) => field(each, typed)),
-        !variables.length && h("p", { class: "muted" }, "Each ${VARIABLE} in the files gets a field here."),
+        isLoading && h("p", { class: "muted" }, "Looking for variables in the files…"),
+        !isLoading &&
+          !variables.length &&
+          h("p", { class: "muted" }, "Each ${VARIABLE} in the files gets a field here."),
       ),
     );
 }
@@ -147,8 +153,8 @@ function optionsCard({ fields, options }, composeFiles = []) {
 export function StackEditor({ draft, isNew, hasFocus }, signal) {
   const submission = new Submission(signal);
   let [chosen, fileError, isDragging, isEarlierRelease] = [0, null, false, false];
-  /** What the last check has said about the stack. It stays while a check fails. */
-  let known = { variables: [] };
+  /** What the last check has said about the stack. It stays while a check fails. At first, it is what is stored. */
+  let known = { variables: draft.storedVariables };
   /** The name and namespace for which the user has agreed to replace an existing stack. */
   let replaced = null;
 
@@ -316,6 +322,7 @@ export function StackEditor({ draft, isNew, hasFocus }, signal) {
     endOutdatedConsent();
     submission.follow(spec());
     if (submission.result?.stack?.variables) known = submission.result.stack;
+    const isFirstCheck = submission.isChecking && !submission.result;
     const onsubmit = () => isReady() && confirmDeploy(isEarlierRelease ? nameInText() : known.name, spec(), ondeployed);
     return h(
       "div",
@@ -334,7 +341,13 @@ export function StackEditor({ draft, isNew, hasFocus }, signal) {
           "div",
           { class: "stack" },
           isNew && !isEarlierRelease && nameCard(),
-          !isEarlierRelease && h(Variables, { variables: known.variables, typed: draft.variables, onenv: addEnv }),
+          !isEarlierRelease &&
+            h(Variables, {
+              variables: known.variables,
+              isLoading: isFirstCheck,
+              typed: draft.variables,
+              onenv: addEnv,
+            }),
           !isEarlierRelease && optionsCard(draft, known.composeFiles),
         ),
         checkCard(onsubmit, ondiscard),

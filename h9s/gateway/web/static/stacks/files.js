@@ -79,6 +79,8 @@ function whyReadOnly(stack) {
   );
 }
 
+const loadingCard = () => card({ title: "Loading the files" }, loadingState());
+
 function whyHidden() {
   if (cluster.isPast)
     return emptyState({ icon: "history", title: "Files are not shown for the past", action: backToNow() });
@@ -119,9 +121,9 @@ export default function FilesTab({ stack: { metadata } }, signal) {
 
   function content(stack) {
     if (cluster.isPast || mayReadFiles(stack) === false) return card({}, whyHidden());
-    if (mayDeploy(stack) === undefined) return loadingState();
+    if (mayDeploy(stack) === undefined) return loadingCard();
     const { value, error, isLoading } = contentOf(stack.status.revision);
-    if (isLoading) return loadingState();
+    if (isLoading) return loadingCard();
     // The gateway answers 400 if the Secrets of the revision are gone.
     if (error && error.code !== 400) return card({}, errorState(error));
     const lack = error ? `${capitalized(error.message)}.` : "This stack has no stored files yet.";

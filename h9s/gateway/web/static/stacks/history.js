@@ -38,6 +38,15 @@ export function differencesNotice(stack) {
   );
 }
 
+/** The way back from a last revision that is not up. */
+export function rollbackButton(stack) {
+  const { history = [], revision, rollbackRevision } = stack.status;
+  const last = history.find((each) => each.number === revision);
+  if (last?.outcome !== "NotUp" || !rollbackRevision || !mayDeploy(stack)) return null;
+  const onclick = () => confirmRollback(stack, rollbackRevision);
+  return h("p", null, button("Roll back", { icon: "undo", title: `To revision ${rollbackRevision}`, onclick }));
+}
+
 export function warningsCard({ status: { warnings = [], revision } }) {
   const row = (each) => h("li", null, status({ level: "warning", label: withCode(each) }));
   return (

@@ -26,7 +26,7 @@ import { sizeOf } from "../lists/wording.js";
 import { serviceButtons, stackButtons } from "./actions.js";
 import { followStacks, healthIn, stackHref } from "./api.js";
 import { confirmHost, isFromGit, mayDeploy } from "./changes.js";
-import { differencesNotice, historyTab, warningsCard } from "./history.js";
+import { differencesNotice, historyTab, rollbackButton, warningsCard } from "./history.js";
 
 await useStyles(new URL("../styles/object.css", import.meta.url));
 await useStyles(new URL("../styles/stacks.css", import.meta.url));
@@ -174,7 +174,8 @@ export function StackPage({ namespace, name }, signal) {
     const advice = isUnwell(health) && nextStep(health, isLogs ? "" : stackHref(place, "logs"));
     return [
       error && notice("warning", "This may be out of date: ", text(error.message)),
-      health.cause && notice(health.level, h("p", null, text(health.cause)), advice),
+      health.cause &&
+        notice(health.level, h("p", null, text(health.cause)), advice, isUnwell(health) && rollbackButton(stack)),
       !isLogs && differencesNotice(stack),
       tabs(
         "Parts of this stack",

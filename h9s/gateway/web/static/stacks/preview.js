@@ -2,7 +2,7 @@
 
 import { button, notice, status, text, withCode } from "../components/basics.js";
 import { h, useStyles } from "../core/dom.js";
-import { capitalized, count, integer, listed, truncated } from "../core/format.js";
+import { capitalizedMessage, count, integer, listed, truncated } from "../core/format.js";
 import { findingText, levelOf } from "../overview/findings.js";
 
 await useStyles(new URL("../styles/maintenance.css", import.meta.url));
@@ -21,7 +21,7 @@ const FATES = {
 };
 
 /** A message of the gateway. One that begins with the path of a file or a key keeps its spelling. */
-export const asSentence = (message) => withCode(/^\S+[.:]\S/.test(message) ? message : capitalized(message));
+export const asSentence = (message) => withCode(capitalizedMessage(message));
 
 const section = (title, aside, ...children) =>
   h("section", { "aria-label": title }, h("div", { class: "row between" }, h("h3", null, title), aside), children);
