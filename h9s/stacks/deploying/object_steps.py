@@ -20,6 +20,7 @@ from h9s._pb.core_pb2 import PodTemplateSpec
 from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
 from h9s.api import conditions
+from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.ownership import ApplyOptions, apply_document
 from h9s.api.managed_fields.steps import Action, Step, step_towards
@@ -100,12 +101,18 @@ def _without_leftovers(
         del live.metadata.annotations[ROLLBACK]
     if is_rolled_back or was_changed:
         _clear_template(live.spec.template, manifest.spec.template)
-    if was_changed:
-        # These are the settings of updates, such as `paused`.
-        for field, _ in live.spec.ListFields():
-            if field.name not in ("selector", "template", "replicas"):
-                live.spec.ClearField(field.name)  # type: ignore[arg-type]
+    if was_changed and _update_settings(live) != _update_settings(manifest):
+        for name in _update_settings(live):
+            live.spec.ClearField(name)  # type: ignore[arg-type]
     return live
+
+
+def _update_settings(workload: Deployment | DaemonSet) -> dict[str, object]:
+    """Return the fields of the spec that say how it is updated, such as `paused`, with their defaults."""
+    complete = copy.deepcopy(workload)
+    set_defaults(complete)
+    fields = {field.name: value for field, value in complete.spec.ListFields()}
+    return {name: value for name, value in fields.items() if name not in ("selector", "template", "replicas")}
 
 
 def _clear_template(template: PodTemplateSpec, wanted: PodTemplateSpec) -> None:

@@ -67,7 +67,7 @@ def rewrite(name: str, change: Callable[[StackHistory, RevisionContent], None]) 
         history = await storage.read_history(client, stack)
         content = await storage.read_content(client, stack, history.revision())
         change(history.record, content)
-        secrets = storage.content_secrets(stack, 1, content, "0a1b2c3d")
+        secrets = storage.content_secrets(stack, 1, content, client.rng.randbytes(4).hex())
         history.revision().content_secrets[:] = [each.metadata.name for each in secrets]
         await client.commit(storage.write_operations(history, history.record, secrets, ()))
 
@@ -290,7 +290,7 @@ def test_a_forged_revision_stays_in_its_folder_and_off_the_terminal(howbectl: Ho
 
     def forge(record: StackHistory, content: RevisionContent) -> None:
         revision = record.revisions[-1]
-        revision.author, revision.time = f"{ESCAPE}\n9", 2**62
+        revision.author, revision.time = f"{ESCAPE}\n9", 10**11
         revision.changes.append(f"{ESCAPE}\n9")
         for path in ("../" * 40 + "up", f"{os.getcwd()}/absolute", f"a/../../{ESCAPE}"):
             content.files[path].CopyFrom(StoredFile(content=ESCAPE.encode(), mode=0o4755))
@@ -308,6 +308,8 @@ def test_a_forged_revision_stays_in_its_folder_and_off_the_terminal(howbectl: Ho
 
     rewrite("forged", lambda _, content: content.files["compose.yaml/x"].CopyFrom(StoredFile()))
     assert "both a file and a folder" in howbectl("stack config forged --output-dir second").stderr
+    rewrite("forged", lambda record, _: setattr(record.revisions[-1], "time", 2**62))
+    assert "is damaged" in howbectl("stack history forged").stderr
     assert not Path("second").exists()
 
 
