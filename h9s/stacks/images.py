@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.images_pb2 import LoadedImage
+from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.api.workloads.pods import all_containers
 from h9s.client.images import remove_images
 from h9s.errors import ForbiddenError
@@ -14,9 +15,6 @@ from h9s.stacks.members import Stack, plain_name
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
-
-#: How the names of all built images begin.
-BUILT_PREFIX = "localhost/h9s/"
 
 
 def image_prefix(stack: Stack) -> str:

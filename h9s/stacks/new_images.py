@@ -17,9 +17,9 @@ from h9s._pb.core_pb2 import Container, Pod
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_name
 from h9s.api.stacks.stack_labels import IMAGE_ID_PATH, NEW_IMAGE, PULL_SUFFIX, STILL_PULLING
+from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, H9sError, RefusedError, TimeoutExpiredError, UnavailableError
-from h9s.stacks.images import BUILT_PREFIX
 from h9s.stacks.members import Workload, service_of
 
 if TYPE_CHECKING:

@@ -9,6 +9,8 @@ import re
 #: The members of a network have a label that is one of these prefixes and the network's name. The first is
 #: for a network that stacks share, and the second for a stack's own network.
 SHARED_NETWORK, OWN_NETWORK = "shared-network.h9s.io/", "network.h9s.io/"
+#: How the names of the images that deploys have built begin.
+BUILT_PREFIX = "localhost/h9s/"
 #: Leaves room for endings such as `-node-ports` and a hash.
 _MAX_NAME = 48
 

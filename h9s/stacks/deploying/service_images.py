@@ -17,13 +17,13 @@ from h9s._pb.stack_history_pb2 import RevisionService, StackHistory, StackRevisi
 from h9s.api.images.loaded_images import holders
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks.stack_history import without_restart_marks
+from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.api.workloads.pod_templates import same_template
 from h9s.client.reporter import Reporter
 from h9s.compose.conversion.context import label_value
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks.deploying.existing import Existing
 from h9s.stacks.deploying.request import DeployRequest
-from h9s.stacks.images import BUILT_PREFIX
 from h9s.stacks.members import Workload, images_of, service_of
 from h9s.stacks.new_images import mark_of
 from h9s.syntax.image_names import short_name

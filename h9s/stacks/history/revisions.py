@@ -19,9 +19,9 @@ from h9s.api.stacks.stack_history import (
     Difference,
     deployed_object,
 )
+from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.api.volumes import host_folders
 from h9s.diagnosis.verdict import listed
-from h9s.stacks.images import BUILT_PREFIX
 from h9s.stacks.members import Workload, images_of, service_of
 from h9s.stacks.new_images import mark_of
 

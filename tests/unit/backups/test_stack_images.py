@@ -13,10 +13,10 @@ from h9s._pb.stack_history_pb2 import StackHistory
 from h9s.api.backups import backups
 from h9s.api.images import loaded_images
 from h9s.api.stacks.stack_history import HISTORY_LABEL, NOT_UP, UP, history_name, with_history
+from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.backups import objects
 from h9s.backups.present import Present
 from h9s.backups.restore_plan import RestorePlan
-from h9s.stacks.images import BUILT_PREFIX
 from tests.unit.backups.cluster_state import State
 
 #: The outcome of each revision, by the name of its image's archive. A rollback returns to `good`.
