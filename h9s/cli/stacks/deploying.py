@@ -16,7 +16,6 @@ from h9s.cli.plans import Question
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.reporter import TerminalReporter
 from h9s.cli.stacks.builder import DockerBuilder
-from h9s.cli.stacks.waiting import wait_for_services
 from h9s.compose import LOST
 from h9s.errors import ConflictError, ForbiddenError, H9sError
 from h9s.stacks.deploying.deploy import deploy
@@ -90,6 +89,9 @@ def _print_result(request: DeployRequest, result: DeployResult) -> None:
 
 
 async def _wait(client: Client, stack: Stack, result: DeployResult, output: Output) -> None:
+    # A deploy that does not wait starts faster without the rules of `why`.
+    from h9s.cli.stacks.waiting import wait_for_services
+
     await wait_for_services(
         client,
         stack,

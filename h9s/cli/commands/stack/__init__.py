@@ -20,10 +20,6 @@ from h9s.cli.options import group, pass_session
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
-from h9s.cli.stacks import tables
-from h9s.cli.stacks.history import last_revisions
-from h9s.diagnosis.reading import Reader
-from h9s.diagnosis.stacks import is_up
 from h9s.diagnosis.verdict import one_line
 from h9s.programs.command_line import combined
 from h9s.stacks.members import (
@@ -86,6 +82,10 @@ for _command in (
 @pass_session
 def _list(session: Session, quiet: bool, output: str) -> None:
     """List the stacks of all namespaces, or of the one that -n names."""
+    from h9s.cli.stacks import tables
+    from h9s.cli.stacks.history import last_revisions
+    from h9s.diagnosis.reading import Reader
+    from h9s.diagnosis.stacks import is_up
 
     async def read(client: Client, namespace: str) -> list[list[str]]:
         found = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
@@ -103,6 +103,8 @@ def _list(session: Session, quiet: bool, output: str) -> None:
 @pass_session
 def _services(session: Session, name: str, quiet: bool, output: str) -> None:
     """List the services of a stack, with their published ports."""
+    from h9s.cli.stacks import tables
+    from h9s.diagnosis.reading import Reader
 
     async def work(client: Client) -> list[list[str]]:
         stack = await existing_stack(session, client, name)
@@ -120,6 +122,8 @@ def _services(session: Session, name: str, quiet: bool, output: str) -> None:
 @pass_session
 def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
     """List the pods of a stack, and what keeps them from being ready."""
+    from h9s.cli.stacks import tables
+    from h9s.diagnosis.reading import Reader
 
     async def work(client: Client) -> None:
         stack = await existing_stack(session, client, name)

@@ -23,7 +23,6 @@ from h9s.cli.errors import print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.session import Session
-from h9s.diagnosis.workloads import rolled_back
 from h9s.errors import CommandError
 from h9s.programs.command_line import combined, goes_on_despite
 from h9s.stacks.members import (
@@ -111,6 +110,7 @@ def _control(
     unnamed volumes are lost."""
     from h9s.cli.stacks.removal import wait_until_stopped
     from h9s.cli.stacks.waiting import wait_for_services
+    from h9s.diagnosis.workloads import rolled_back
     from h9s.stacks.controls import Control, control_services
 
     control = Control(action)
