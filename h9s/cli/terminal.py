@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from concurrent.futures import CancelledError
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
@@ -18,7 +18,8 @@ from h9s._pb import api_pb2, core_pb2
 from h9s.api.workloads.pods import all_containers, is_terminal
 from h9s.cli.resources.read import watch_object
 from h9s.cli.resources.waiting import first, waiting_for
-from h9s.errors import CommandError, H9sError, UnavailableError
+from h9s.concurrency.time_limit import time_limit
+from h9s.errors import CommandError, H9sError, TimeoutExpiredError, UnavailableError
 from h9s.presentation.columns.pods import pod_status
 
 if TYPE_CHECKING:
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 
 _CHUNK_BYTES = 65536
 _CHUNKS_AHEAD = 8
+#: How long to ask whether a command was refused, after its connection has broken.
+_REFUSAL_SECONDS = 3.0
 _PROMPT = "If you don't see a command prompt, try pressing enter."
 
 
@@ -217,7 +220,30 @@ async def execute(
         call = await client.exec(start)
     except UnavailableError as error:
         raise CommandError(f"the command could not be started: {error.message}") from error
-    return await stream_until_exit(call, tty=tty, interactive=interactive)
+    try:
+        return await stream_until_exit(call, tty=tty, interactive=interactive)
+    except CommandError:
+        if interactive:
+            await _raise_refusal(client, start)
+        raise
+
+
+async def _raise_refusal(client: Client, start: api_pb2.ExecRequest.Start) -> None:
+    """Raise the error with which the apiserver refuses this command, if it does.
+
+    If input is sent just after a refusal, gRPC reports a broken connection instead. A dry run sends no input.
+    """
+    dry_run = api_pb2.ExecRequest.Start()
+    dry_run.CopyFrom(start)
+    dry_run.dry_run, dry_run.keep_open = True, False
+    # If no apiserver answers, the caller's error about the connection is the right one.
+    with suppress(UnavailableError, TimeoutExpiredError, TimeoutError):
+        async with time_limit(_REFUSAL_SECONDS):
+            call = await client.exec(dry_run)
+            try:
+                await call.read()
+            finally:
+                call.cancel()
 
 
 async def attach(

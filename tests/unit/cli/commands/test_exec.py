@@ -11,7 +11,7 @@ import pytest
 
 from h9s._pb import api_pb2
 from h9s.cli.terminal import raw_mode
-from h9s.errors import UnavailableError
+from h9s.errors import ForbiddenError, UnavailableError
 from tests.builders.pods import reported_pod
 from tests.builders.workloads import deployment
 from tests.unit.cli.conftest import Howbectl
@@ -64,6 +64,21 @@ def test_an_unreachable_howbelet_is_one_clear_message(
     assert howbectl("exec web -- ls").stderr == (
         "error: the connection to the command was lost: the howbelet of node 'n1' does not answer\n"
     )
+
+
+def test_a_refusal_is_named_although_input_has_broken_the_call(
+    cluster: FakeCluster, howbectl: Howbectl, monkeypatch: pytest.MonkeyPatch, piped_input: int
+) -> None:
+    cluster.put(reported_pod("web"))
+    cluster.exec_call = FakeExec()
+    errors = [UnavailableError("the connection broke"), ForbiddenError("you may not")]
+
+    async def read() -> None:
+        raise errors.pop(0)
+
+    monkeypatch.setattr(cluster.exec_call, "read", read)
+    os.close(piped_input)
+    assert howbectl("exec -i web -- ls").stderr == "Error from server (Forbidden): you may not\n"
 
 
 @pytest.fixture
