@@ -33,7 +33,7 @@ from h9s.backups import objects, records, restore_reads
 from h9s.backups.restore_cluster import ClusterRestore
 from h9s.backups.restore_namespace import NamespaceRestore, check_namespace_plan
 from h9s.backups.restore_parts import PartWriter
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from h9s.backups.restore_status import RestoreStatus
 from h9s.backups.state import SavedState
 from h9s.backups.target import Target

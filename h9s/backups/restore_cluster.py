@@ -32,7 +32,7 @@ from h9s.backups import records
 from h9s.backups.deliveries import Delivery, queues_of
 from h9s.backups.inventory import uses, would_use
 from h9s.backups.restore_parts import PartWriter
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from h9s.backups.restore_status import RestoreStatus
 from h9s.backups.state import SavedState
 from h9s.client.client import Client

@@ -33,7 +33,7 @@ from h9s.api.objects import kind_of_any
 from h9s.backups import records, restore_reads
 from h9s.backups.inventory import node_problem
 from h9s.backups.restore_parts import PartWriter
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from h9s.backups.restore_status import RestoreStatus
 from h9s.client import operations
 from h9s.client.client import Client

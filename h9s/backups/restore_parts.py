@@ -25,7 +25,7 @@ from h9s.api.backups import backups
 from h9s.api.images.loaded_images import size_text
 from h9s.api.volumes import host_folders, snapshots, storage
 from h9s.backups.deliveries import Delivery, queues_of
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from h9s.backups.restore_status import RestoreStatus
 from h9s.backups.target import Target
 from h9s.backups.trial import download, download_anywhere

@@ -20,7 +20,7 @@ from h9s.api.manifests.codec import load_manifests, to_dict
 from h9s.backups import objects
 from h9s.backups.inventory import Inventory
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from h9s.controllers.volumes.classes import local_path_class
 from h9s.errors import RefusedError
 from tests.builders.backups import backup_node, claim_with_volume, pod_with_claims

@@ -11,7 +11,7 @@ from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
 from h9s.api.volumes import host_folders, storage
 from h9s.backups.inventory import Inventory, is_awaited, uses
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from tests.builders.backups import backup_node, claim_with_volume, pod_with_claims
 from tests.unit.backups.cluster_state import State
 

@@ -8,7 +8,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s.backups import objects
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from tests.unit.backups.cluster_state import State
 
 

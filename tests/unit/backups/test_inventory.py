@@ -15,7 +15,7 @@ from h9s.api.backups import backups
 from h9s.api.kinds import ALL_KINDS_LEVEL
 from h9s.backups.inventory import Inventory
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from h9s.backups.state import read_state
 from h9s.controllers.volumes.classes import local_path_class, replicated_class
 from h9s.errors import RefusedError, UnsupportedError

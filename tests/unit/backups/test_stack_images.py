@@ -16,7 +16,7 @@ from h9s.api.stacks.stack_history import HISTORY_LABEL, NOT_UP, UP, history_name
 from h9s.api.stacks.stack_names import BUILT_PREFIX
 from h9s.backups import objects
 from h9s.backups.present import Present
-from h9s.backups.restore_plan import RestorePlan
+from h9s.backups.restore_plan.plan import RestorePlan
 from tests.unit.backups.cluster_state import State
 
 #: The outcome of each revision, by the name of its image's archive. A rollback returns to `good`.
