@@ -13,7 +13,7 @@ from h9s.compose.conversion.host_folder_claims import Deployed, Folder
 from h9s.compose.conversion.notes import LOST
 from h9s.compose.conversion.stack import Conversion, convert
 from h9s.compose.project import Project
-from h9s.compose.reading.loader import default_files, read_project
+from h9s.compose.reading.projects import default_files, read_project
 
 __all__ = [
     "LOST",

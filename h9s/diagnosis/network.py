@@ -412,18 +412,19 @@ def _closed_to_machines(service: Service, port: ServicePort, snapshot: Snapshot)
         own = [each for selector, each in policies if selector.matches(pod.metadata.labels)]
         if not own or pod.spec.host_network or not pod.spec.node_name:
             continue
-        rules = [
-            rule for each in own for rule in each.spec.ingress if _admits_machines(getattr(rule, "from"))
-        ]
         # A named target port may have another number in each pod, so one open number is enough.
-        is_open = any(
-            _rule_opens(rule.ports, EndpointSlicePort(port=number), pod)
-            for rule in rules
-            for number in numbers
-        )
-        if numbers and not is_open:
+        if numbers and not any(_is_open_to_machines(pod, number, own) for number in numbers):
             closed.append(_ClosedPort(pod, min(numbers), own[0]))
     return closed
+
+
+def _is_open_to_machines(pod: Pod, number: int, policies: Sequence[NetworkPolicy]) -> bool:
+    port = EndpointSlicePort(port=number)
+    for policy in policies:
+        for rule in policy.spec.ingress:
+            if _admits_machines(getattr(rule, "from")) and _rule_opens(rule.ports, port, pod):
+                return True
+    return False
 
 
 def _admits_machines(peers: Sequence[NetworkPolicyPeer]) -> bool:

@@ -28,6 +28,8 @@ _SIGNALS = {
     )
 }
 _GPU = "nvidia.com/gpu"
+#: The printable ASCII characters except `=`.
+_VARIABLE_NAME = re.compile(r"[ -<>-~]+")
 _SWARM_TEMPLATE = re.compile(r"\{\{ *\.(?:Service|Node|Task)\.")
 
 
@@ -91,23 +93,27 @@ def _environment(service: Service, hidden: HiddenValues) -> None:
     if as_keys := {name: value.encode() for name, value in from_files.items() if SECRET_KEY.fullmatch(name)}:
         secret = service.stack.add_files("Secret", f"{service.object_name}-env", as_keys, keys)
         service.container["envFrom"] = [{"secretRef": {"name": secret}}]
-    others = {name: FromVariable(value) for name, value in from_files.items() if name not in as_keys}
-    single = others | {name: value for name, value in given.items() if value is not None}
-    # The pattern matches the printable ASCII characters except `=`.
-    for name in [name for name in single if not re.fullmatch(r"[ -<>-~]+", name)]:
-        keys.lose(
-            "environment",
-            "the variable is skipped: a name can contain only ASCII characters, and no =",
-            about=repr(name),
-        )
-        del single[name]
+    # Each of the other variables gets an entry of its own.
+    entries: dict[str, str] = {}
+    for name, value in from_files.items():
+        if name not in as_keys:
+            entries[name] = FromVariable(value)
+    entries |= {name: value for name, value in given.items() if value is not None}
+    for name in list(entries):
+        if not _VARIABLE_NAME.fullmatch(name):
+            keys.lose(
+                "environment",
+                "the variable is skipped: a name can contain only ASCII characters, and no =",
+                about=repr(name),
+            )
+            del entries[name]
     service.container["env"] = []
-    for name, value in sorted(single.items()):
+    for name, value in sorted(entries.items()):
         if service.hides(value):
             service.container["env"].append(hidden.variable(name, value))
         else:
             service.container["env"].append({"name": name, "value": _literal(value)})
-    for name, value in single.items():
+    for name, value in entries.items():
         if _SWARM_TEMPLATE.search(value):
             keys.lose(
                 "environment",

@@ -19,7 +19,7 @@ from h9s.compose.decrypting_source import DecryptingSource, Placeholders
 from h9s.compose.disk import Disk
 from h9s.compose.project import Project
 from h9s.compose.reading.encrypted import move_to_secrets
-from h9s.compose.reading.loader import read_with_variables
+from h9s.compose.reading.projects import read_with_variables
 from h9s.compose.reading.variables import PROJECT_NAME
 from h9s.compose.stored.editing import NOWHERE
 from h9s.errors import InvalidError

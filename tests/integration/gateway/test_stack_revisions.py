@@ -13,7 +13,7 @@ from h9s._pb.meta_pb2 import ObjectMeta
 from h9s._pb.sync_pb2 import Sync, SyncSpec
 from h9s.api.stacks import syncs
 from h9s.client.reporter import Reporter
-from h9s.compose.reading.loader import default_files
+from h9s.compose.reading.projects import default_files
 from h9s.stacks.deploying.deploy import deploy
 from h9s.stacks.deploying.request import Caller, DeployRequest
 from h9s.stacks.history.storage import read_history

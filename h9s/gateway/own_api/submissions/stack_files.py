@@ -22,7 +22,7 @@ from h9s.compose import files
 from h9s.compose.conversion.context import label_value
 from h9s.compose.editing import has_service, with_host
 from h9s.compose.reading.env_files import read_env_file
-from h9s.compose.reading.loader import default_files
+from h9s.compose.reading.projects import default_files
 from h9s.compose.reading.variables import PROJECT_NAME
 from h9s.compose.stored.editing import MAIN_FILE, NOWHERE, edited, new_content
 from h9s.compose.stored.source import StoredSource, absolute, read_stored
