@@ -23,7 +23,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class StackHistory(_message.Message):
-    """A stack's record. It is stored as JSON in a ConfigMap, so it has no file's content and no variable's value."""
+    """A stack's record. It is stored in a ConfigMap, so it has no file's content and no variable's value."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

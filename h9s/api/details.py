@@ -64,6 +64,8 @@ class Fault(StrEnum):
     #: Nothing can be created in the namespace `name`.
     NAMESPACE_NOT_FOUND = "NamespaceNotFound"
     NAMESPACE_TERMINATING = "NamespaceTerminating"
+    #: The apiserver has no key with which it could encrypt a Secret.
+    NO_SECRET_KEY = "NoSecretKey"
     #: A PodDisruptionBudget does not allow the eviction.
     DISRUPTION_BUDGET = "DisruptionBudget"
     TOO_MANY_FAILED_SIGN_INS = "TooManyFailedSignIns"

@@ -33,6 +33,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from h9s._pb import config_pb2, log_pb2
+from h9s.api.details import Fault
 from h9s.api.kinds import kind_of
 from h9s.api.objects import collection_prefix
 from h9s.clock import Clock
@@ -168,7 +169,7 @@ class SecretEncryption:
             raise RefusedError(
                 "Secrets are only stored encrypted, and this apiserver has no key: set the same "
                 "`secretKeys` in the configuration of every apiserver (howbe-apiserver new-secret-key)"
-            )
+            ).with_details(fault=Fault.NO_SECRET_KEY)
         header = self._header()
         nonce = self._rng.randbytes(_NONCE_BYTES)
         encrypted = self._ciphers[self._current].encrypt(nonce, value, header + key.encode())

@@ -14,7 +14,7 @@ from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
 from h9s._pb.config_pb2 import ConfigMap
 from h9s._pb.core_pb2 import Pod
 from h9s._pb.stack_history_pb2 import StackHistory, StackRevision
-from h9s.api.kinds import ApiObject, kind_of
+from h9s.api.kinds import ApiObject
 from h9s.api.objects import object_name
 from h9s.api.stacks import syncs
 from h9s.api.stacks.stack_history import (
@@ -34,6 +34,7 @@ from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.stacks import of_stack
 from h9s.diagnosis.verdict import Subject, Verdict, is_deleted
 from h9s.errors import InvalidError
+from h9s.stacks.history.autoscaling import has_scaling, without_autoscaling
 from h9s.stacks.history.outcome import judged
 from h9s.stacks.history.revisions import rollback_target
 from h9s.stacks.members import Stack, Workload, stack_of, was_deployed
@@ -75,23 +76,18 @@ def standing_of(stack: Stack, record: StackHistory, snapshot: Snapshot) -> Stand
     members = [each for each in labelled if was_deployed(each) and not is_deleted(each)]
     pods = snapshot.find(Pod, stack.namespace, label, labels=stack.selector)
 
-    by_name = {object_name(each): each for each in members}
-    gap = [
-        each
-        for each in differences(record, members)
-        if not (each.change is Change.SCALED and _may_be_autoscaled(by_name[each.name], snapshot))
-    ]
+    gap = differences(record, members)
+    if has_scaling(gap):
+        gap = without_autoscaling(gap, _autoscalers(stack.namespace, snapshot))
     is_removed = not any(isinstance(each, Workload) for each in members)
     return Standing(judged(record, members, pods, (), snapshot.now), gap, is_removed)
 
 
-def _may_be_autoscaled(workload: ApiObject, snapshot: Snapshot) -> bool:
-    """Return whether an autoscaler sets the workload's replicas, or the user may not know."""
-    namespace = workload.metadata.namespace
+def _autoscalers(namespace: str, snapshot: Snapshot) -> list[HorizontalPodAutoscaler] | None:
+    """Return None if the user may not list them."""
     if not snapshot.may_read(Query(HorizontalPodAutoscaler, namespace)):
-        return True
-    targets = (each.spec.scale_target_ref for each in snapshot.find(HorizontalPodAutoscaler, namespace))
-    return any((each.kind, each.name) == (kind_of(workload).kind, workload.metadata.name) for each in targets)
+        return None
+    return snapshot.find(HorizontalPodAutoscaler, namespace)
 
 
 def _find_standing(stack: Stack, snapshot: Snapshot) -> Standing | None:

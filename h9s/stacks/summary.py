@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
@@ -10,12 +10,12 @@ from google.protobuf.json_format import MessageToDict
 
 from h9s._pb.config_pb2 import ConfigMap
 from h9s._pb.core_pb2 import Node, Pod
-from h9s._pb.networking_pb2 import Ingress, NetworkPolicy
+from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.services_pb2 import Service
 from h9s._pb.stack_history_pb2 import StackRevision
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject, kind_of
-from h9s.api.stacks.stack_history import COMPARED_KINDS, differences, history_name, history_of
+from h9s.api.stacks.stack_history import history_name, history_of
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.volumes import host_folders
@@ -25,7 +25,6 @@ from h9s.diagnosis.stacks import STACK, is_up, mode_of, of_service, of_stack, re
 from h9s.diagnosis.syncs import of_sync
 from h9s.diagnosis.verdict import Subject, is_deleted, sentence
 from h9s.errors import InvalidError
-from h9s.stacks.history.outcome import judged
 from h9s.stacks.history.revisions import rollback_target
 from h9s.stacks.links import links_of
 from h9s.stacks.members import (
@@ -37,6 +36,7 @@ from h9s.stacks.members import (
     service_of,
     was_deployed,
 )
+from h9s.stacks.standing import standing_of
 from h9s.stacks.syncs import Origin, find_origin
 
 _KINDS = (*WORKLOAD_KINDS, Service, Ingress, PersistentVolumeClaim)
@@ -73,18 +73,14 @@ def describe(
         "links": [each._asdict() for each in links_of(members, running, nodes)],
         "volumes": [{"name": it.metadata.name, "folder": host_folders.folder_of(it)} for it in claims],
         **({"git": _git(origin)} if origin else {}),
-        **_history(stack, histories, members, own_pods, snapshot),
+        **_history(stack, histories, snapshot),
     }
     metadata = {"name": stack.name, "namespace": stack.namespace, "creationTimestamp": created.ToJsonString()}
     return {"metadata": metadata, "status": status}
 
 
 def _history(
-    stack: Stack,
-    histories: Mapping[tuple[str, str], ConfigMap] | None,
-    members: Sequence[ApiObject],
-    own_pods: Sequence[Pod],
-    snapshot: Snapshot,
+    stack: Stack, histories: Mapping[tuple[str, str], ConfigMap] | None, snapshot: Snapshot
 ) -> dict[str, Any]:
     """Return the fields that come from the stack's history. The newest revision comes first."""
     without_history: dict[str, Any] = {"revision": 0, "history": [], "differences": [], "warnings": []}
@@ -98,14 +94,9 @@ def _history(
     if record is None or not record.revisions:
         return without_history
 
-    gap = []
-    # An object that the user may not see would count as deleted.
-    if snapshot.may_read(*(Query(cls, stack.namespace) for cls in COMPARED_KINDS)):
-        policies = snapshot.find(NetworkPolicy, stack.namespace, ("label", STACK_LABEL, stack.name))
-        members = [*members, *(each for each in policies if was_deployed(each) and not is_deleted(each))]
-        gap = differences(record, members)
-        record = judged(record, members, own_pods, (), snapshot.now)
-    last, target = record.revisions[-1], rollback_target(record, gap)
+    standing = standing_of(stack, record, snapshot)
+    record, gap = standing.record, standing.gap
+    last, target = standing.latest, rollback_target(record, gap)
     return {
         "revision": last.number,
         "history": [_revision(each) for each in reversed(record.revisions)],

@@ -12,11 +12,12 @@ import hashlib
 import json
 import re
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sized
 from enum import StrEnum
 from typing import NamedTuple
 
 from google.protobuf import json_format
+from google.protobuf.message import DecodeError
 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
@@ -41,12 +42,16 @@ HISTORY_LABEL = "h9s.io/history-of"
 #: The type of the Secrets with a revision's files and variables.
 CONTENT_TYPE = "h9s.io/stack-revision"
 CONTENT_KEY = "content-v1"
-#: The keys of the ConfigMap. It has the second instead of the first if the history is large.
-_KEY, _COMPRESSED_KEY = "history-v1.json", "history-v1.json.zlib"
-_MAX_PLAIN_BYTES, _MAX_BYTES = 64 * 1024, 8 * 1024 * 1024
-#: Parsing takes about a second for so many values. Ten revisions of 4,000 services have fewer.
-_MAX_VALUES = 250_000
+#: The keys of the ConfigMap. A small history is JSON, which people can read. A large one is compressed
+#: protobuf instead, because parsing it as JSON would hold up a server for a second.
+_JSON_KEY, _COMPRESSED_KEY = "history-v1.json", "history-v1.pb.zlib"
+_MAX_JSON_BYTES, _MAX_BYTES = 32 * 1024, 8 * 1024 * 1024
+#: The most entries that a history's lists and maps may have together. Ten revisions of 3,000 services have
+#: fewer.
+_MAX_ENTRIES = 50_000
 KEPT_REVISIONS = 10
+#: A later release may keep more.
+_MAX_REVISIONS = 100
 
 #: The actions that make a revision.
 DEPLOY, REDEPLOY, ROLL_BACK, PULL, RESTORE = "Deploy", "Redeploy", "Rollback", "Pull", "Restore"
@@ -72,15 +77,10 @@ def history_name(stack: str) -> str:
 def history_of(config_map: ConfigMap) -> StackHistory:
     """Return the history in a ConfigMap. Raises InvalidError if it has none that this release can read."""
     try:
-        if _COMPRESSED_KEY in config_map.binary_data:
-            text = zlib.decompressobj().decompress(config_map.binary_data[_COMPRESSED_KEY], _MAX_BYTES)
-        else:
-            text = config_map.data.get(_KEY, "").encode()
-        if text.count(b",") > _MAX_VALUES:
-            raise ValueError("it has too many values")
-        history = json_format.Parse(text, StackHistory(), ignore_unknown_fields=True)
+        history = _parse(config_map)
+        _check_size(history)
         _check_revisions(history)
-    except (json_format.ParseError, zlib.error, ValueError, TypeError, RecursionError):
+    except (json_format.ParseError, DecodeError, zlib.error, ValueError, TypeError, RecursionError):
         metadata = config_map.metadata
         raise InvalidError(
             f"configmap/{metadata.name} is damaged, or is not a stack's history: to begin a new history, run"
@@ -92,6 +92,30 @@ def history_of(config_map: ConfigMap) -> StackHistory:
             revision.copied_from = revision.copied_from or history.namespace
         history.namespace = config_map.metadata.namespace
     return history
+
+
+def _parse(config_map: ConfigMap) -> StackHistory:
+    if _COMPRESSED_KEY in config_map.binary_data:
+        decompressor = zlib.decompressobj()
+        data = decompressor.decompress(config_map.binary_data[_COMPRESSED_KEY], _MAX_BYTES)
+        if not decompressor.eof:
+            raise ValueError("it is incomplete, or too large")
+        return StackHistory.FromString(data)
+    text = config_map.data.get(_JSON_KEY, "")
+    if len(text) > _MAX_JSON_BYTES:
+        raise ValueError("it is too large")
+    return json_format.Parse(text, StackHistory(), ignore_unknown_fields=True)
+
+
+def _check_size(history: StackHistory) -> None:
+    """Raise ValueError if the history has more than any deploy writes."""
+    if len(history.revisions) > _MAX_REVISIONS:
+        raise ValueError("it has too many revisions")
+    collections: list[Sized] = [history.objects, history.warnings, history.ties]
+    for each in history.revisions:
+        collections += [each.services, each.changes, each.gap, each.orphans, each.copies]
+    if sum(map(len, collections)) > _MAX_ENTRIES:
+        raise ValueError("it has too many entries")
 
 
 def _check_revisions(history: StackHistory) -> None:
@@ -109,10 +133,10 @@ def with_history(config_map: ConfigMap, history: StackHistory) -> ConfigMap:
     result.data.clear()
     result.binary_data.clear()
     text = json.dumps(json_format.MessageToDict(history), sort_keys=True)
-    if len(text) <= _MAX_PLAIN_BYTES:
-        result.data[_KEY] = text
+    if len(text) <= _MAX_JSON_BYTES:
+        result.data[_JSON_KEY] = text
     else:
-        result.binary_data[_COMPRESSED_KEY] = zlib.compress(text.encode())
+        result.binary_data[_COMPRESSED_KEY] = zlib.compress(history.SerializeToString(deterministic=True))
     return result
 
 

@@ -17,7 +17,7 @@ from h9s.cli.printers.objects import print_reports
 from h9s.cli.reporter import TerminalReporter
 from h9s.cli.stacks.builder import DockerBuilder
 from h9s.compose import LOST
-from h9s.errors import ConflictError, ForbiddenError, H9sError
+from h9s.errors import H9sError
 from h9s.stacks.deploying.deploy import deploy
 from h9s.stacks.deploying.plan import verb_of
 from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
@@ -103,9 +103,6 @@ async def _wait(client: Client, stack: Stack, result: DeployResult, output: Outp
     if result.revision is not None:
         try:
             await note_up(client, stack, result.revision.number)
-        except (ConflictError, ForbiddenError):
-            # The next deploy judges the revision anyway.
-            pass
         except H9sError as error:
             print_warning(f"cannot note in the history that the stack is up: {error.message}")
     if not output.quiet:

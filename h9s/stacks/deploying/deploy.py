@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from h9s._pb.core_pb2 import Namespace
 from h9s._pb.docker_view_pb2 import FindProxiesResponse
@@ -31,7 +31,7 @@ from h9s.client.reporter import Reporter, ReporterWithoutRepeats
 from h9s.compose import LOST, Conversion, files
 from h9s.compose.conversion.traefik.proxy import Proxy
 from h9s.diagnosis.verdict import listed
-from h9s.errors import ForbiddenError, H9sError
+from h9s.errors import H9sError
 from h9s.stacks.deploying import service_images
 from h9s.stacks.deploying.checks import check_plan
 from h9s.stacks.deploying.converting import secret_names
@@ -48,7 +48,7 @@ from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.deploying.planning import make_plan
 from h9s.stacks.deploying.preparing import Preparation, Wanted
 from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult, OvertakenError
-from h9s.stacks.deploying.revision_writer import RevisionWriter
+from h9s.stacks.deploying.revision_writer import NoRevision, PendingRevision, RevisionWriter
 from h9s.stacks.deploying.unnamed_volumes import UnnamedVolumes
 from h9s.stacks.deploying.volumes import StackVolumes
 from h9s.stacks.history.revisions import pods_for_rollback
@@ -58,6 +58,8 @@ from h9s.stacks.proxies import read_surroundings
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+
+T = TypeVar("T")
 
 #: How often a deploy begins again because another one has finished first.
 _MAX_ATTEMPTS = 5
@@ -84,7 +86,7 @@ def warn_of_conversion(conversion: Conversion, reporter: Reporter) -> None:
 async def _deploy_once(client: Client, request: DeployRequest, caller: Caller) -> DeployResult:
     attempt = await _begin(client, request, caller)
     images = await attempt.images_before_building()
-    attempt, checked = await _check_within_quota(attempt, images)
+    attempt, checked = await _check(attempt, images)
     if request.dry_run:
         return attempt.result(checked, checked.plan)
     if request.builds and caller.builder is not None:
@@ -92,21 +94,27 @@ async def _deploy_once(client: Client, request: DeployRequest, caller: Caller) -
         # Builds take long, and somebody may have taken a port meanwhile.
         attempt = await _begin(client, request, caller)
         images = service_images.with_shared_builds(request, built)
-        attempt, checked = await _check_within_quota(attempt, images)
+        attempt, checked = await _check(attempt, images)
     return attempt.result(checked, await attempt.carry_out(checked))
 
 
-async def _check_within_quota(attempt: _Attempt, images: Mapping[str, str]) -> tuple[_Attempt, _Checked]:
-    """Check the deploy. If a quota has no room for the Secrets with its variables, check it without them."""
+async def _check(attempt: _Attempt, images: Mapping[str, str]) -> tuple[_Attempt, _Checked]:
+    """Check the deploy. If the cluster cannot store the Secrets with its variables, check it without them."""
     try:
         return attempt, await attempt.check(images)
-    except ForbiddenError as error:
-        # The text has the limits that would be exceeded, such as `count/secrets=5`.
-        if error.fault != Fault.QUOTA_EXCEEDED or "secrets=" not in Details.of_error(error).text:
+    except H9sError as error:
+        if not _cannot_store_secrets(error):
             raise
         author = replace(attempt.preparation.author, secrets_denial=error.message)
     attempt = replace(attempt, preparation=replace(attempt.preparation, author=author))
     return attempt, await attempt.check(images)
+
+
+def _cannot_store_secrets(error: H9sError) -> bool:
+    if error.fault == Fault.QUOTA_EXCEEDED:
+        # The text has the limits that would be exceeded, such as `count/secrets=5`.
+        return "secrets=" in Details.of_error(error).text
+    return error.fault == Fault.NO_SECRET_KEY
 
 
 async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Attempt:
@@ -120,10 +128,11 @@ async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Att
     claims = await read_claims(client, stack)
     externals = await read_externals(client, stack, request.project)
     last_names = writer.before.content.secret_names if writer.before.content else {}
+    restored_names = request.rollback.secret_names if request.rollback else {}
     deployed = replace(
         deployed_of(stack, claims, existing.workloads, surroundings, externals),
         unmounts=request.unmount_volumes,
-        secret_names=secret_names(existing, writer.last_number, last_names, request.secret_names),
+        secret_names=secret_names(existing, writer.before.last_number, last_names, restored_names),
     )
     return _Attempt(
         client,
@@ -139,8 +148,8 @@ async def _begin(client: Client, request: DeployRequest, caller: Caller) -> _Att
 
 async def _read_surroundings(client: Client, request: DeployRequest) -> FindProxiesResponse:
     surroundings = await read_surroundings(client, request.stack, request.options)
-    if request.restored is not None:
-        surroundings.options.CopyFrom(request.restored.options)
+    if request.rollback is not None:
+        surroundings.options.CopyFrom(request.rollback.revision.options)
     if request.expects_proxy and not any(each.runs for each in surroundings.proxies):
         surroundings.proxies.append(Proxy().running())
     return surroundings
@@ -152,6 +161,7 @@ class _Checked:
 
     wanted: Wanted
     plan: DeployPlan
+    revision: PendingRevision | NoRevision
 
 
 @dataclass(frozen=True)
@@ -192,25 +202,25 @@ class _Attempt:
         require_same_project(self.request, wanted, self.writer.before)
         if self.request.basis is not None:
             wanted = replace(wanted, objects=service_images.with_digests(wanted.objects, self.request.basis))
-        if (restored := self.request.restored) is not None:
+        if self.request.rollback is not None:
             if stopped := sorted(service_of(each) for each in self.existing.workloads if is_stopped(each)):
                 reporter.warn(f"a rollback starts the services that were stopped: {listed(stopped)}")
             history = self.writer.before.history
             objects = service_images.with_earlier_images(
-                wanted.objects, restored, history, self.existing, reporter
+                wanted.objects, self.request.rollback.revision, history, self.existing, reporter
             )
             wanted = replace(wanted, objects=objects)
         warn_of_conversion(wanted.converted.conversion, reporter)
         self.volumes.require_files(wanted.converted.conversion)
 
-        async def try_out(plan: DeployPlan) -> DeployPlan:
+        async def try_out(plan: DeployPlan) -> tuple[DeployPlan, PendingRevision | NoRevision]:
             await self._require_unchanged(plan.steps)
             return await self.writer.try_out(wanted, plan)
 
         first = await self._plan(wanted, self.existing)
-        plan = await self._until_no_race(wanted, first, try_out)
+        plan, revision = await self._until_no_race(wanted, first, try_out)
         await check_plan(self.client, self.existing, wanted.objects, plan, reporter)
-        return _Checked(wanted, plan)
+        return _Checked(wanted, plan, revision)
 
     async def carry_out(self, checked: _Checked) -> DeployPlan:
         """Load images, fill claims, commit, and clean up. Return the plan that was committed."""
@@ -232,7 +242,7 @@ class _Attempt:
             await self._require_unchanged(
                 [step for step in plan.steps if not isinstance(step.message, own_kinds)]
             )
-            return await self.writer.commit(plan)
+            return await self.writer.commit(plan, checked.revision)
 
         try:
             if builder is not None:
@@ -255,7 +265,7 @@ class _Attempt:
             await unnamed.release(each)
         await self.volumes.mark_replaced(conversion)
         if done.has_changes or request.prune:
-            await self._remove_unused_images(self.writer.history or self.writer.before.history)
+            await self._remove_unused_images(self._history_after(checked))
         return done
 
     def result(self, checked: _Checked, plan: DeployPlan) -> DeployResult:
@@ -283,14 +293,19 @@ class _Attempt:
             changed_folders=list(changed),
             known_claims=frozenset(self.volumes.claims),
             content=checked.wanted.converted.content,
-            history=self.writer.history,
-            has_new_revision=self.writer.has_new_revision,
+            history=None if checked.revision is NoRevision.NOT_STORED else self._history_after(checked),
+            has_new_revision=isinstance(checked.revision, PendingRevision),
             has_changes=plan.has_changes,
         )
 
+    def _history_after(self, checked: _Checked) -> StackHistory:
+        if isinstance(checked.revision, PendingRevision):
+            return checked.revision.history
+        return self.writer.before.history
+
     async def _until_no_race(
-        self, wanted: Wanted, first: DeployPlan, write: Callable[[DeployPlan], Awaitable[DeployPlan]]
-    ) -> DeployPlan:
+        self, wanted: Wanted, first: DeployPlan, write: Callable[[DeployPlan], Awaitable[T]]
+    ) -> T:
         """Write the plan. If an object has changed in between, as a status often does, plan and write
         again."""
         is_first = True

@@ -14,7 +14,7 @@ from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
 from h9s.api.stacks.docker_view import DESCRIPTION_TYPE
-from h9s.api.stacks.stack_history import REDEPLOY, Change
+from h9s.api.stacks.stack_history import Change
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, RefusedError
 from h9s.stacks import data, proxies
@@ -54,7 +54,7 @@ async def make_plan(
         data.require_data_kept(members, manifests)
 
     # These services stay although they are not converted, also with `prune`.
-    inactive = set(request.project.inactive if request.restored is None else request.restored.orphans)
+    inactive = set(request.rollback.revision.orphans if request.rollback else request.project.inactive)
     staying = inactive if request.prune else {service_of(each) for each in members}
     in_use = existing.pods_in_use()
     folders = HostFolders(stack, manifests, members, in_use, staying)
@@ -77,11 +77,11 @@ async def make_plan(
     steps += [step for step in plan.steps if not isinstance(step.message, Namespace)]
     for each in await proxies.ended_grant(client, stack, members, manifests):
         steps.append(Step(Action.PRUNE, each, before=each))
-    if request.basis is not None or request.has_unseen_files:
+    if request.has_unseen_files:
         _require_within_namespace(steps)
-    if request.action == REDEPLOY:
+    if request.redeploy is not None:
         _require_same_protections(stack, steps)
-        if not request.force:
+        if not request.redeploy.force:
             _require_same_labels(stack, steps)
     steps = [with_entry_points(step, wanted.converted.conversion.entry_points) for step in steps]
     return replace(plan, steps=steps, ties=ties)

@@ -53,7 +53,8 @@ class Preparation:
 
     async def wanted(self, images: Mapping[str, str]) -> Wanted:
         """Return the objects. `images` has those that replace the images in the files, by service."""
-        if (restored := self.request.restored) is not None:
+        if self.request.rollback is not None:
+            restored = self.request.rollback.revision
             plain = [name for name, service in restored.services.items() if service.plain]
             converted = await self._convert(images, plain)
             marks = {name: service.new_image_at for name, service in restored.services.items()}

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision
-from h9s.api.stacks.stack_history import Change, Difference
+from h9s.api.stacks.stack_history import Difference
 from h9s.stacks.deploying.existing import Existing
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.deploying.preparing import Wanted
@@ -26,8 +26,13 @@ class Before:
     #: The content of the last revision, or None if there is none or it is gone.
     content: RevisionContent | None
     existing: Existing
-    #: What was changed since the last revision.
+    #: What was changed since the last revision, other than the replicas that an autoscaler sets.
     gap: Sequence[Difference]
+
+    @property
+    def last_number(self) -> int:
+        """The number of the last revision, or 0."""
+        return self.history.revisions[-1].number if self.history.revisions else 0
 
 
 def next_history(
@@ -59,9 +64,8 @@ def next_history(
             other_changes.append("options")
         changes += other_changes
         revision.repeats_previous = not other_changes and _parts(last) == _parts(revision)
-        is_changed_outside = any(each.change is not Change.SCALED for each in before.gap)
         has_other_origin = (last.git.sync, last.git.folder) != (header.git.sync, header.git.folder)
-        if not (changes or plan.has_changes or is_changed_outside or has_other_origin):
+        if not (changes or plan.has_changes or before.gap or has_other_origin):
             return None
     revision.changes[:] = revisions.shortened(changes)
 

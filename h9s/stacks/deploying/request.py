@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.stack_history_pb2 import GitOrigin, RevisionContent, StackHistory, StackRevision
 from h9s.api.managed_fields.steps import Step
-from h9s.api.stacks.stack_history import DEPLOY, ROLL_BACK
+from h9s.api.stacks.stack_history import DEPLOY, REDEPLOY, ROLL_BACK
 from h9s.client.reporter import Reporter
 from h9s.compose import Build, Conversion, Folder, Project
 from h9s.compose.files import Source
@@ -21,8 +21,29 @@ R = TypeVar("R")
 
 
 @dataclass(frozen=True)
+class Rollback:
+    """Brings back an earlier revision, with its files, variables, options and images."""
+
+    revision: StackRevision
+    #: The names that its Secrets had, so that the pods become exactly what they were.
+    secret_names: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class Redeploy:
+    """Converts the files of the last revision again, and keeps its images."""
+
+    revision: StackRevision
+    #: Also replace what was changed since that revision.
+    force: bool
+
+
+@dataclass(frozen=True)
 class DeployRequest:
-    """What to deploy, and how."""
+    """What to deploy, and how.
+
+    The files are new ones, unless `rollback` or `redeploy` is set. Never both are.
+    """
 
     stack: Stack
     project: Project
@@ -44,29 +65,36 @@ class DeployRequest:
     if_store_revision: int | None = None
     #: Refuse unless this is the stack's last revision. With 0, the stack must have none.
     if_stack_revision: int | None = None
-    #: The files are stored ones that the user has not seen. With `basis`, that is always so.
-    has_unseen_files: bool = False
+    #: The new files are stored ones with a small change, so the user has not seen all of them.
+    amends_stored_files: bool = False
     #: Convert as if a Traefik ran, because the caller is about to deploy one.
     expects_proxy: bool = False
     #: How long a pod that takes a folder's files may need to start, in seconds. 0 means no limit.
     transfer_timeout: float = 180.0
 
-    #: One of the actions in `h9s.api.stacks.stack_history`.
-    action: str = DEPLOY
     #: Where the files come from, for the history: a commit, or the name of a folder.
     git: GitOrigin | None = None
     folder: str = ""
-    #: For a rollback or a redeploy: the revision whose files these are. The services get its images.
-    basis: StackRevision | None = None
-    #: For a redeploy: also replace what was changed since that revision.
-    force: bool = False
-    #: For a rollback: the names that its Secrets had, so that the pods become exactly what they were.
-    secret_names: Mapping[str, str] = field(default_factory=dict)
+    rollback: Rollback | None = None
+    redeploy: Redeploy | None = None
 
     @property
-    def restored(self) -> StackRevision | None:
-        """The revision that a rollback brings back."""
-        return self.basis if self.action == ROLL_BACK else None
+    def action(self) -> str:
+        """What the history calls this deploy."""
+        if self.rollback is not None:
+            return ROLL_BACK
+        return DEPLOY if self.redeploy is None else REDEPLOY
+
+    @property
+    def basis(self) -> StackRevision | None:
+        """The revision whose files and images a rollback or a redeploy uses."""
+        stored = self.rollback or self.redeploy
+        return stored.revision if stored else None
+
+    @property
+    def has_unseen_files(self) -> bool:
+        """Whether the files come from the cluster, where others can have changed them."""
+        return self.basis is not None or self.amends_stored_files
 
 
 class OvertakenError(RefusedError):

@@ -1,13 +1,15 @@
 """Commits a deploy's objects together with its revision.
 
 A stack that could be deployed without a history still can. If the history cannot be written, for lack of a
-permission or of quota, the deploy goes on with a warning, and the history shows it as a gap.
+permission, of quota or of a key for Secrets, the deploy goes on with a warning, and the history shows it as a
+gap.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -15,6 +17,7 @@ from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.image_pins_pb2 import ImagePin
 from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision
+from h9s.api.details import Fault
 from h9s.api.stacks.stack_history import CONTENT_KEY, HISTORY_LABEL, Change, differences
 from h9s.client.reporter import Reporter
 from h9s.diagnosis.verdict import listed
@@ -28,11 +31,31 @@ from h9s.stacks.deploying.preparing import Wanted
 from h9s.stacks.deploying.recording import Before, next_history
 from h9s.stacks.deploying.request import Caller, DeployRequest, OvertakenError
 from h9s.stacks.history import storage
+from h9s.stacks.history.autoscaling import drop_autoscaling
 from h9s.stacks.history.outcome import judged, read_pins
 from h9s.stacks.history.storage import History
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+
+
+@dataclass(frozen=True)
+class PendingRevision:
+    """A revision that is ready to be committed."""
+
+    #: The history that ends with it.
+    history: StackHistory
+    #: The Secrets with its content. There are none if it shares those of the revision before.
+    new_secrets: Sequence[Secret]
+
+
+class NoRevision(Enum):
+    """Why a deploy adds no revision."""
+
+    #: The last revision describes the deploy too.
+    UNCHANGED = auto()
+    #: The history cannot be written. The user was warned.
+    NOT_STORED = auto()
 
 
 class RevisionWriter:
@@ -44,17 +67,13 @@ class RevisionWriter:
         request: DeployRequest,
         caller: Caller,
         author: Author,
-        stored: History,
+        stored: History | None,
         before: Before,
     ) -> None:
         self._client, self._request, self._caller, self._author = client, request, caller, author
+        #: The history as it was last read, which a write must find unchanged. None if it is damaged.
         self._stored = stored
         self.before = before
-        #: Whether the deploy can be stored in the history.
-        self._is_kept = True
-        #: Set by `try_out` if the deploy is a new revision: the next history, and its new Secrets.
-        self._next: StackHistory | None = None
-        self._new_secrets: list[Secret] = []
 
     @classmethod
     async def begin(
@@ -62,136 +81,122 @@ class RevisionWriter:
     ) -> RevisionWriter:
         """Read the history and the stack. Raises RefusedError if the request does not fit its last
         revision."""
-        stack, damage = request.stack, ""
+        stored: History | None = None
         try:
-            stored = await storage.read_history(client, stack)
+            stored = await storage.read_history(client, request.stack)
         except InvalidError as error:
-            stored, damage = History(stack, StackHistory()), error.message
+            _warn_not_stored(caller.reporter, error.message)
         # The objects are read after the history. If another deploy comes in between, this one is overtaken.
-        existing = await read_existing(client, stack)
-        before = Before(stored.record, None, existing, ())
-        if stored.latest is not None:
+        existing = await read_existing(client, request.stack)
+        before = Before(StackHistory(), None, existing, ())
+        if stored is not None and stored.latest is not None:
             check_copy(request, stored.latest, caller.reporter)
             before = await _read_before(client, stored, existing, caller)
-        writer = cls(client, request, caller, author, stored, before)
-        writer._require_expected_revision()
+        _require_expected_revision(request, before.last_number)
         if before.content is not None and request.basis is None:
-            require_variables(request.project, before.content, writer.last_number, caller.reporter)
-        if damage:
-            writer._go_on_without_history(damage)
-        return writer
+            require_variables(request.project, before.content, before.last_number, caller.reporter)
+        return cls(client, request, caller, author, stored, before)
 
-    @property
-    def last_number(self) -> int:
-        """The number of the stack's last revision before this deploy, or 0."""
-        return self._stored.latest.number if self._stored.latest else 0
-
-    @property
-    def has_new_revision(self) -> bool:
-        """Whether the deploy adds a revision."""
-        return self._is_kept and self._next is not None
-
-    @property
-    def history(self) -> StackHistory | None:
-        """The history after this deploy, or None if the deploy is not stored in it."""
-        if not self._is_kept:
-            return None
-        return self._next or self.before.history
-
-    async def try_out(self, wanted: Wanted, plan: DeployPlan) -> DeployPlan:
-        """Commit the plan and its revision in dry runs. Return the plan with the cluster's answer."""
+    async def try_out(
+        self, wanted: Wanted, plan: DeployPlan
+    ) -> tuple[DeployPlan, PendingRevision | NoRevision]:
+        """Commit the plan and its revision in dry runs. Return the plan with the cluster's answer, and the
+        revision."""
         # A real deploy reports the cluster's warnings when it commits.
         reporter = self._caller.reporter if self._request.dry_run else Reporter()
         operations = plan.operations()
         plan = replace(plan, stored=await commit_operations(self._client, operations, reporter, dry_run=True))
         self._warn_of_gap(plan)
-        if self._is_kept:
-            await self._prepare_revision(wanted, plan)
-        if self.has_new_revision:
-            await self._try_out_revision(operations)
-        return plan
 
-    async def commit(self, plan: DeployPlan) -> DeployPlan:
-        """Commit the plan and its revision. Return the plan with the cluster's answer."""
-        operations = [*plan.operations(), *await self._history_operations(self._new_secrets)]
+        revision = await self._make_revision(wanted, plan)
+        if isinstance(revision, NoRevision):
+            return plan, revision
+        if cause := await self._why_not_accepted(revision, operations):
+            _warn_not_stored(self._caller.reporter, cause)
+            return plan, NoRevision.NOT_STORED
+        return plan, revision
+
+    async def commit(self, plan: DeployPlan, revision: PendingRevision | NoRevision) -> DeployPlan:
+        """Commit the plan and the revision from `try_out`. Return the plan with the cluster's answer."""
+        operations = list(plan.operations())
+        if isinstance(revision, PendingRevision):
+            operations += await self._history_operations(revision)
         stored = await commit_operations(self._client, operations, self._caller.reporter, dry_run=False)
         return replace(plan, stored=stored)
 
     async def read_again(self) -> None:
         """Read the history again after a conflict. Raises OvertakenError if it has another revision by
         now."""
-        if not self._is_kept:
+        if self._stored is None:
             return
-        last_number = self.last_number
         self._stored = await storage.read_history(self._client, self._request.stack)
-        if self.last_number != last_number:
+        last_number = self._stored.latest.number if self._stored.latest else 0
+        if last_number != self.before.last_number:
             raise OvertakenError(self._request.stack)
 
-    def _require_expected_revision(self) -> None:
-        request = self._request
-        if request.if_stack_revision not in (None, self.last_number):
-            raise RefusedError(
-                f"stack {request.stack.name} has changed meanwhile, and is at revision {self.last_number}"
-                " now. Nothing was changed: look at it again"
-            )
-
-    async def _prepare_revision(self, wanted: Wanted, plan: DeployPlan) -> None:
+    async def _make_revision(self, wanted: Wanted, plan: DeployPlan) -> PendingRevision | NoRevision:
         request, content = self._request, wanted.converted.content
+        if self._stored is None:
+            return NoRevision.NOT_STORED
         if content.ByteSize() > storage.MAX_CONTENT_BYTES:
-            self._go_on_without_history(f"its files have more than {storage.MAX_CONTENT_BYTES >> 20} MiB")
-            return
+            limit = storage.MAX_CONTENT_BYTES >> 20
+            _warn_not_stored(self._caller.reporter, f"its files have more than {limit} MiB")
+            return NoRevision.NOT_STORED
+
         header = StackRevision(
-            number=self.last_number + 1,
+            number=self.before.last_number + 1,
             time=int(self._client.clock.wall()),
             author=self._author.name,
             action=request.action,
             git=request.git,
             folder=request.folder,
-            restored=request.restored.number if request.restored else 0,
+            restored=request.rollback.revision.number if request.rollback else 0,
         )
-        self._next = await self._caller.compute_objects(
+        history = await self._caller.compute_objects(
             partial(next_history, self.before, wanted, plan, header, request.stack.namespace)
         )
-        if self._next is None:
-            return
-        if content == self.before.content:
-            self._new_secrets = []
-            names = list(self.before.history.revisions[-1].content_secrets)
-        else:
-            token = self._client.rng.randbytes(4).hex()
-            self._new_secrets = await self._caller.compute_objects(
-                partial(storage.content_secrets, request.stack, header.number, content, token)
-            )
-            names = [each.metadata.name for each in self._new_secrets]
-        self._next.revisions[-1].content_secrets.extend(names)
+        if history is None:
+            return NoRevision.UNCHANGED
 
-    async def _try_out_revision(self, operations: Sequence[api_pb2.Operation]) -> None:
-        """Find out whether the cluster accepts the history too, after it has accepted the objects alone."""
+        if content == self.before.content:
+            history.revisions[-1].content_secrets.extend(self.before.history.revisions[-1].content_secrets)
+            return PendingRevision(history, new_secrets=())
+        token = self._client.rng.randbytes(4).hex()
+        secrets = await self._caller.compute_objects(
+            partial(storage.content_secrets, request.stack, header.number, content, token)
+        )
+        history.revisions[-1].content_secrets.extend(each.metadata.name for each in secrets)
+        return PendingRevision(history, secrets)
+
+    async def _why_not_accepted(
+        self, revision: PendingRevision, operations: Sequence[api_pb2.Operation]
+    ) -> str:
+        """Return why the cluster refuses the revision, or "". It has accepted the `operations` alone."""
         # The content makes no difference to that, and can be large.
         hollow = [
             Secret(metadata=each.metadata, type=each.type, data={CONTENT_KEY: b""})
-            for each in self._new_secrets
+            for each in revision.new_secrets
         ]
         try:
-            both = [*operations, *await self._history_operations(hollow)]
+            both = [*operations, *await self._history_operations(replace(revision, new_secrets=hollow))]
             await commit_operations(self._client, both, Reporter(), dry_run=True)
         except (ForbiddenError, AdmissionError) as error:
-            self._go_on_without_history(error.message)
+            return error.message
+        except RefusedError as error:
+            if error.fault != Fault.NO_SECRET_KEY:
+                raise
+            return error.message
         except AlreadyExistsError as error:
             if not await storage.is_name_taken(self._client, self._request.stack):
                 # Another deploy has come in between.
                 raise
-            self._go_on_without_history(f"{error.message}, but lacks the label {HISTORY_LABEL}")
+            return f"{error.message}, but lacks the label {HISTORY_LABEL}"
+        return ""
 
-    async def _history_operations(self, new_secrets: Sequence[Secret]) -> list[api_pb2.Operation]:
-        if not self._is_kept or self._next is None:
-            return []
+    async def _history_operations(self, revision: PendingRevision) -> list[api_pb2.Operation]:
+        assert self._stored is not None, "a damaged history gets no revision"
         existing = await storage.list_content_secrets(self._client, self._request.stack)
-        return storage.write_operations(self._stored, self._next, new_secrets, existing)
-
-    def _go_on_without_history(self, cause: str) -> None:
-        self._is_kept = False
-        self._caller.reporter.warn(f"this deploy is not stored in the stack's history: {cause}")
+        return storage.write_operations(self._stored, revision.history, revision.new_secrets, existing)
 
     def _warn_of_gap(self, plan: DeployPlan) -> None:
         """Warn if the deploy undoes a change that was made since the last revision."""
@@ -199,9 +204,21 @@ class RevisionWriter:
         by_others = [each.name for each in self.before.gap if each.change in (Change.CHANGED, Change.SCALED)]
         if replaced := [name for name in by_others if name in touched]:
             self._caller.reporter.warn(
-                f"the files take the place of what was changed since revision {self.last_number}:"
+                f"the files take the place of what was changed since revision {self.before.last_number}:"
                 f" {listed(replaced)}"
             )
+
+
+def _warn_not_stored(reporter: Reporter, cause: str) -> None:
+    reporter.warn(f"this deploy is not stored in the stack's history: {cause}")
+
+
+def _require_expected_revision(request: DeployRequest, last_number: int) -> None:
+    if request.if_stack_revision not in (None, last_number):
+        raise RefusedError(
+            f"stack {request.stack.name} has changed meanwhile, and is at revision {last_number} now. Nothing"
+            " was changed: look at it again"
+        )
 
 
 async def _read_before(client: Client, stored: History, existing: Existing, caller: Caller) -> Before:
@@ -213,9 +230,10 @@ async def _read_before(client: Client, stored: History, existing: Existing, call
     except (storage.ContentGoneError, ForbiddenError) as error:
         caller.reporter.warn(f"cannot check that no variable is lost: {error.message}")
     pins = await read_pins(client, stack)
-    return await caller.compute_objects(
+    before = await caller.compute_objects(
         partial(_before, stored.record, content, existing, pins, client.clock.wall())
     )
+    return replace(before, gap=await drop_autoscaling(client, stack.namespace, before.gap))
 
 
 def _before(

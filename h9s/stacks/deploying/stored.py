@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from h9s import compose
 from h9s._pb.stack_history_pb2 import RevisionContent, StackRevision
 from h9s.api.kinds import ApiObject
-from h9s.api.stacks.stack_history import REDEPLOY, ROLL_BACK, Difference, differences
+from h9s.api.stacks.stack_history import Difference, differences
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.compose.decrypting_source import new_prefix
@@ -18,7 +18,8 @@ from h9s.compose.stored.source import read_stored
 from h9s.diagnosis.verdict import listed
 from h9s.errors import RefusedError
 from h9s.stacks.deploying.copies import require_own_revision
-from h9s.stacks.deploying.request import Compute, DeployRequest, compute_here
+from h9s.stacks.deploying.request import Compute, DeployRequest, Redeploy, Rollback, compute_here
+from h9s.stacks.history.autoscaling import drop_autoscaling
 from h9s.stacks.history.outcome import read_judged
 from h9s.stacks.history.revisions import rollback_target
 from h9s.stacks.history.storage import History, read_content, read_history
@@ -50,7 +51,8 @@ async def rollback_request(
     require_own_revision(stack, revision)
     if number is None:
         record, members = await read_judged(client, stack, history.record)
-        target = rollback_target(record, differences(record, members))
+        gap = await drop_autoscaling(client, stack.namespace, differences(record, members))
+        target = rollback_target(record, gap)
         if target is None:
             raise RefusedError(
                 f"stack {stack.name} has no earlier revision that was up: `howbectl stack history"
@@ -58,9 +60,7 @@ async def rollback_request(
             )
         revision = target
     request, content = await _request_for_revision(client, history, revision, compute)
-    return replace(
-        request, action=ROLL_BACK, prune=True, secret_names=dict(content.secret_names), basis=revision
-    )
+    return replace(request, prune=True, rollback=Rollback(revision, dict(content.secret_names)))
 
 
 async def redeploy_request(
@@ -77,10 +77,11 @@ async def redeploy_request(
     require_own_revision(stack, revision)
     record, members = await read_judged(client, stack, history.record)
     if not force:
-        _require_no_gap(stack, revision, differences(record, members))
+        gap = await drop_autoscaling(client, stack.namespace, differences(record, members))
+        _require_no_gap(stack, revision, gap)
         _require_running(stack, members)
     request, _ = await _request_for_revision(client, history, revision, compute)
-    return replace(request, action=REDEPLOY, basis=revision, force=force)
+    return replace(request, redeploy=Redeploy(revision, force))
 
 
 async def _request_for_revision(

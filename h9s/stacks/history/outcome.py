@@ -29,8 +29,9 @@ from h9s.api.stacks.stack_history import COMPARED_KINDS, NOT_UP, UP, Change, dif
 from h9s.api.stacks.stack_labels import NEW_IMAGE
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.workloads.pods import is_active, is_ready
+from h9s.client.objects.updates import read_merge_write
 from h9s.errors import ForbiddenError
-from h9s.stacks.history.storage import read_history
+from h9s.stacks.history.storage import History, read_history
 from h9s.stacks.members import Stack, Workload, images_of, read_members, service_of
 
 if TYPE_CHECKING:
@@ -150,12 +151,15 @@ async def read_judged(
 async def note_up(client: Client, stack: Stack, number: int) -> None:
     """Store that this revision is up, unless another has replaced it. Raises what reading and writing
     raise."""
-    history = await read_history(client, stack)
-    if history.latest is None or history.latest.number != number or history.latest.outcome == UP:
-        return
-    pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
-    record = copy.deepcopy(history.record)
-    revision = record.revisions[-1]
-    revision.outcome = UP
-    _note_digests(revision, pods, await read_pins(client, stack))
-    await client.commit([history.write_operation(record)])
+
+    async def write(history: History) -> None:
+        if history.latest is None or history.latest.number != number or history.latest.outcome == UP:
+            return
+        pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
+        record = copy.deepcopy(history.record)
+        revision = record.revisions[-1]
+        revision.outcome = UP
+        _note_digests(revision, pods, await read_pins(client, stack))
+        await client.commit([history.write_operation(record)])
+
+    await read_merge_write(client, lambda: read_history(client, stack), write)

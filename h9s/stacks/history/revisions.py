@@ -15,7 +15,6 @@ from h9s.api.stacks.stack_history import (
     COMPARED_KINDS,
     KEPT_REVISIONS,
     NOT_UP,
-    Change,
     Difference,
     deployed_object,
 )
@@ -143,12 +142,13 @@ def rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRe
     2. If the stack was changed since its last revision (`gap`), the rollback takes back only that change.
     3. Otherwise it goes to a revision before the one that first had the current files and images. So a second
        rollback goes further back, and not to the revision that was just left.
+
+    `gap` must not have the replicas that an autoscaler sets.
     """
     if not history.revisions:
         return None
     latest = history.revisions[-1]
-    # An autoscaler changes replicas all the time.
-    if latest.outcome != NOT_UP and any(each.change is not Change.SCALED for each in gap):
+    if gap and latest.outcome != NOT_UP:
         return latest
     original = _original_of_latest(history)
     for revision in reversed(history.revisions):

@@ -103,6 +103,7 @@ async def serving(
     network: network_pb2.ClusterNetwork | None = None,
     identity: ServerIdentity | None = None,
     audit: Path | None = None,
+    has_secret_key: bool = True,
     **timings: Any,
 ) -> AsyncIterator[Serving]:
     """Serve until the block ends."""
@@ -116,7 +117,7 @@ async def serving(
         identity=identity or ServerIdentity(Pki(ca=CA, credential=credential), settings=None, clock=CLOCK),
         clock=CLOCK,
         rng=random.Random(),
-        secret_keys=[SecretKey("test", bytes(32))],
+        secret_keys=[SecretKey("test", bytes(32))] if has_secret_key else [],
         administration=administration,
     )
     started = asyncio.Event()

@@ -190,6 +190,23 @@ def test_a_change_by_hand_stays_until_the_next_deploy(shop):
     assert shop.revisions()[-1].gap == ["deployment.apps/web was changed"]
 
 
+@pytest.mark.parametrize(("autoscaled", "image"), [("db", "web:2"), ("web", "web:1")])
+def test_scaling_is_a_change_by_hand_unless_an_autoscaler_does_it(shop, autoscaled, image):
+    shop.deploy(env="DB_PASSWORD=first-password\nTAG=2")
+    rewrite_history(shop, lambda revisions: [each.update(outcome="Up") for each in revisions])
+    shop.run(f"autoscale -n {shop.name} deployment/{autoscaled} --max=5")
+    shop.run(f"scale -n {shop.name} deployment/web --replicas=3")
+    redeploy = shop.howbectl(f"stack redeploy --dry-run {shop.name}")
+    shop.changes("rollback")
+
+    is_by_hand = autoscaled != "web"
+    assert ("deployment.apps/web was scaled" in redeploy.stderr) == is_by_hand
+    assert redeploy.exit_code == int(is_by_hand)
+    assert shop.revisions()[-1].gap == ["deployment.apps/web was scaled"] * is_by_hand
+    assert shop.container("web")["image"] == image
+    assert shop.get("deployment/web")["spec"]["replicas"] == 1
+
+
 def test_a_restart_is_no_change_and_a_redeploy_starts_nothing_unasked(shop):
     shop.run(f"stack restart -d -y {shop.name}")
     assert shop.changes("redeploy") == []

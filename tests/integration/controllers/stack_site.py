@@ -121,8 +121,8 @@ class Site:
 
 
 @asynccontextmanager
-async def stack_site(folder: Path) -> AsyncIterator[Site]:
+async def stack_site(folder: Path, **apiserver: Any) -> AsyncIterator[Site]:
     """Run a cluster with one node, on which pods of the image `job:1` complete."""
-    async with control_plane(nodes=1) as plane, plane.server.client() as admin:
+    async with control_plane(nodes=1, **apiserver) as plane, plane.server.client() as admin:
         plane.howbelets["n1"].ending["job:1"] = 0
         yield Site(admin, folder, plane)

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from h9s.api.stacks.stack_history import UP
+from h9s.stacks.history.outcome import note_up
+from h9s.stacks.members import Stack
 from tests.integration.controllers.stack_site import stack_site
 
 SHOP = """\
@@ -77,6 +80,21 @@ async def test_a_damaged_record_stops_no_deploy_and_says_how_to_begin_again(site
     await site.run(cure)
     await site.deploy()
     assert (await site.versions(), await site.pods(), await site.numbers()) == (*before, [1])
+
+
+async def test_a_revision_is_noted_as_up_although_somebody_else_writes_the_record(site, monkeypatch):
+    site.write(SHOP, PASSWORD="s3cret", TOKEN="third")
+    await site.deploy("-d")
+    commit = site.admin.commit
+
+    async def commit_too_late(operations):
+        await site.run(f"label --overwrite {RECORD} seen=yes")
+        monkeypatch.undo()
+        return await commit(operations)
+
+    monkeypatch.setattr(site.admin, "commit", commit_too_late)
+    await note_up(site.admin, Stack("shop", "shop"), 3)
+    assert (await site.history()).revisions[-1].outcome == UP
 
 
 async def test_an_earlier_record_is_not_written_back(site):

@@ -231,3 +231,11 @@ async def test_a_full_quota_stops_no_deploy(site, limit, warnings):
     await site.plane.until(lambda: any(each.status.used for each in site.plane.all(ResourceQuota)))
     said = await deploy_prune_and_remove(site)
     assert [each for each in (NOT_STORED, VISIBLE) if each in said] == warnings
+
+
+async def test_an_apiserver_without_a_key_for_secrets_stops_no_deploy(tmp_path):
+    async with stack_site(tmp_path, has_secret_key=False) as site:
+        await site.run("create namespace shop")
+        await deploy_prune_and_remove(site, released=True)
+        said = await deploy_prune_and_remove(site)
+    assert [each for each in (NOT_STORED, VISIBLE, "set the same `secretKeys`") if each not in said] == []

@@ -40,7 +40,7 @@ def history(text):
         ("+ +", Change.CHANGED, 2),
         ("+ +", Change.DELETED, 2),
         ("+ -", Change.ROLLED_BACK, 1),
-        ("+ +", Change.SCALED, 1),
+        ("+ +", Change.SCALED, 2),
     ],
 )
 def test_the_revision_that_a_rollback_returns_to(text, change, expected):

@@ -71,9 +71,9 @@ def rollback_command(
 
     async def work(client: Client) -> int:
         request = await rollback_request(client, await existing_stack(session, client, name), number)
-        assert request.restored is not None
+        assert request.rollback is not None
         if not quiet:
-            click.echo(f"Returning to revision {request.restored.number}.", err=True)
+            click.echo(f"Returning to revision {request.rollback.revision.number}.", err=True)
         for warning in await rollback_warnings(client, request.stack):
             print_warning(warning)
         request = replace(request, dry_run=dry_run, unmount_volumes=unmount_volumes)

@@ -123,7 +123,7 @@ def _request(spec: StackSpec, stored: RevisionContent | None, prefix: str, sent:
         prune=spec.prune,
         unmount_volumes=spec.unmount_volumes,
         # The page sets a host name without showing the files.
-        has_unseen_files=spec.edit and spec.host is not None,
+        amends_stored_files=spec.edit and spec.host is not None,
     )
 
 

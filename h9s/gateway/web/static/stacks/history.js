@@ -20,7 +20,7 @@ export function differencesNotice(stack) {
     differences.map(({ object, change }) => `${object} ${change}`),
     MOST_DIFFERENCES,
   );
-  // An autoscaler changes the replicas all the time.
+  // Scaling by hand is a usual thing to do.
   const level = differences.every((each) => each.change === "was scaled") ? "info" : "warning";
   return notice(
     level,
