@@ -94,7 +94,7 @@ async def run_idle(settings: IdleSettings, *, peer: bool) -> list[Result]:
         other = await _measure_h9s(settings, rclone, Path(source)) if settings.beside else None
     results = [*results_of(empty, used), *of_processes(used)]
     if other is not None:
-        results += beside(settings.beside, results, results_of(*other))
+        results += beside(settings.beside, results, [*results_of(*other), *of_processes(other[1])])
     if peer:
         results += beside("Swarm", results, results_of_swarm(*await _measure_swarm(settings)))
     return results
@@ -285,7 +285,14 @@ def of_processes(measured: Measurement) -> list[Result]:
             Result(f"{name}: processor", 100 * usage.cpu_seconds / measured.seconds, "% of a core")
         )
         results.append(Result(f"{name}: memory", usage.memory_mib, "MiB"))
+        results.append(
+            Result(f"{name}: written", _daily_gb(usage.written_bytes, measured.seconds), "GB a day")
+        )
     return results
+
+
+def _daily_gb(written_bytes: float, seconds: float) -> float:
+    return written_bytes / seconds * 86_400 / 1e9
 
 
 def _totals(name: str, seconds: float, *parts: Usages) -> list[Result]:
@@ -297,5 +304,5 @@ def _totals(name: str, seconds: float, *parts: Usages) -> list[Result]:
         Result(f"{name}: most memory", memory, "MiB"),
         Result(f"{name}: most processor", max(percent), "% of a core"),
         Result(f"{name}: average processor", sum(percent) / len(percent), "% of a core"),
-        Result(f"{name}: most written", written / seconds * 86_400 / 1e9, "GB a day"),
+        Result(f"{name}: most written", _daily_gb(written, seconds), "GB a day"),
     ]

@@ -9,17 +9,13 @@ from __future__ import annotations
 import re
 
 from h9s._pb import core_pb2
-from h9s.api.kinds import KINDS, ApiObject, Kind, kind_of
+from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.rules import check, ephemeral_containers, rules_of
 from h9s.api.rules.check import FieldErrors, RecentError
 from h9s.api.rules.metadata import condition_errors, metadata_errors, metadata_update_errors, name_problem
 from h9s.errors import FieldError
 
 _INDEX = re.compile(r"\[\d+\]")
-
-# Import the rules of all kinds now, so that no commit has to wait for an import.
-for _kind in KINDS:
-    rules_of(_kind.message)
 
 
 def validate_create(message: ApiObject) -> list[FieldError]:

@@ -81,6 +81,12 @@ def find_rules(cls: type) -> Rules:
 rules_of: Callable[[type], Rules] = cache(find_rules)
 
 
+def load_all_rules() -> None:
+    """Import the rules of all kinds now, instead of when the first object of a kind needs them."""
+    for kind in KINDS:
+        rules_of(kind.message)
+
+
 def set_missing(message: Message, **values: int | bool) -> None:
     """Set each of these optional fields that is not set yet. A field that is set to 0 or false stays so."""
     for name, value in values.items():

@@ -24,6 +24,7 @@ from typing import Any, TypeAlias, cast
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.api_pb2 import Operation
+from h9s.api.rules import load_all_rules
 from h9s.apiserver.applied_state import FixedState
 from h9s.apiserver.auth.authorizer import Authorizer
 from h9s.apiserver.auth.tokens import Tokens
@@ -41,6 +42,9 @@ from h9s.store.protocol import Store, View
 
 #: Runs a function in a thread, as `asyncio.to_thread` does.
 InThread: TypeAlias = Callable[[Callable[[], Any]], Awaitable[Any]]
+
+# No commit should have to wait for an import.
+load_all_rules()
 
 
 class TransactionBuilder:

@@ -37,10 +37,13 @@ def test_the_busiest_machine_is_shown_with_its_components_and_the_largest_counts
             "in use, with Docker: most written": 0.864,
             "apiserver: processor": 2,
             "apiserver: memory": 60,
+            "apiserver: written": 0,
             "proxy: processor": 1,
             "proxy: memory": 10,
+            "proxy: written": 0,
             "dockerd: processor": 0.5,
             "dockerd: memory": 40,
+            "dockerd: written": 0,
         }
     )
 

@@ -254,6 +254,12 @@ def test_loading_a_command_does_not_load(needless: str, but_for: set[str]) -> No
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 
+def test_a_deploy_loads_only_the_rules_of_the_kinds_that_it_writes() -> None:
+    program = "import sys, h9s.cli.stacks.deploying; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"h9s.api.rules.certificates", "cryptography"}.intersection(loaded)
+
+
 def test_applying_a_workload_loads_neither_validation_nor_plans() -> None:
     program = "import sys, h9s.cli.commands.apply, h9s.api.rules.workloads; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
