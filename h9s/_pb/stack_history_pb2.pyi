@@ -519,20 +519,24 @@ class StoredFile(_message.Message):
     CONTENT_FIELD_NUMBER: _builtins.int
     MODE_FIELD_NUMBER: _builtins.int
     DECRYPTED_FIELD_NUMBER: _builtins.int
+    CONFIDENTIAL_FIELD_NUMBER: _builtins.int
     content: _builtins.bytes
     mode: _builtins.int
     decrypted: _builtins.bytes
     """Set if sops has encrypted `content`."""
+    confidential: _builtins.bool
+    """It is a file of variables or the file of a secret, so howbectl prints it only on request."""
     def __init__(
         self,
         *,
         content: _builtins.bytes = ...,
         mode: _builtins.int = ...,
         decrypted: _builtins.bytes | None = ...,
+        confidential: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_decrypted", b"_decrypted", "decrypted", b"decrypted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_decrypted", b"_decrypted", "content", b"content", "decrypted", b"decrypted", "mode", b"mode"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_decrypted", b"_decrypted", "confidential", b"confidential", "content", b"content", "decrypted", b"decrypted", "mode", b"mode"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__decrypted: _TypeAlias = _typing.Literal["decrypted"]  # noqa: Y015
     _WhichOneofArgType__decrypted: _TypeAlias = _typing.Literal["_decrypted", b"_decrypted"]  # noqa: Y015

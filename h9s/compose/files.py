@@ -57,6 +57,8 @@ class FilesRead:
     files: dict[str, FileRead] = field(default_factory=dict)
     #: The folders that were read with all their content.
     folders: set[str] = field(default_factory=set)
+    #: Those of the files that were read as lists of variables or labels.
+    env_files: set[str] = field(default_factory=set)
 
 
 class Source:
@@ -167,6 +169,12 @@ def read_bytes(path: str | Path) -> bytes:
         mode = disk().status(path).st_mode & 0o777
         files_read.files[os.path.abspath(path)] = FileRead(stored, mode, decrypted)
     return content
+
+
+def note_env_file(path: str | Path) -> None:
+    """Tell the `recording`, if there is one, that this file has variables."""
+    if (files_read := _FILES_READ.get()) is not None:
+        files_read.env_files.add(os.path.abspath(path))
 
 
 def _stored_bytes(path: str | Path) -> bytes:

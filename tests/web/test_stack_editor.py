@@ -119,6 +119,44 @@ def test_a_chosen_folder_fills_a_writable_mount_once(api, namespace, page, tmp_p
     expect(review(page)).to_contain_text("has changed since the volume")
 
 
+def test_an_uploaded_compose_file_replaces_only_the_file_of_its_name(api, namespace, page, tmp_path):
+    texts = {"base.yml": IDLE, "docker-compose.yml": "services: {web: {user: '1'}}\n"}
+    files = [{"path": path, "text": text} for path, text in texts.items()]
+    deploy(api, namespace, "", files=files, composeFiles=list(texts))
+    page.goto(f"#/stacks/{namespace}/shop/files")
+    texts["docker-compose.yml"] = "services: {web: {user: '2'}}\n"
+    upload(page, "Add files", "docker-compose.yml", texts["docker-compose.yml"].encode())
+    confirm(review(page))
+    assert {each["path"]: each["text"] for each in stored(api, namespace)["files"]} == texts
+
+    # A folder often has a further Compose file that the stack does not use.
+    texts["base.yml"] = IDLE.replace(":-1", ":-2")
+    for path, text in (texts | {"compose.yaml": "services: {other: {image: other}}"}).items():
+        (tmp_path / path).write_text(text)
+    page.goto(f"#/stacks/{namespace}/shop/files")
+    page.locator("input[aria-label='Add a folder']").set_input_files(tmp_path)
+    confirm(review(page))
+    assert {each["path"]: each["text"] for each in stored(api, namespace)["files"]} == texts
+
+
+def test_the_history_takes_back_a_change_by_hand_and_names_who_did_that(api, namespace, page):
+    deploy(api, namespace)
+    path = f"/api/v1/namespaces/{namespace}/configmaps/shop-stack-history"
+    history = json.loads(api.request("GET", path)["data"]["history-v1.json"])
+    history["revisions"][0] |= {"outcome": "Up", "git": {"sync": "home", "commit": "3f9c2d1a7b"}}
+    api.request("PATCH", path, {"data": {"history-v1.json": json.dumps(history)}})
+    web = f"/apis/apps/v1/namespaces/{namespace}/deployments/web"
+    api.request("PATCH", web, {"spec": {"minReadySeconds": 7}})
+
+    page.goto(f"#/stacks/{namespace}/shop/history")
+    click(page, "Roll back to revision 1")
+    confirm(page.get_by_role("dialog"))
+    assert "minReadySeconds" not in api.request("GET", web)["spec"]
+    page.goto(f"#/stacks/{namespace}/shop/history")
+    rows = page.get_by_role("table", name="Revisions").locator("tbody tr")
+    expect(rows).to_contain_text(["adaCommit 3f9c2d1", "3f9c2d1Sync home"])
+
+
 def test_the_name_of_another_stack_is_taken_only_when_asked(api, namespace, page):
     deploy(api, namespace)
     page.goto(f"#/run?mode=compose&namespace={namespace}")

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.stack_history_pb2 import RevisionContent, RevisionService, StackRevision, StoredFile
 from h9s.api.stacks.syncs import SOPS_MARK
-from h9s.cli.stacks.stored_files import is_env_file, ordered_paths, shown_name, shown_text, text_of
+from h9s.cli.stacks.stored_files import is_confidential, ordered_paths, shown_name, shown_text, text_of
 from h9s.compose import Project
 from h9s.compose.reading.env_files import quoted
 from h9s.errors import ForbiddenError, RefusedError
@@ -128,8 +128,8 @@ def _file_diff(old: Side, old_path: str, new: Side, new_path: str, *, show_value
     old_text, new_text = (text_of(b"" if each is None else each.content) for each in (before, after))
     if old_text is None or new_text is None:
         return f"{mode_line}Binary files {old_name} and {new_name} differ\n"
-    if is_env_file(old_path, old.content) and not show_values:
-        return f"{mode_line}Files {old_name} and {new_name} differ: --show-values shows their variables\n"
+    if not show_values and (is_confidential(old_path, old.content) or is_confidential(new_path, new.content)):
+        return f"{mode_line}Files {old_name} and {new_name} differ: --show-values shows how\n"
     # Equal texts are left if an empty file was added, or only the encoding differs.
     lines = _unified(_split(old_text), _split(new_text), old_name, new_name, context=3)
     return mode_line + (lines or f"Files {old_name} and {new_name} differ\n")

@@ -48,10 +48,13 @@ def text_of(content: bytes) -> str | None:
     return None if "\0" in text else text
 
 
-def is_env_file(path: str, content: RevisionContent) -> bool:
-    """Return whether a file has variables, to judge by its name. It is then shown only on request."""
+def is_confidential(path: str, content: RevisionContent) -> bool:
+    """Return whether a file is likely to have passwords. It is then shown only on request."""
+    if path not in content.files or path in content.compose_files:
+        return False
+    # A mounted file can have variables too.
     name = posixpath.basename(path)
-    return path not in content.compose_files and (name.endswith(".env") or name.startswith(".env."))
+    return content.files[path].confidential or name.endswith(".env") or name.startswith(".env.")
 
 
 def ordered_paths(content: RevisionContent) -> list[str]:
@@ -75,8 +78,8 @@ def _section(path: str, content: RevisionContent) -> str:
     text = text_of(stored)
     if text is None:
         return f"{header}(a binary file of {size})\n"
-    if is_env_file(path, content):
-        return f"{header}(a file of variables with {size}: --file prints it)\n"
+    if is_confidential(path, content):
+        return f"{header}({size} that may have passwords: --file prints them)\n"
     return header + shown_text(text).removesuffix("\n") + "\n"
 
 

@@ -58,6 +58,7 @@ def read_env_file(
     # secrets in for parsing, and `origin.variable` returns a placeholder again for an encrypted variable.
     origin = files.SOURCE.get()
     stored = files.read_bytes(path)
+    files.note_env_file(path)
     content = origin.reveal(stored)
     text = _text(path, content).replace("\r\n", "\n")
     if "\n" not in text:

@@ -117,7 +117,9 @@ def _recorded_project(
         paths[files.index(STDIN)] = stand_in
         files_read.files[stand_in] = FileRead(loader.stdin, 0o644)
     # A file that was also read whole, as an `env_file` is, is stored whole.
-    files_read.files = loader.included_env_files.to_store(variables) | files_read.files
+    included_env_files = loader.included_env_files.to_store(variables)
+    files_read.files = included_env_files | files_read.files
+    files_read.env_files.update(included_env_files)
     included_variables: dict[str, str] = {}
     for used in variables.used_of_files.values():
         included_variables |= used

@@ -45,9 +45,12 @@ def capture(project: Project, conversion: Conversion, read_in_conversion: files.
         content.included_variables[name] = source.reveal(value.encode(errors="surrogateescape"))
 
     read = project.files_read.files | read_in_conversion.files
+    confidential = project.files_read.env_files | _paths_of_secrets(project)
     for name, file in read.items():
         stored = content.files[relative(name)]
         stored.content, stored.mode = file.content, file.mode
+        # A secret can be a folder.
+        stored.confidential = not confidential.isdisjoint([name, *map(str, Path(name).parents)])
         if file.decrypted is not None:
             stored.decrypted = file.decrypted
 
@@ -65,6 +68,11 @@ def capture(project: Project, conversion: Conversion, read_in_conversion: files.
     implied = {str(parent) for path in (*read, *folders) for parent in Path(path).parents}
     content.empty_folders.extend(sorted(map(relative, folders - implied)))
     return content
+
+
+def _paths_of_secrets(project: Project) -> set[str]:
+    entries = project.model["secrets"].values()
+    return {os.path.abspath(entry["file"]) for entry in entries if entry and entry.get("file")}
 
 
 def _mounted_paths(project: Project, conversion: Conversion) -> Iterator[Path]:

@@ -26,7 +26,7 @@ class Before:
     #: The content of the last revision, or None if there is none or it is gone.
     content: RevisionContent | None
     existing: Existing
-    #: What was changed since the last revision, other than the replicas that an autoscaler sets.
+    #: What was changed since the last revision.
     gap: Sequence[Difference]
 
     @property

@@ -31,7 +31,6 @@ from h9s.stacks.deploying.preparing import Wanted
 from h9s.stacks.deploying.recording import Before, next_history
 from h9s.stacks.deploying.request import Caller, DeployRequest, OvertakenError
 from h9s.stacks.history import storage
-from h9s.stacks.history.autoscaling import drop_autoscaling
 from h9s.stacks.history.outcome import judged, read_pins
 from h9s.stacks.history.storage import History
 
@@ -230,10 +229,9 @@ async def _read_before(client: Client, stored: History, existing: Existing, call
     except (storage.ContentGoneError, ForbiddenError) as error:
         caller.reporter.warn(f"cannot check that no variable is lost: {error.message}")
     pins = await read_pins(client, stack)
-    before = await caller.compute_objects(
+    return await caller.compute_objects(
         partial(_before, stored.record, content, existing, pins, client.clock.wall())
     )
-    return replace(before, gap=await drop_autoscaling(client, stack.namespace, before.gap))
 
 
 def _before(

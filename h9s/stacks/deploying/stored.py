@@ -77,8 +77,8 @@ async def redeploy_request(
     require_own_revision(stack, revision)
     record, members = await read_judged(client, stack, history.record)
     if not force:
-        gap = await drop_autoscaling(client, stack.namespace, differences(record, members))
-        _require_no_gap(stack, revision, gap)
+        # An autoscaler's replicas count here, because a deploy sets them back too.
+        _require_no_gap(stack, revision, differences(record, members))
         _require_running(stack, members)
     request, _ = await _request_for_revision(client, history, revision, compute)
     return replace(request, redeploy=Redeploy(revision, force))

@@ -1,6 +1,6 @@
 """Tells an autoscaler's work from a change by hand.
 
-An autoscaler changes replicas all the time. That is no gap in the history, and nothing to roll back.
+An autoscaler changes replicas all the time. That is nothing to report, and nothing to roll back.
 """
 
 from __future__ import annotations

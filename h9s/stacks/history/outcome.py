@@ -6,7 +6,8 @@ command that has waited for its services, and again by the deploy that replaces 
 1. It was not up if one of its services crashes again and again, has failed, or was rolled back.
 2. Otherwise it was up if that was seen earlier, or if each service has finished its rollout. A machine that
    has failed since then does not count against it.
-3. A service that was stopped, or changed without a revision, tells nothing. The outcome then stays unknown.
+3. A service that was stopped, scaled to zero or changed without a revision tells nothing. The outcome then
+   stays unknown.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from h9s._pb.apps_pb2 import DaemonSet, Deployment
+from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import ContainerStatus, Pod
 from h9s._pb.image_pins_pb2 import ImagePin
@@ -60,11 +61,7 @@ def judged(
     workloads = [
         each for each in members if isinstance(each, Workload) and service_of(each) in revision.services
     ]
-    unchanged = [
-        each
-        for each in workloads
-        if not is_stopped(each) and changes.get(object_name(each)) in (None, Change.SCALED)
-    ]
+    unchanged = [each for each in workloads if _runs_as_deployed(each, changes.get(object_name(each)))]
     services = {service_of(each) for each in unchanged}
     own_pods = [pod for pod in pods if service_of(pod) in services]
 
@@ -78,6 +75,15 @@ def judged(
 
     _note_digests(revision, own_pods, pins)
     return result
+
+
+def _runs_as_deployed(workload: Workload, change: Change | None) -> bool:
+    """Apply rule 3. `change` is what has happened to the workload since the revision."""
+    if is_stopped(workload):
+        return False
+    if change is Change.SCALED and isinstance(workload, Deployment | StatefulSet):
+        return workload.spec.replicas > 0
+    return change is None
 
 
 def _note_digests(revision: StackRevision, pods: Sequence[Pod], pins: Sequence[ImagePin]) -> None:

@@ -15,6 +15,8 @@ from h9s.api.stacks.stack_history import (
     COMPARED_KINDS,
     KEPT_REVISIONS,
     NOT_UP,
+    UP,
+    Change,
     Difference,
     deployed_object,
 )
@@ -140,6 +142,7 @@ def rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRe
 
     1. A revision that was not up is passed over. One whose outcome is unknown is not.
     2. If the stack was changed since its last revision (`gap`), the rollback takes back only that change.
+       People also scale a bad revision down to stop it, so scaling counts only if the revision was up.
     3. Otherwise it goes to a revision before the one that first had the current files and images. So a second
        rollback goes further back, and not to the revision that was just left.
 
@@ -148,7 +151,9 @@ def rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRe
     if not history.revisions:
         return None
     latest = history.revisions[-1]
-    if gap and latest.outcome != NOT_UP:
+    if gap and latest.outcome == UP:
+        return latest
+    if latest.outcome != NOT_UP and any(each.change is not Change.SCALED for each in gap):
         return latest
     original = _original_of_latest(history)
     for revision in reversed(history.revisions):

@@ -205,6 +205,33 @@ def test_config_prints_files_as_written_and_values_only_on_request(howbectl: How
     assert run("stack config shown --revision 1") == WITH_PASSWORD.rstrip()
 
 
+def test_files_of_variables_and_secrets_are_shown_only_on_request(howbectl: Howbectl, run: Run) -> None:
+    more = (
+        "    env_file: env/db\n    secrets: [key]\nsecrets: {key: {file: key.txt}}\ninclude: [other.yaml]\n"
+    )
+    other = {"include": [{"path": "job/compose.yaml", "env_file": "job/values"}]}
+    job = {"services": {"job": {"image": "job:1", "environment": ["C=$C"]}}}
+    write({"compose.yaml": WEB + more, "other.yaml": json.dumps(other), "job/compose.yaml": json.dumps(job)})
+    write({"env/db": "A=hunter1", "key.txt": "hunter2", "job/values": "C=hunter3"})
+    run("stack deploy -d hidden")
+    write({"env/db": "A=hunter4", "key.txt": "hunter5", "job/values": "C=hunter6"})
+
+    config, diff = run("stack config hidden"), howbectl("stack diff hidden").stdout
+    assert "hunter" not in config + diff
+    assert (config.count("may have passwords"), diff.count("differ: --show-values")) == (3, 3)
+    assert run("stack config hidden --file key.txt") == "hunter2"
+    assert {"+A=hunter4", "+hunter5"} < set(howbectl("stack diff hidden --show-values").lines)
+
+
+@pytest.mark.parametrize("command", ["diff", "deploy -d"])
+def test_a_required_variable_is_kept_if_the_stack_is_named(howbectl: Howbectl, run: Run, command) -> None:
+    write({"compose.yaml": "name: required\n" + WITH_PASSWORD.replace("D}'", "D:?}'"), ".env": "PASSWORD=a"})
+    run("stack deploy -d")
+    Path(".env").unlink()
+    assert "give the stack's name" in howbectl(f"stack {command} --keep-variables").stderr
+    run(f"stack {command} --keep-variables required")
+
+
 def test_variables_are_read_back_exactly(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     values = [
         "",

@@ -191,18 +191,14 @@ def test_a_change_by_hand_stays_until_the_next_deploy(shop):
 
 
 @pytest.mark.parametrize(("autoscaled", "image"), [("db", "web:2"), ("web", "web:1")])
-def test_scaling_is_a_change_by_hand_unless_an_autoscaler_does_it(shop, autoscaled, image):
+def test_a_rollback_takes_back_only_the_scaling_unless_an_autoscaler_did_it(shop, autoscaled, image):
     shop.deploy(env="DB_PASSWORD=first-password\nTAG=2")
     rewrite_history(shop, lambda revisions: [each.update(outcome="Up") for each in revisions])
     shop.run(f"autoscale -n {shop.name} deployment/{autoscaled} --max=5")
     shop.run(f"scale -n {shop.name} deployment/web --replicas=3")
-    redeploy = shop.howbectl(f"stack redeploy --dry-run {shop.name}")
-    shop.changes("rollback")
-
-    is_by_hand = autoscaled != "web"
-    assert ("deployment.apps/web was scaled" in redeploy.stderr) == is_by_hand
-    assert redeploy.exit_code == int(is_by_hand)
-    assert shop.revisions()[-1].gap == ["deployment.apps/web was scaled"] * is_by_hand
+    assert "deployment.apps/web was scaled" in shop.refusal("redeploy")
+    rollback = shop.howbectl(f"stack rollback -d {shop.name}")
+    assert "what was changed since revision 2: deployment.apps/web" in rollback.stderr
     assert shop.container("web")["image"] == image
     assert shop.get("deployment/web")["spec"]["replicas"] == 1
 

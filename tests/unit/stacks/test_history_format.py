@@ -45,6 +45,11 @@ DAMAGED = {
     "cut off": lambda: compressed(zlib.compress(history(10).SerializeToString())[:-4]),
     "too long when unpacked": lambda: with_history(ConfigMap(), StackHistory(warnings=["x" * 2**23])),
     "too many services": lambda: with_history(ConfigMap(), history(5000)),
+    "very many lines": lambda: compressed(
+        zlib.compress(
+            StackHistory(revisions=[{"number": 1, "changes": [""] * 1_000_000}]).SerializeToString()
+        )
+    ),
     "too many revisions": lambda: with_history(ConfigMap(), history(0, revisions=101)),
     "too much JSON": lambda: ConfigMap(data={JSON: json.dumps({"warnings": ["x"] * 10_000})}),
 }

@@ -41,6 +41,8 @@ def history(text):
         ("+ +", Change.DELETED, 2),
         ("+ -", Change.ROLLED_BACK, 1),
         ("+ +", Change.SCALED, 2),
+        ("+ ?", Change.SCALED, 1),
+        ("+ ?", Change.CHANGED, 2),
     ],
 )
 def test_the_revision_that_a_rollback_returns_to(text, change, expected):
@@ -94,3 +96,10 @@ def test_a_service_that_was_stopped_or_changed_by_hand_tells_nothing():
     changed.spec.template.spec.containers[0].image = "broken"
     assert outcome(rolled_out(), changed, [running_pod(changed, 9)]) == ""
     assert outcome(rolled_out(), stopped(rolled_out()), []) == ""
+
+
+@pytest.mark.parametrize(("replicas", "expected"), [(0, ""), (2, UP)])
+def test_a_service_that_was_scaled_counts_only_if_it_has_pods(replicas, expected):
+    scaled = rolled_out()
+    scaled.spec.replicas = replicas
+    assert outcome(rolled_out(), scaled, []) == expected

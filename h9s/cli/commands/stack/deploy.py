@@ -17,7 +17,7 @@ from h9s.cli.errors import print_warning
 from h9s.cli.options import command, if_revision_option, pass_session
 from h9s.cli.plans import Question
 from h9s.cli.session import Session
-from h9s.errors import UsageError
+from h9s.errors import InvalidError, UsageError
 from h9s.stacks.members import (
     Workload,
     namespace_of,
@@ -215,6 +215,19 @@ def require_stack_name(name: str | None) -> None:
         )
 
 
+def name_in_files(read: Callable[[Mapping[str, str]], Project], *, keep_variables: bool) -> str:
+    """Return the stack's name if no argument gives it. Raises InvalidError."""
+    try:
+        return read({}).name
+    except InvalidError as error:
+        if keep_variables:
+            error.message += (
+                "\n--keep-variables cannot find the stack, because its files cannot be read without their"
+                " variables: give the stack's name as an argument"
+            )
+        raise
+
+
 def _read_with_stored_variables(
     session: Session, read: Callable[[Mapping[str, str]], Project], name: str | None
 ) -> Project:
@@ -223,7 +236,7 @@ def _read_with_stored_variables(
     from h9s._pb.stack_history_pb2 import RevisionContent
     from h9s.stacks.history.storage import read_content, read_history
 
-    stack = named_stack(session, name or read({}).name)
+    stack = named_stack(session, name or name_in_files(read, keep_variables=True))
 
     async def last_content(client: Client) -> RevisionContent:
         history = await read_history(client, stack)

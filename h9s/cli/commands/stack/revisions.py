@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from h9s.cli.commands.stack.arguments import existing_stack, stack_argument
-from h9s.cli.commands.stack.deploy import project_reader, require_stack_name
+from h9s.cli.commands.stack.deploy import name_in_files, project_reader, require_stack_name
 from h9s.cli.completion import complete_files, complete_stacks
 from h9s.cli.errors import format_error, print_warning
 from h9s.cli.options import command, pass_session
@@ -221,7 +221,7 @@ def diff_command(
             )
         require_stack_name(name)
         read = project_reader(name, files, profiles, env_files)
-        stack_name = read({}).name if name is None else name
+        stack_name = name_in_files(read, keep_variables=keep_variables) if name is None else name
         differs = session.run(lambda client: work(client, stack_name))
     except H9sError as error:
         click.echo(format_error(error), err=True)

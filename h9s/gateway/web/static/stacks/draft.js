@@ -6,7 +6,8 @@ import { readManifests } from "../run/files.js";
 
 const MAIN_FILE = "compose.yaml";
 export const ENV_FILE = ".env";
-const MAIN_NAME = /^(docker-)?compose\.ya?ml$/;
+/** In the order in which Compose prefers them. */
+const MAIN_NAMES = [MAIN_FILE, "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 const MOST_FILES = 1000;
 const MOST_FILE_BYTES = 1024 * 1024;
 /** With base64, this fills the 3 MiB of a request. */
@@ -17,7 +18,7 @@ const words = (text) =>
     .split(",")
     .map((each) => each.trim())
     .filter(Boolean);
-export const isMainFile = (file) => MAIN_NAME.test(file.name);
+export const isMainFile = (file) => MAIN_NAMES.includes(file.name);
 
 /** The draft of the stack that the page Run is about to create. */
 export const NEW_STACK = "new stack";
@@ -102,13 +103,20 @@ export class StackDraft {
     const wanted = chosen.filter((file) => !paths.get(file).split("/").includes(".git"));
     const kept = this.#sent().filter((file) => ![...paths.values()].includes(file.path));
     requireRoom(wanted, kept);
-    const read = (file) => (MAIN_NAME.test(paths.get(file)) ? this.#asMainFile(file) : readFile(file, paths.get(file)));
+    const mainPath = this.#mainPathAmong([...paths.values()]);
+    const read = (file) => (paths.get(file) === mainPath ? this.#asMainFile(file) : readFile(file, paths.get(file)));
     for (const file of await Promise.all(wanted.map(read))) {
       const index = this.files.findIndex((each) => each.path === file.path);
       this.files = index < 0 ? [...this.files, file] : this.files.with(index, file);
       if (file.path === ENV_FILE) this.#forgetValuesIn(file);
     }
     this.version += 1;
+  }
+
+  /** Which of the chosen files replaces the main one: that of the same path, or else a Compose file that is new. */
+  #mainPathAmong(paths) {
+    const [main, ...others] = this.files.map((each) => each.path);
+    return [main, ...MAIN_NAMES].find((path) => paths.includes(path) && !others.includes(path));
   }
 
   async #asMainFile(file) {
@@ -149,7 +157,7 @@ export class StackDraft {
 /** The path of each file. A chosen folder that has a Compose file is the stack's own; any other goes into it. */
 function pathsOf(files) {
   const inFolder = (file) => file.webkitRelativePath.replace(/^[^/]*\//, "");
-  const isProject = files.some((file) => MAIN_NAME.test(inFolder(file)));
+  const isProject = files.some((file) => MAIN_NAMES.includes(inFolder(file)));
   return new Map(files.map((file) => [file, (isProject ? inFolder(file) : file.webkitRelativePath) || file.name]));
 }
 

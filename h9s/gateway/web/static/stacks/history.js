@@ -55,9 +55,13 @@ export function warningsCard({ status: { warnings = [], revision } }) {
   );
 }
 
-function origin({ author, sync, commit, folder }) {
-  if (commit) return [h("code", null, text(commit.slice(0, 7))), h("p", { class: "list-cause" }, "Sync ", text(sync))];
-  return [author ? text(author) : NONE, folder && h("p", { class: "list-cause" }, "From the folder ", text(folder))];
+function origin({ action, author, sync, commit, folder }) {
+  const person = author ? text(author) : NONE;
+  if (!commit) return [person, folder && h("p", { class: "list-cause" }, "From the folder ", text(folder))];
+  const shortCommit = h("code", null, text(commit.slice(0, 7)));
+  if (action === "Deploy") return [shortCommit, h("p", { class: "list-cause" }, "Sync ", text(sync))];
+  // A person can roll back, redeploy or pull a stack from Git too.
+  return [person, h("p", { class: "list-cause" }, "Commit ", shortCommit)];
 }
 
 function changesOf({ action, restored, changes = [], gap = [] }) {
@@ -92,8 +96,10 @@ function noHistory({ metadata, status: { historyProblem } }) {
 export function historyTab(stack) {
   const { history, revision, rollbackRevision } = stack.status;
   if (!history.length) return card({}, noHistory(stack));
+  // A rollback to the current revision takes back a change by hand.
+  const canRollBack = history.length > 1 || rollbackRevision > 0;
   const rollBack = ({ number }) =>
-    number !== revision &&
+    (number !== revision || number === rollbackRevision) &&
     button("Roll back", {
       icon: "undo",
       kind: number === rollbackRevision ? "primary" : undefined,
@@ -110,7 +116,7 @@ export function historyTab(stack) {
     { title: "Deployed", class: "muted", cell: (each) => age(each.time, " ago") },
     { title: "By", class: "wide", cell: origin },
     { title: "Changes", class: "wide stacks-changes", cell: changesOf },
-    mayDeploy(stack) && history.length > 1 && { title: "Actions", class: "stacks-buttons", cell: rollBack },
+    mayDeploy(stack) && canRollBack && { title: "Actions", class: "stacks-buttons", cell: rollBack },
   ];
   return [
     card(
