@@ -6,7 +6,7 @@ import zlib
 import pytest
 
 from h9s._pb.config_pb2 import ConfigMap
-from h9s._pb.stack_history_pb2 import StackHistory
+from h9s._pb.stack_history_pb2 import StackHistory, StackRevision
 from h9s.api.stacks.stack_history import history_of, with_history
 from h9s.errors import InvalidError
 
@@ -47,7 +47,7 @@ DAMAGED = {
     "too many services": lambda: with_history(ConfigMap(), history(5000)),
     "very many lines": lambda: compressed(
         zlib.compress(
-            StackHistory(revisions=[{"number": 1, "changes": [""] * 1_000_000}]).SerializeToString()
+            StackHistory(revisions=[StackRevision(number=1, changes=[""] * 1_000_000)]).SerializeToString()
         )
     ),
     "too many revisions": lambda: with_history(ConfigMap(), history(0, revisions=101)),
