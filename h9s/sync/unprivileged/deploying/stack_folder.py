@@ -20,6 +20,7 @@ from h9s._pb.docker_view_pb2 import StackOptions
 from h9s._pb.stack_history_pb2 import GitOrigin
 from h9s._pb.sync_pb2 import SyncFolder, SyncObject
 from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.rules import load_all_rules
 from h9s.api.stacks import syncs
 from h9s.client.client import Client
 from h9s.compose import files
@@ -237,6 +238,8 @@ def missing_values_error(names: Sequence[str]) -> RefusedError:
 @cache
 def _load_converter() -> None:
     """Convert a sample, so that each fork finds the modules and the schemas loaded."""
+    # Other stacks have objects of further kinds.
+    load_all_rules()
     content = new_content(_SAMPLE)
     content.files["a.env"].content = b"B=b"
     project, source = read_stored(content, "a", prefix="sample")
