@@ -139,6 +139,23 @@ def test_an_uploaded_compose_file_replaces_only_the_file_of_its_name(api, namesp
     assert {each["path"]: each["text"] for each in stored(api, namespace)["files"]} == texts
 
 
+def test_nothing_is_reviewed_while_chosen_files_are_being_read(api, namespace, page):
+    deploy(api, namespace)
+    page.goto(f"#/stacks/{namespace}/shop/files")
+    button = page.get_by_role("button", name="Review and deploy")
+    expect(button).to_be_enabled()
+    slow_disk = """() => {
+        const read = Blob.prototype.arrayBuffer;
+        const disk = new Promise((resolve) => (window.finishReading = resolve));
+        Blob.prototype.arrayBuffer = async function () { await disk; return read.call(this); };
+    }"""
+    page.evaluate(slow_disk)
+    upload(page, "Add files", "compose.override.yaml", b"services: {web: {user: '1'}}")
+    expect(button).to_be_disabled()
+    page.evaluate("finishReading()")
+    expect(review(page)).to_contain_text("compose.override.yaml")
+
+
 def test_the_history_takes_back_a_change_by_hand_and_names_who_did_that(api, namespace, page):
     deploy(api, namespace)
     path = f"/api/v1/namespaces/{namespace}/configmaps/shop-stack-history"

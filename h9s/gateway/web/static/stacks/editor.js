@@ -157,6 +157,8 @@ export function StackEditor({ draft, isNew, hasFocus }, signal) {
   let known = { variables: draft.storedVariables };
   /** The name and namespace for which the user has agreed to replace an existing stack. */
   let replaced = null;
+  /** How many choices of files are still being read. Until then, the draft does not have them. */
+  let readings = 0;
 
   const routeNamespace = () => (isNew && route.params.namespace !== "default" && route.params.namespace) || "";
   const nameInText = () => NAME_LINE.exec(draft.files[0].text ?? "")?.[1] ?? "";
@@ -169,7 +171,7 @@ export function StackEditor({ draft, isNew, hasFocus }, signal) {
     return { ...spec, namespace: spec.namespace || routeNamespace() };
   });
   const spec = () => specFor(draft.state, routeNamespace(), isEarlierRelease);
-  const isReady = () => Boolean(submission.result) && !submission.isChecking && !submission.hasErrors;
+  const isReady = () => !readings && Boolean(submission.result) && !submission.isChecking && !submission.hasErrors;
 
   /** The consent to replace a stack ends with any change that could make the draft mean another one. */
   function endOutdatedConsent() {
@@ -179,10 +181,12 @@ export function StackEditor({ draft, isNew, hasFocus }, signal) {
   }
 
   async function add(files) {
+    readings += 1;
     fileError = await draft.add(files).then(
       () => null,
       (error) => error,
     );
+    readings -= 1;
   }
 
   const addEnv = (files) => add(files.map((file) => new File([file], ENV_FILE)));
