@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from h9s._pb.config_pb2 import Secret
-from h9s._pb.core_pb2 import Namespace
 from h9s.api.manifests.codec import load_manifests
 from h9s.api.workloads import pods
 from h9s.apiserver.secret_encryption import SecretKey, save_keys
@@ -13,6 +12,7 @@ from h9s.stacks.members import Workload, service_of
 from tests.integration.apiserver.replicas import Replicas
 from tests.integration.controllers.stack_site import Site, stack_site
 from tests.releases import LAST_RELEASE, python_of
+from tests.waiting import until
 
 SHOP = """\
 services:
@@ -158,7 +158,12 @@ async def test_an_apiserver_of_the_last_release_stores_revisions(tmp_path):
     await replicas.start("r1")
     try:
         async with replicas.client() as admin:
-            await admin.list(Namespace)
+
+            async def has_its_features():
+                return (await admin.cluster_status()).feature_level == LAST_RELEASE.feature_level
+
+            # A new cluster answers a moment before its leader has raised the feature level.
+            await until(has_its_features)
             site = Site(admin, tmp_path)
             site.write(SHOP, **VARIABLES)
             await site.deploy("-d", released=True)
