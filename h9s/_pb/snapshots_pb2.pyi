@@ -112,6 +112,7 @@ class ClaimSnapshotStatus(_message.Message):
     REPLICATED_BYTES_FIELD_NUMBER: _builtins.int
     AUTO_GROW_FIELD_NUMBER: _builtins.int
     STORAGE_CLASS_NAME_FIELD_NUMBER: _builtins.int
+    COPY_FAILURE_FIELD_NUMBER: _builtins.int
     phase: _builtins.str
     """Empty at first; then Taking, Copying (to spec.node_name), and Ready or Failed."""
     message: _builtins.str
@@ -132,6 +133,8 @@ class ClaimSnapshotStatus(_message.Message):
     """Whether such a volume grows when it fills up."""
     storage_class_name: _builtins.str
     """The volume's class, if a move has made it another than that of claim_spec."""
+    copy_failure: _builtins.str
+    """For a member of a SnapshotGroup that is ready: why it has not reached spec.node_name."""
     @_builtins.property
     def claim_spec(self) -> _volumes_pb2.PersistentVolumeClaimSpec:
         """What a new claim is made from."""
@@ -156,10 +159,11 @@ class ClaimSnapshotStatus(_message.Message):
         replicated_bytes: _builtins.int = ...,
         auto_grow: _builtins.bool = ...,
         storage_class_name: _builtins.str = ...,
+        copy_failure: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["claim_spec", b"claim_spec"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_labels", b"claim_labels", "claim_spec", b"claim_spec", "files", b"files", "frozen_milliseconds", b"frozen_milliseconds", "message", b"message", "node_name", b"node_name", "phase", b"phase", "replicated_bytes", b"replicated_bytes", "sha256", b"sha256", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_grow", b"auto_grow", "claim_labels", b"claim_labels", "claim_spec", b"claim_spec", "copy_failure", b"copy_failure", "files", b"files", "frozen_milliseconds", b"frozen_milliseconds", "message", b"message", "node_name", b"node_name", "phase", b"phase", "replicated_bytes", b"replicated_bytes", "sha256", b"sha256", "size_bytes", b"size_bytes", "storage_class_name", b"storage_class_name", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

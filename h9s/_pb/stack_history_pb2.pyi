@@ -175,6 +175,8 @@ class StackRevision(_message.Message):
     COPIES_FIELD_NUMBER: _builtins.int
     COPIED_FROM_FIELD_NUMBER: _builtins.int
     REPEATS_PREVIOUS_FIELD_NUMBER: _builtins.int
+    UPDATE_POLICY_FIELD_NUMBER: _builtins.int
+    RESTORED_CHECKPOINT_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The first revision has the number 1."""
     time: _builtins.int
@@ -193,6 +195,8 @@ class StackRevision(_message.Message):
     """In a copy from `backup restore --as`: the namespace that it was deployed in."""
     repeats_previous: _builtins.bool
     """It has the files, variables, options and images of the revision before it."""
+    restored_checkpoint: _builtins.str
+    """For a rollback that has also brought back data: the checkpoint."""
     @_builtins.property
     def git(self) -> Global___GitOrigin:
         """Set if its files come from Git."""
@@ -221,6 +225,8 @@ class StackRevision(_message.Message):
     def copies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The claims with copies of read-only folders that its services mount."""
 
+    @_builtins.property
+    def update_policy(self) -> Global___UpdatePolicy: ...
     def __init__(
         self,
         *,
@@ -241,14 +247,82 @@ class StackRevision(_message.Message):
         copies: _abc.Iterable[_builtins.str] | None = ...,
         copied_from: _builtins.str = ...,
         repeats_previous: _builtins.bool = ...,
+        update_policy: Global___UpdatePolicy | None = ...,
+        restored_checkpoint: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "options", b"options"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "options", b"options", "update_policy", b"update_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "repeats_previous", b"repeats_previous", "restored", b"restored", "services", b"services", "time", b"time"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "repeats_previous", b"repeats_previous", "restored", b"restored", "restored_checkpoint", b"restored_checkpoint", "services", b"services", "time", b"time", "update_policy", b"update_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackRevision: _TypeAlias = StackRevision  # noqa: Y015
+
+@_typing.final
+class UpdatePolicy(_message.Message):
+    """What `x-h9s-update` and the options of a sync say about a stack's updates."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class VolumesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    REHEARSE_FIELD_NUMBER: _builtins.int
+    UNREHEARSED_FIELD_NUMBER: _builtins.int
+    REHEARSAL_SECONDS_FIELD_NUMBER: _builtins.int
+    NO_CHECKPOINT_FIELD_NUMBER: _builtins.int
+    VOLUMES_FIELD_NUMBER: _builtins.int
+    ROLLS_BACK_DATA_FIELD_NUMBER: _builtins.int
+    rehearse: _builtins.bool
+    """Each update is rehearsed."""
+    rehearsal_seconds: _builtins.int
+    """How long a rehearsal's services may take to come up. 0 means the default."""
+    no_checkpoint: _builtins.bool
+    """Updates take no checkpoint."""
+    rolls_back_data: _builtins.bool
+    """If an update fails, the cluster takes it back together with the data."""
+    @_builtins.property
+    def unrehearsed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The services that a rehearsal does not start."""
+
+    @_builtins.property
+    def volumes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Include, Exclude or Require: by the name of a claim, the path of a host folder, or the address of an SMB share."""
+
+    def __init__(
+        self,
+        *,
+        rehearse: _builtins.bool = ...,
+        unrehearsed: _abc.Iterable[_builtins.str] | None = ...,
+        rehearsal_seconds: _builtins.int = ...,
+        no_checkpoint: _builtins.bool = ...,
+        volumes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        rolls_back_data: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["no_checkpoint", b"no_checkpoint", "rehearsal_seconds", b"rehearsal_seconds", "rehearse", b"rehearse", "rolls_back_data", b"rolls_back_data", "unrehearsed", b"unrehearsed", "volumes", b"volumes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UpdatePolicy: _TypeAlias = UpdatePolicy  # noqa: Y015
 
 @_typing.final
 class GitOrigin(_message.Message):

@@ -17,13 +17,16 @@ from h9s._pb.cluster_backups_pb2 import BackupPart, BackupRestore, BackupTarget,
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.coordination_pb2 import Lease
 from h9s._pb.core_pb2 import Node, Pod, PodStatus
+from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s._pb.images_pb2 import LoadedImage
 from h9s._pb.log_pb2 import Transaction
 from h9s._pb.network_pb2 import Allocation
 from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.services_pb2 import EndpointSlice
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s._pb.sync_pb2 import Sync
+from h9s._pb.updates_pb2 import StackUpdate
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.backups import backups
 from h9s.api.cluster.gateways import API_NAMESPACE, SLICE_PREFIX
@@ -162,6 +165,8 @@ def _gone(state: SavedState) -> Iterator[ApiObject]:
     machines. `_changed` brings some of the pods back."""
     for cls in (Node, ReplicatedVolume, ClaimSnapshot, ClaimRestore, ClusterBackup, BackupRestore):
         yield from state.of(cls)
+    for of_update in (SnapshotGroup, GroupRestore, ImagePull, StackUpdate):
+        yield from state.of(of_update)
     yield from filter(is_provisioned, state.of(PersistentVolume))
     yield from (each for each in state.of(Allocation) if each.spec.owner.kind == "Node")
     yield from (each for each in state.of(Lease) if each.metadata.namespace == backups.NAMESPACE)

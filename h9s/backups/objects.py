@@ -44,7 +44,10 @@ from h9s.stacks.members import service_of, stack_of
 from h9s.stacks.ports import published_ports
 
 #: Objects of these kinds are never restored.
-_TRANSIENT = frozenset({"Event", "Lease", "ClaimSnapshot", "ClaimRestore"})
+_TRANSIENT = frozenset(
+    {"Event", "Lease", "ClaimSnapshot", "ClaimRestore", "SnapshotGroup", "GroupRestore"}
+    | {"ImagePull", "StackUpdate"}
+)
 _HELM_NAMESPACE = "meta.helm.sh/release-namespace"
 #: These annotations bind a claim to its old volume. A restored claim loses them.
 BINDING = (

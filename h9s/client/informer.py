@@ -17,18 +17,21 @@ from contextlib import aclosing
 from types import MappingProxyType
 from typing import Generic, NoReturn, TypeVar
 
-from h9s.api.kinds import M, kind_of
+from h9s.api.kinds import M, is_too_new, kind_of
 from h9s.api.objects import Key as Key
 from h9s.api.objects import key_of as key_of
 from h9s.client.client import Client
 from h9s.client.connection import metrics
 from h9s.client.results import EventType
 from h9s.client.retry import DEFAULT_POLICY, Backoff, RetryPolicy, is_retriable
-from h9s.errors import CompactedError, FutureRevisionError, H9sError
+from h9s.errors import CompactedError, FutureRevisionError, H9sError, InvalidError
 
 logger = logging.getLogger(__name__)
 
 V = TypeVar("V", bound=Hashable)
+
+#: How often an apiserver is asked again for a kind that it does not know yet.
+_TOO_NEW_SECONDS = 2.0
 
 
 def call_handler(handler: Callable[[M | None, M | None], None], old: M | None, new: M | None) -> None:
@@ -276,14 +279,22 @@ class Informer(Collection[M]):
         raise AssertionError("these tasks do not end")
 
     async def _list_and_watch(self) -> NoReturn:
-        await list_and_watch(
-            self._list,
-            self._watch,
-            client=self._client,
-            backoff=self._backoff,
-            name=self.cls.__name__,
-            on_reconnect=self._reconnects.inc,
-        )
+        while True:
+            try:
+                await list_and_watch(
+                    self._list,
+                    self._watch,
+                    client=self._client,
+                    backoff=self._backoff,
+                    name=self.cls.__name__,
+                    on_reconnect=self._reconnects.inc,
+                )
+            except InvalidError as error:
+                if not is_too_new(kind_of(self.cls), error):
+                    raise
+            # The cluster is being upgraded, and has no such objects yet.
+            self.synced.set()
+            await asyncio.sleep(_TOO_NEW_SECONDS)
 
     async def _list(self) -> None:
         self._relists.inc()

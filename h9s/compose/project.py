@@ -16,6 +16,8 @@ Model: TypeAlias = dict[str, Any]
 
 #: The top-level keys whose entries have names that the user chooses.
 SECTIONS = ("services", "networks", "volumes", "configs", "secrets")
+#: The key at the top of a file that says how its stack is updated.
+UPDATE_KEY = "x-h9s-update"
 #: How many problems an error shows. The others are only counted.
 MAX_PROBLEMS = 10
 

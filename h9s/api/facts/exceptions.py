@@ -139,6 +139,7 @@ REQUIRED_IN_OPENAPI = _table(
     ClaimRestoreSpec="claimName",
     ClaimSnapshotSpec="claimName",
     ControllerRevision="revision",
+    GroupRestoreSpec="groupName",
     Mutation="patchType",
     PriorityClass="value",
     ValidationRule="rule",

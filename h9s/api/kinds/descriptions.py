@@ -25,6 +25,7 @@ from h9s._pb import (
     core_pb2,
     extensions_pb2,
     image_pins_pb2,
+    image_pulls_pb2,
     images_pb2,
     maintenance_pb2,
     network_pb2,
@@ -34,8 +35,10 @@ from h9s._pb import (
     rbac_pb2,
     replication_pb2,
     services_pb2,
+    snapshot_groups_pb2,
     snapshots_pb2,
     sync_pb2,
+    updates_pb2,
     volumes_pb2,
     webhooks_pb2,
 )
@@ -105,6 +108,10 @@ ApiObject: TypeAlias = (
     | cluster_settings_pb2.ClusterSettings
     | maintenance_pb2.Maintenance
     | sync_pb2.Sync
+    | snapshot_groups_pb2.SnapshotGroup
+    | snapshot_groups_pb2.GroupRestore
+    | image_pulls_pb2.ImagePull
+    | updates_pb2.StackUpdate
 )
 
 RBAC_GROUP = "rbac.authorization.k8s.io"
@@ -129,6 +136,8 @@ SETTINGS_LEVEL = 14
 MAINTENANCE_LEVEL = 15
 #: The feature level that brought Syncs.
 _SYNC_LEVEL = 15
+#: The feature level that brought SnapshotGroups, GroupRestores, ImagePulls and StackUpdates.
+UPDATES_LEVEL = 16
 
 
 # Each built-in kind has one instance, so kinds are compared and hashed by identity, which is much faster.
@@ -402,6 +411,13 @@ BUILT_IN = (
     _kind(snapshots_pb2.ClaimRestore, "h9s.io/v1", "claimrestores", rules="snapshots",
           feature_level=APPLICATIONS_LEVEL, access="edit",
           description="A request to fill a claim with the content of a ClaimSnapshot or of another claim."),
+    _kind(snapshot_groups_pb2.SnapshotGroup, "h9s.io/v1", "snapshotgroups", rules="snapshot_groups",
+          feature_level=UPDATES_LEVEL, access="edit",
+          description="The content of several claims at one instant, such as a stack's checkpoint."),
+    _kind(snapshot_groups_pb2.GroupRestore, "h9s.io/v1", "grouprestores", rules="snapshot_groups",
+          feature_level=UPDATES_LEVEL, access="edit",
+          columns={"Group": "spec.group_name", "Status": "status.phase", "Message": "status.message"},
+          description="A request to give the claims of a SnapshotGroup their content back, all together."),
     _kind(access_pb2.User, "h9s.io/v1", "users", namespaced=False, rules="users",
           feature_level=EXTENSIONS_LEVEL, name_format="user", columns={"Groups": "spec.groups"},
           description="A person or program with certificates of its own. Deleting it revokes them all."),
@@ -411,6 +427,8 @@ BUILT_IN = (
     _kind(image_pins_pb2.ImagePin, "h9s.io/v1", "imagepins", rules="image_pins", access="view",
           feature_level=_IMAGE_PINS_LEVEL,
           description="Records which images the pods of one revision of a workload run. Nodes write it."),
+    _kind(image_pulls_pb2.ImagePull, "h9s.io/v1", "imagepulls", feature_level=UPDATES_LEVEL, access="edit",
+          description="A request to get the images of a workload's next pods onto their nodes."),
     _kind(image_pins_pb2.StandbyImageSet, "h9s.io/v1", "standbyimagesets", namespaced=False,
           rules="image_pins", feature_level=_IMAGE_PINS_LEVEL,
           description="The images that the node of this name keeps for pods that it would take over."),
@@ -447,6 +465,9 @@ BUILT_IN = (
     _kind(sync_pb2.Sync, "h9s.io/v1", "syncs", namespaced=False, rules="syncs", name_format="label",
           feature_level=_SYNC_LEVEL, is_owner=False,
           description="A Git repository whose Compose files and manifests the cluster deploys."),
+    _kind(updates_pb2.StackUpdate, "h9s.io/v1", "stackupdates", feature_level=UPDATES_LEVEL, access="edit",
+          columns={"Action": "spec.action", "Author": "spec.author", "Refused": "spec.refusal.cause"},
+          description="The last update of a stack, while it is rehearsed and after it was refused."),
 )
 # fmt: on
 

@@ -36,7 +36,7 @@ READABLE_KINDS = frozenset(
         "ResourceQuota PodDisruptionBudget HorizontalPodAutoscaler PriorityClass",
         "Service EndpointSlice Ingress IngressClass NetworkPolicy ClusterNetwork",
         "PersistentVolume PersistentVolumeClaim StorageClass ReplicatedVolume ClaimSnapshot ClaimRestore",
-        "BackupTarget ClusterBackup BackupRestore",
+        "BackupTarget ClusterBackup BackupRestore SnapshotGroup GroupRestore ImagePull StackUpdate",
     )
     for name in names.split()
 )

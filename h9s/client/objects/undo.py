@@ -10,6 +10,7 @@ from h9s._pb.cluster_backups_pb2 import BackupRestore, ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api import conditions
 from h9s.api.custom_resources.custom_kinds import CustomKinds
@@ -29,6 +30,8 @@ Commit = Callable[[Sequence[api_pb2.Operation]], Awaitable[api_pb2.CommitRespons
 _NOT_CREATED_AGAIN: dict[type[ApiObject], str] = {
     ClaimSnapshot: "its archive is deleted, and a new one would have today's content",
     ClaimRestore: "it would replace the content of its claim once more",
+    SnapshotGroup: "its archives are deleted, and new ones would have today's content",
+    GroupRestore: "it would replace the content of its claims once more",
     ClusterBackup: "a new one would have today's content; one that is still on its target comes back anyway",
     BackupRestore: "it would replace data once more",
     Maintenance: "it would reboot or cut off machines once more",

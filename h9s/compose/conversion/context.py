@@ -84,6 +84,8 @@ class Stack:
     replaced_claims: set[str] = field(default_factory=set)
     #: By the name of each Ingress: the value of its annotation `ENTRY_POINTS`.
     entry_points: dict[str, str] = field(default_factory=dict)
+    #: What each named volume has become in the pods that mount it, such as `{"hostPath": ...}`.
+    volume_sources: dict[str, list[Model]] = field(default_factory=dict)
 
     def entry(self, section: str, name: str) -> Keys:
         """Return a service, network, volume, config or secret."""

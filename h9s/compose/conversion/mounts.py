@@ -103,6 +103,7 @@ def _volume(service: Service, entry: Keys, owner: str, target: str, *, read_only
     can_fill = not sub_path
     if name:
         source, may_be_filled = volumes.named_volume(service, name)
+        service.stack.volume_sources.setdefault(name, []).append(source)
         can_fill &= may_be_filled
     elif claim := volumes.unnamed_claim(service.stack, owner):
         source = volumes.unnamed_volume(service, claim)

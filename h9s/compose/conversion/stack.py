@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from h9s._pb.docker_view_pb2 import StackRecord
+from h9s._pb.stack_history_pb2 import UpdatePolicy
 from h9s.api import defaults, validation
 from h9s.api.kinds import ApiObject
 from h9s.api.manifests import codec
@@ -38,6 +39,7 @@ from h9s.compose.conversion.traefik.host_labels import route_by_proxy
 from h9s.compose.conversion.traefik.ingresses import add_ingresses
 from h9s.compose.conversion.traefik.labels import is_enabled, labels_of
 from h9s.compose.conversion.traefik.routers import read_routers
+from h9s.compose.conversion.update_policy import read_update_policy
 from h9s.compose.conversion.volume_drivers import require_known_volumes
 from h9s.compose.conversion.volume_sizes import set_requests, stated_sizes
 from h9s.compose.project import SECTIONS, Model, Project
@@ -73,6 +75,8 @@ class Conversion:
     secret_names: dict[str, str]
     #: The services that get values of variables from the shell or from `.env`.
     services_with_values: set[str]
+    #: What `x-h9s-update` says.
+    update_policy: UpdatePolicy
 
     @property
     def notes(self) -> list[str]:
@@ -137,6 +141,7 @@ def convert(
             add_description(service, host_of(service, services))
             if name not in tasks:
                 outlast_proxies(service)
+    update_policy = read_update_policy(project, context, services, folders)
     services = join_pods(services, tasks)
     volumes.keep_together(list(services.values()))
     volumes.keep_writers_apart(list(services.values()))
@@ -162,6 +167,7 @@ def convert(
         context.entry_points,
         context.named_secrets,
         context.services_with_values,
+        update_policy,
     )
 
 

@@ -13,7 +13,7 @@ import yaml
 
 from h9s.api.manifests import yaml_text
 from h9s.compose.files import MAX_BYTES
-from h9s.compose.project import FromVariable, KeyPath, Model, Places
+from h9s.compose.project import UPDATE_KEY, FromVariable, KeyPath, Model, Places
 from h9s.compose.reading.interpolation import interpolate
 from h9s.compose.reading.variables import PROJECT_NAME
 from h9s.errors import InvalidError
@@ -128,9 +128,12 @@ class _Builder:
                 self.document.replaced.append((*path, name))
             if item.tag == _RESET:
                 continue
-            # Top-level `x-` keys are skipped. They hold anchors, which are read where they are used.
-            if path or not name.startswith("x-"):
+            # Other top-level `x-` keys are skipped. They hold anchors, which are read where they are used.
+            if path or not name.startswith("x-") or name == UPDATE_KEY:
                 mapping[name] = self._placed(key, item, (*path, name))
+            elif name.startswith("x-h9s"):
+                # It may be a misspelled key, of which the conversion warns.
+                mapping[name] = self._placed(key, key, (*path, name))
         return mapping
 
     def _placed(self, start: yaml.Node, node: yaml.Node, path: KeyPath) -> Any:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from h9s.api.manifests import text_encoding, yaml_text
 from h9s.compose.files import MAX_BYTES, admitted, disk, read_text, shown, within_limit
-from h9s.compose.project import SECTIONS, KeyPath, Model, Places
+from h9s.compose.project import SECTIONS, UPDATE_KEY, KeyPath, Model, Places
 from h9s.compose.reading import schema
 from h9s.compose.reading.document import Document, read_documents
 from h9s.compose.reading.env_files import read_env_file
@@ -269,8 +269,13 @@ class Loader:
         if key in self._projects:
             self._count_files(len(files))
         else:
-            self._projects[key] = self.project(files, folder, variables, chain)
-            self._projects[key].pop("name", None)
+            model = self.project(files, folder, variables, chain)
+            if UPDATE_KEY in model:
+                self.warnings.append(
+                    f"{shown(files[0])}: {UPDATE_KEY} is ignored in an included file: move it to the file"
+                    " that includes this one"
+                )
+            self._projects[key] = {section: model[section] for section in SECTIONS}
         return self._projects[key]
 
     def _count_files(self, more: int) -> None:

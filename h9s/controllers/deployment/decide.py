@@ -21,6 +21,7 @@ from h9s.controllers.adoption import adopt_and_release, claim_objects
 from h9s.controllers.controller_revisions import count_collision
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 from h9s.controllers.deployment import revisions, rollout
+from h9s.controllers.deployment.holds import Hold, Stops
 from h9s.controllers.deployment.status import is_complete, observed_status, seconds_until_deadline
 
 
@@ -39,6 +40,8 @@ class DesiredReplicaSets:
     created: apps_pb2.ReplicaSet | None = None
     #: The new number of replicas of ReplicaSets, by uid. The others keep their size.
     sizes: dict[str, int] = field(default_factory=dict)
+    #: Why the rollout of the current template does not begin.
+    hold: Hold | None = None
 
     def __post_init__(self) -> None:
         self.limits = rollout.limits_of(self.deployment)
@@ -48,6 +51,25 @@ class DesiredReplicaSets:
     def scale(self) -> None:
         """Scale the ReplicaSets in proportion to the Deployment's new size, without a rollout."""
         self.sizes = rollout.scaled_sizes(self.limits, self.new, self.old)
+
+    def hold_back(self, hold: Hold) -> bool:
+        """Size the ReplicaSets as the hold says. Return False if it does not concern this Deployment.
+
+        A rollout that is held has no new ReplicaSet, not even one that an earlier rollout has left. So the
+        one with the highest revision is always the one that ran last.
+        """
+        is_pending = revisions.is_pending(self.deployment, self.replica_sets)
+        if is_pending:
+            self.hold, self.new, self.old = hold, None, sorted(self.replica_sets, key=revisions.revision_of)
+        is_replaced_at_once = (
+            is_pending and not self.deployment.spec.paused and rollout.stops_all_at_once(self.deployment)
+        )
+        if hold.stops is Stops.ALL or (hold.stops is Stops.REPLACED and is_replaced_at_once):
+            self.sizes = {rs.metadata.uid: 0 for rs in self.replica_sets}
+            return True
+        if is_pending:
+            self.scale()
+        return is_pending
 
     def add(self, created: apps_pb2.ReplicaSet) -> None:
         """Create the ReplicaSet with the current template."""
@@ -96,7 +118,7 @@ class DesiredReplicaSets:
             revisions.annotate_size(created, desired=limits.desired, maximum=limits.maximum)
             changes.append(operations.create(created))
             event_notes.extend(self._scaling_events(self.created, created.spec.replicas))
-        status = observed_status(deployment, self.new, self.old, now=now)
+        status = observed_status(deployment, self.new, self.old, now=now, hold=self.hold)
         if self.new is not None and is_complete(deployment, status):
             changes.extend(operations.delete_unchanged(rs) for rs in self._expired())
         if all(change.verb == api_pb2.Operation.CHECK for change in changes):
@@ -180,6 +202,8 @@ class ObservedDeployment:
     replica_sets: tuple[apps_pb2.ReplicaSet, ...]
     pods: tuple[core_pb2.Pod, ...]
     now: float
+    #: Why its next rollout must not begin yet.
+    hold: Hold | None = None
 
 
 def decide(observed: ObservedDeployment) -> Decision:
@@ -193,6 +217,8 @@ def decide(observed: ObservedDeployment) -> Decision:
     if claimed.adopt or claimed.release:
         return Decision((operations.unchanged(deployment), *adopt_and_release(deployment, claimed)))
     desired = DesiredReplicaSets(deployment, list(claimed.held))
+    if observed.hold is not None and desired.hold_back(observed.hold):
+        return desired.decision(now=observed.now)
     if deployment.spec.paused or rollout.is_scaling(desired.limits, claimed.held):
         # Halfway through a Recreate, all ReplicaSets have the size 0, and scaling would start the new one.
         # So scaling waits until the old pods are gone.

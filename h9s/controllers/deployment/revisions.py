@@ -53,6 +53,12 @@ def find_new(
     return None
 
 
+def is_pending(deployment: apps_pb2.Deployment, replica_sets: Sequence[apps_pb2.ReplicaSet]) -> bool:
+    """Return whether the rollout of the Deployment's current template has yet to begin."""
+    new = find_new(deployment, replica_sets)
+    return new is None or revision_of(new) < max(map(revision_of, replica_sets))
+
+
 def revision_of(replica_set: apps_pb2.ReplicaSet) -> int:
     """Return the ReplicaSet's revision number; 0 if it has none."""
     return _number(replica_set.metadata.annotations, REVISION_ANNOTATION) or 0

@@ -59,6 +59,12 @@ def is_recreated(deployment: apps_pb2.Deployment) -> bool:
     return deployment.spec.strategy.type == "Recreate"
 
 
+def stops_all_at_once(deployment: apps_pb2.Deployment) -> bool:
+    """Return whether a rollout begins by stopping all old pods, as with a single pod and no surge."""
+    limits = limits_of(deployment)
+    return is_recreated(deployment) or (not limits.max_surge and not limits.min_available)
+
+
 def pods_of(replica_set: apps_pb2.ReplicaSet) -> int:
     """Return how many pods the ReplicaSet has or will have, including pods that it has not deleted yet."""
     return max(replica_set.spec.replicas, replica_set.status.replicas)

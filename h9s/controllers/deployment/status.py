@@ -13,6 +13,8 @@ from google.protobuf.timestamp_pb2 import Timestamp
 from h9s._pb import apps_pb2, meta_pb2
 from h9s.api import conditions
 from h9s.api.stacks import stack_labels
+from h9s.api.stacks.updates import UPDATE_FAILED, UPDATE_HELD
+from h9s.controllers.deployment.holds import Hold
 from h9s.controllers.deployment.revisions import revision_of
 from h9s.controllers.deployment.rollout import MOST_REPLICAS, limits_of
 from h9s.controllers.replica_set.decide import FAILURE
@@ -40,9 +42,10 @@ def observed_status(
     old: Sequence[apps_pb2.ReplicaSet],
     *,
     now: float,
+    hold: Hold | None = None,
 ) -> apps_pb2.DeploymentStatus:
     """Return the status, computed from the ReplicaSets. `new` is the one with the current template, if it
-    exists. `now` is in seconds since 1970."""
+    exists. `now` is in seconds since 1970. `hold` is why the rollout has not begun."""
     everything = [*old, new] if new is not None else list(old)
     status = copy.deepcopy(deployment.status)
     status.observed_generation = deployment.metadata.generation
@@ -71,6 +74,8 @@ def observed_status(
         conditions.remove(status.conditions, stack_labels.ENDED)
     if _deadline_seconds(deployment) is None:
         conditions.remove(status.conditions, PROGRESSING)
+    elif hold is not None and not deployment.spec.paused:
+        _put(status, _held(deployment, hold, now), moment)
     else:
         is_reused = new is not None and revision_of(new) < max(map(revision_of, old), default=0)
         progressing = _progressing(deployment, status, new, now, is_reused=is_reused)
@@ -96,7 +101,7 @@ def seconds_until_deadline(
     progressing = conditions.get(status.conditions, PROGRESSING)
     if deadline is None or progressing is None or deployment.spec.paused:
         return None
-    if progressing.reason in (NEW_REPLICA_SET_AVAILABLE, PROGRESS_DEADLINE_EXCEEDED):
+    if progressing.reason in (NEW_REPLICA_SET_AVAILABLE, PROGRESS_DEADLINE_EXCEEDED, UPDATE_FAILED):
         return None
     # One more second, because the condition's time is in whole seconds.
     return max(0.0, progressing.last_update_time.seconds + deadline - now) + 1
@@ -167,6 +172,17 @@ def _progressing(
     if _has_timed_out(deployment, current, now):
         return _rollout_condition(PROGRESS_DEADLINE_EXCEEDED, name)
     return None
+
+
+def _held(deployment: apps_pb2.Deployment, hold: Hold, now: float) -> meta_pb2.Condition:
+    """Return the condition Progressing of a rollout that is held. The deadline begins anew whenever the
+    hold's message changes."""
+    if hold.has_failed:
+        return _condition("False", UPDATE_FAILED, hold.message)
+    current = conditions.get(deployment.status.conditions, PROGRESSING)
+    if current is not None and current.message == hold.message and _has_timed_out(deployment, current, now):
+        return _condition("False", PROGRESS_DEADLINE_EXCEEDED, hold.message)
+    return _condition("True", UPDATE_HELD, hold.message)
 
 
 def _has_progressed(before: apps_pb2.DeploymentStatus, after: apps_pb2.DeploymentStatus) -> bool:

@@ -18,6 +18,7 @@ from h9s.api import conditions
 from h9s.api.cluster.components import RUNTIME_READY
 from h9s.api.nodes import scrape_ports
 from h9s.api.nodes.released_clients import DECLARED_FEATURES
+from h9s.api.stacks import updates
 from h9s.api.volumes import snapshots, storage
 from h9s.client.retry import is_retriable
 from h9s.concurrency.time_limit import is_set_within
@@ -127,6 +128,7 @@ def node_annotations(settings: HowbeletSettings) -> dict[str, str]:
     """Return the node's annotations."""
     directory = settings.local_path_directory
     found = {storage.LOCAL_PATH_DIRECTORY: directory, snapshots.NODE_SUPPORT: "true"} if directory else {}
+    found[updates.NODE_SUPPORT] = "true"
     if settings.scrape_port:
         found[scrape_ports.ANNOTATION] = str(settings.scrape_port)
     return found

@@ -26,7 +26,8 @@ from h9s.api.kinds import ALL_KINDS_LEVEL
 #: 9: replicated volumes. 10: backups to a target. 11: resized pods, certificate requests, OpenID Connect.
 #: 12: priorities of pods. 13: claims for the host folders of stacks. 14: the ClusterSettings,
 #: renewals of Leases that share a revision or stay out of the log. 15: reboots and drills,
-#: UserInfo, append-only targets, Syncs. 16: the shared networks of confined namespaces.
+#: UserInfo, append-only targets, Syncs. 16: the shared networks of confined namespaces, and the kinds
+#: that make the updates of stacks safe.
 #: A kind whose description names a higher level raises it.
 FEATURE_LEVEL = max(16, ALL_KINDS_LEVEL)
 

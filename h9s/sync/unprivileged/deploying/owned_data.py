@@ -29,7 +29,7 @@ _WITH_DATA = ("Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomR
 _REQUIRED = ("PersistentVolumeClaim", "PersistentVolume", "Namespace")
 _OPTIONAL = (
     *("StatefulSet", "CustomResourceDefinition", "Node"),
-    *("ClaimSnapshot", "ReplicatedVolume", "BackupTarget", "ClusterBackup"),
+    *("ClaimSnapshot", "SnapshotGroup", "ReplicatedVolume", "BackupTarget", "ClusterBackup"),
 )
 
 

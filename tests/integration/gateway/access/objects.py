@@ -53,6 +53,8 @@ _SPECS = {
     "ClusterBackup": {"targetName": NAME},
     "ClaimRestore": {"snapshotName": NAME, "claimName": NAME},
     "ClaimSnapshot": {"claimName": NAME},
+    "GroupRestore": {"groupName": NAME},
+    "SnapshotGroup": {"claims": [{"name": NAME}]},
     "Sync": {"url": "https://git.test/stacks.git", "serviceAccount": f"default:{NAME}"},
     "CronJob": {"schedule": "@daily", "jobTemplate": {"spec": _JOB}},
     "DaemonSet": {"selector": _SELECTOR, "template": _TEMPLATE},

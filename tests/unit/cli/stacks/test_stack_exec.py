@@ -148,7 +148,7 @@ def test_other_commands_name_the_one_for_stacks(howbectl: Howbectl, line: str, a
         ("stack exec -T shop", "", ["cache", "web"]),
         ("stack exec shop web", "", []),
         ("stack logs !", "", []),
-        ("get", "stac", ["stacks"]),
+        ("get", "stac", ["stackupdates", "stacks"]),
         ("get stack", "", ["shop"]),
         ("logs", "stack/", ["stack/shop"]),
     ],
