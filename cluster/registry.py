@@ -105,11 +105,18 @@ class Registry:
             list(pool.map(allow, lab.topology.hosts))
 
     def publish(
-        self, name: str, source: str, *, files: Mapping[str, bytes] = {}, also_for: Sequence[str] = ()
+        self,
+        name: str,
+        source: str,
+        *,
+        files: Mapping[str, bytes] = {},
+        also_for: Sequence[str] = (),
+        architecture: str = "",
     ) -> str:
         """Publish the image `source` of this machine's engine as `name`, such as `shop/db:1`, in any state;
         return the name that pods use. `files` become one more layer, by their paths without the first slash.
-        `also_for`: further architectures, which the same files claim to be for in a manifest list."""
+        `also_for`: further architectures, which the same files claim to be for in a manifest list.
+        `architecture`: the one that they claim to be for in place of their own."""
         repository, _, tag = name.rpartition(":")
         config, layers = self._read(source)
         if files:
@@ -119,11 +126,11 @@ class Registry:
             config = {**config, "rootfs": rootfs, "history": [*config.get("history", ()), {}]}
         blobs = [self._put_blob(repository, each, "image.rootfs.diff.tar.gzip") for each in layers]
         listed = []
-        for architecture in (config["architecture"], *also_for):
-            content = json.dumps({**config, "architecture": architecture}).encode()
+        for claimed in (architecture or config["architecture"], *also_for):
+            content = json.dumps({**config, "architecture": claimed}).encode()
             body = {"config": self._put_blob(repository, content, "container.image.v1+json"), "layers": blobs}
             manifest = self._put_manifest(repository, "" if also_for else tag, _MANIFEST, body)
-            listed.append({**manifest, "platform": {"os": "linux", "architecture": architecture}})
+            listed.append({**manifest, "platform": {"os": "linux", "architecture": claimed}})
         if also_for:
             self._put_manifest(repository, tag, _INDEX, {"manifests": listed})
         return f"{self.address}/{name}"

@@ -22,20 +22,26 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
+from h9s._pb import core_pb2 as h9s_dot_v1_dot_core__pb2
 from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18h9s/v1/image_pulls.proto\x12\x06h9s.v1\x1a\x11h9s/v1/meta.proto\"\x7f\n\tImagePull\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12#\n\x04spec\x18\x02 \x01(\x0b\x32\x15.h9s.v1.ImagePullSpec\x12\'\n\x06status\x18\x03 \x01(\x0b\x32\x17.h9s.v1.ImagePullStatus\"\x0f\n\rImagePullSpec\"\x11\n\x0fImagePullStatusb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18h9s/v1/image_pulls.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/core.proto\x1a\x11h9s/v1/meta.proto\"\x7f\n\tImagePull\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12#\n\x04spec\x18\x02 \x01(\x0b\x32\x15.h9s.v1.ImagePullSpec\x12\'\n\x06status\x18\x03 \x01(\x0b\x32\x17.h9s.v1.ImagePullStatus\"z\n\rImagePullSpec\x12\x15\n\rworkload_kind\x18\x01 \x01(\t\x12\x15\n\rworkload_name\x18\x02 \x01(\t\x12)\n\x08template\x18\x03 \x01(\x0b\x32\x17.h9s.v1.PodTemplateSpec\x12\x10\n\x08replicas\x18\x04 \x01(\x05\"\xa0\x01\n\x0fImagePullStatus\x12)\n\x08\x61\x64mitted\x18\x01 \x01(\x0b\x32\x17.h9s.v1.PodTemplateSpec\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\x15\n\rstandby_nodes\x18\x03 \x03(\t\x12\x12\n\nlacks_node\x18\x04 \x01(\x08\x12(\n\x07reports\x18\x05 \x03(\x0b\x32\x17.h9s.v1.ImagePullReport\"\xe0\x01\n\x0fImagePullReport\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12(\n\x04time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05image\x18\x04 \x01(\t\x12\x0f\n\x07message\x18\x05 \x01(\t\x12\r\n\x05\x66\x61ult\x18\x06 \x01(\t\x12\x18\n\x10\x64ownloaded_bytes\x18\x07 \x01(\x03\x12\x13\n\x0btotal_bytes\x18\x08 \x01(\x03\x12#\n\x06images\x18\t \x03(\x0b\x32\x13.h9s.v1.PulledImage\"=\n\x0bPulledImage\x12\x11\n\tcontainer\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0f\n\x07warning\x18\x03 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'h9s._pb.image_pulls_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_IMAGEPULL']._serialized_start=55
-  _globals['_IMAGEPULL']._serialized_end=182
-  _globals['_IMAGEPULLSPEC']._serialized_start=184
-  _globals['_IMAGEPULLSPEC']._serialized_end=199
-  _globals['_IMAGEPULLSTATUS']._serialized_start=201
-  _globals['_IMAGEPULLSTATUS']._serialized_end=218
+  _globals['_IMAGEPULL']._serialized_start=107
+  _globals['_IMAGEPULL']._serialized_end=234
+  _globals['_IMAGEPULLSPEC']._serialized_start=236
+  _globals['_IMAGEPULLSPEC']._serialized_end=358
+  _globals['_IMAGEPULLSTATUS']._serialized_start=361
+  _globals['_IMAGEPULLSTATUS']._serialized_end=521
+  _globals['_IMAGEPULLREPORT']._serialized_start=524
+  _globals['_IMAGEPULLREPORT']._serialized_end=748
+  _globals['_PULLEDIMAGE']._serialized_start=750
+  _globals['_PULLEDIMAGE']._serialized_end=811
 # @@protoc_insertion_point(module_scope)

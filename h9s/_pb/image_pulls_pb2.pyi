@@ -3,8 +3,12 @@
 isort:skip_file
 h9s's own: images that nodes get before an update stops any pod. Needs feature level 16."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from google.protobuf.internal import containers as _containers
+from h9s._pb import core_pb2 as _core_pb2
 from h9s._pb import meta_pb2 as _meta_pb2
 import builtins as _builtins
 import sys
@@ -49,14 +53,34 @@ Global___ImagePull: _TypeAlias = ImagePull  # noqa: Y015
 
 @_typing.final
 class ImagePullSpec(_message.Message):
+    """It cannot be changed."""
+
     DESCRIPTOR: _descriptor.Descriptor
+
+    WORKLOAD_KIND_FIELD_NUMBER: _builtins.int
+    WORKLOAD_NAME_FIELD_NUMBER: _builtins.int
+    TEMPLATE_FIELD_NUMBER: _builtins.int
+    REPLICAS_FIELD_NUMBER: _builtins.int
+    workload_kind: _builtins.str
+    """Deployment, DaemonSet or Job. The workload need not exist yet."""
+    workload_name: _builtins.str
+    replicas: _builtins.int
+    """How many pods will run at a time. A DaemonSet has one on each node that suits it."""
+    @_builtins.property
+    def template(self) -> _core_pb2.PodTemplateSpec:
+        """The workload's next template, with the hash label that its pods will have."""
 
     def __init__(
         self,
+        *,
+        workload_kind: _builtins.str = ...,
+        workload_name: _builtins.str = ...,
+        template: _core_pb2.PodTemplateSpec | None = ...,
+        replicas: _builtins.int = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["template", b"template"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["replicas", b"replicas", "template", b"template", "workload_kind", b"workload_kind", "workload_name", b"workload_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -66,13 +90,123 @@ Global___ImagePullSpec: _TypeAlias = ImagePullSpec  # noqa: Y015
 class ImagePullStatus(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    ADMITTED_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    STANDBY_NODES_FIELD_NUMBER: _builtins.int
+    LACKS_NODE_FIELD_NUMBER: _builtins.int
+    REPORTS_FIELD_NUMBER: _builtins.int
+    lacks_node: _builtins.bool
+    """Old pods are running, and no node could run the new ones."""
+    @_builtins.property
+    def admitted(self) -> _core_pb2.PodTemplateSpec:
+        """The template as admission would change it. Unset until a controller has chosen the nodes."""
+
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes that will run the new pods."""
+
+    @_builtins.property
+    def standby_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes with the other copies of replicated volumes. A failure there holds up no update."""
+
+    @_builtins.property
+    def reports(self) -> _containers.RepeatedCompositeFieldContainer[Global___ImagePullReport]:
+        """Each node writes its own report, and no other field."""
+
     def __init__(
         self,
+        *,
+        admitted: _core_pb2.PodTemplateSpec | None = ...,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+        standby_nodes: _abc.Iterable[_builtins.str] | None = ...,
+        lacks_node: _builtins.bool = ...,
+        reports: _abc.Iterable[Global___ImagePullReport] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["admitted", b"admitted"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admitted", b"admitted", "lacks_node", b"lacks_node", "nodes", b"nodes", "reports", b"reports", "standby_nodes", b"standby_nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ImagePullStatus: _TypeAlias = ImagePullStatus  # noqa: Y015
+
+@_typing.final
+class ImagePullReport(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_NAME_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    TIME_FIELD_NUMBER: _builtins.int
+    IMAGE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    FAULT_FIELD_NUMBER: _builtins.int
+    DOWNLOADED_BYTES_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    IMAGES_FIELD_NUMBER: _builtins.int
+    node_name: _builtins.str
+    state: _builtins.str
+    """Present, Pulling or Failed. A node tries again after a failure."""
+    image: _builtins.str
+    """The image that is being pulled, or has failed."""
+    message: _builtins.str
+    """Why it has Failed."""
+    fault: _builtins.str
+    """The code of that failure if it has one, such as ImageNotFound."""
+    downloaded_bytes: _builtins.int
+    """Of the layers whose download has begun."""
+    total_bytes: _builtins.int
+    @_builtins.property
+    def time(self) -> _timestamp_pb2.Timestamp:
+        """When the report last changed."""
+
+    @_builtins.property
+    def images(self) -> _containers.RepeatedCompositeFieldContainer[Global___PulledImage]:
+        """If the state is Present: what the node has got, for each container."""
+
+    def __init__(
+        self,
+        *,
+        node_name: _builtins.str = ...,
+        state: _builtins.str = ...,
+        time: _timestamp_pb2.Timestamp | None = ...,
+        image: _builtins.str = ...,
+        message: _builtins.str = ...,
+        fault: _builtins.str = ...,
+        downloaded_bytes: _builtins.int = ...,
+        total_bytes: _builtins.int = ...,
+        images: _abc.Iterable[Global___PulledImage] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["time", b"time"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["downloaded_bytes", b"downloaded_bytes", "fault", b"fault", "image", b"image", "images", b"images", "message", b"message", "node_name", b"node_name", "state", b"state", "time", b"time", "total_bytes", b"total_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ImagePullReport: _TypeAlias = ImagePullReport  # noqa: Y015
+
+@_typing.final
+class PulledImage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CONTAINER_FIELD_NUMBER: _builtins.int
+    ID_FIELD_NUMBER: _builtins.int
+    WARNING_FIELD_NUMBER: _builtins.int
+    container: _builtins.str
+    id: _builtins.str
+    """As the node's runtime has it: sha256:..."""
+    warning: _builtins.str
+    """Set if the registry has failed, and an image that the node already had is used."""
+    def __init__(
+        self,
+        *,
+        container: _builtins.str = ...,
+        id: _builtins.str = ...,
+        warning: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["container", b"container", "id", b"id", "warning", b"warning"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PulledImage: _TypeAlias = PulledImage  # noqa: Y015

@@ -55,8 +55,10 @@ class Fault(StrEnum):
     PINNED_IMAGE_GONE = "PinnedImageGone"
     # A node that runs pods as plain processes has no program for the image.
     NO_PROGRAM = "NoProgram"
-    #: The disk of a node's images has no room for an image that it is to keep for a failover.
+    #: The disk of a node's images has no room for an image.
     NO_ROOM = "NoRoom"
+    #: The image is built for an architecture that the node cannot run.
+    WRONG_PLATFORM = "WrongPlatform"
 
     #: The apiserver does not know the kind `kind`, or the protobuf message `value`.
     UNKNOWN_KIND = "UnknownKind"

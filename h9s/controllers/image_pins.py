@@ -29,7 +29,7 @@ from h9s.api.images.image_pins import Workload
 from h9s.api.images.loaded_images import platform_of
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import Key, eventual_controller_of, key_of, new_owner_ref
-from h9s.api.volumes import replication, storage
+from h9s.api.volumes import storage
 from h9s.api.workloads import pods
 from h9s.client import operations
 from h9s.client.informer import Index
@@ -37,11 +37,11 @@ from h9s.clock import now_timestamp
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
-from h9s.placement.filters import has_capacity, passes_static_filters
+from h9s.controllers.suitable_nodes import suitability_test, volume_affinities
+from h9s.placement.filters import has_capacity
 from h9s.placement.node import ObservedNode, observed_node
-from h9s.placement.node_affinity import NAME_FIELD, Terms, matches_any
+from h9s.placement.node_affinity import NAME_FIELD, Terms
 from h9s.placement.pod_requirements import held_by, requirements_of
-from h9s.placement.volume_matching import node_affinity_terms
 
 #: How many pins without pods a workload keeps for rollbacks, unless its own history is longer.
 _HISTORY = 10
@@ -243,7 +243,7 @@ class ImagePinController(Controller[Workload]):
         # No other node would take over such a pod.
         if key.kind in ("Pod", "DaemonSet") or pods.is_pinned(pod) or self._is_tied(pod):
             return [], None
-        suits = self._test_for(pod)
+        suits = suitability_test(self._cluster, pod, self._nodes)
         now = self._clock.monotonic()
         self._remember_full_disks(pin, states, now)
         known = [name for name in (*states, *recent) if name not in used]
@@ -295,38 +295,10 @@ class ImagePinController(Controller[Workload]):
             if Fault.NO_ROOM in faults:
                 self._full_until[name] = now + _ROOM_SECONDS
 
-    def _affinities(self, pod: Pod) -> list[Terms]:
-        """Return where the volumes are that stay behind if the pod moves."""
-        cluster = self._cluster
-        claims = (cluster.claims.get(pod.metadata.namespace, name) for name in storage.claim_names(pod))
-        volumes = (cluster.volumes.get("", each.spec.volume_name) for each in claims if each is not None)
-        found = (
-            node_affinity_terms(each)
-            for each in volumes
-            if each and not (replication.is_replicated(each) or _is_ephemeral(each.spec.claim_ref, pod))
-        )
-        return [terms for terms in found if terms is not None]
-
     def _is_tied(self, pod: Pod) -> bool:
         """Return whether the pod's placement or one of its volumes names one node."""
-        affinities = requirements_of(pod).node_terms or (), *self._affinities(pod)
+        affinities = requirements_of(pod).node_terms or (), *volume_affinities(self._cluster, pod)
         return storage.HOSTNAME_LABEL in pod.spec.node_selector or any(map(_names_one_node, affinities))
-
-    def _test_for(self, pod: Pod) -> Callable[[str], bool]:
-        """Return a function that says whether a node could take the pod if it had no others."""
-        requirements = requirements_of(pod)
-        affinities = self._affinities(pod)
-
-        def suits(name: str) -> bool:
-            node = self._nodes.get(name)
-            return (
-                node is not None
-                and not node.not_ready
-                and passes_static_filters(requirements, node)
-                and all(matches_any(terms, name, node.labels) for terms in affinities)
-            )
-
-        return suits
 
     def _nodes_in_sample_order(self, key: Workload) -> list[str]:
         """Return the names of all nodes, beginning with one that depends on the workload."""
@@ -425,13 +397,6 @@ def _names_one_node(terms: Terms) -> bool:
         each.key in (storage.HOSTNAME_LABEL, NAME_FIELD) and each.operator == "In" and len(each.values) == 1
         for each in (*terms[0].labels, *terms[0].fields)
     )
-
-
-def _is_ephemeral(claim: Any, pod: Pod) -> bool:
-    """Return whether the claim is that of one of the pod's ephemeral volumes. Such a claim is made anew for
-    the next pod."""
-    own = (each for each in pod.spec.volumes if each.HasField("ephemeral"))
-    return any(claim.name == storage.ephemeral_claim_name(pod, each) for each in own)
 
 
 def _references(

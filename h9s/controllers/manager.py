@@ -27,6 +27,7 @@ from h9s.controllers.endpoint_slice.controller import (
 from h9s.controllers.event_ttl import EventTtlController
 from h9s.controllers.garbage_collector.controller import GarbageCollector
 from h9s.controllers.image_pins import ImagePinController, StandbyImageController
+from h9s.controllers.image_pulls import ImagePullController
 from h9s.controllers.job.controller import JobController
 from h9s.controllers.load_balancer import LoadBalancerController
 from h9s.controllers.namespace import NamespaceController
@@ -124,6 +125,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         ImageVolumeController(cluster),
         ImagePinController(cluster),
         StandbyImageController(cluster),
+        ImagePullController(cluster),
         RollbackController(cluster),
         HeldRouteController(cluster),
         MoveController(cluster),

@@ -7,6 +7,7 @@ from typing import TypeAlias
 
 from h9s._pb import apps_pb2
 from h9s.api import conditions
+from h9s.api.stacks.updates import UPDATE_FAILED, UPDATE_HELD
 from h9s.errors import RefusedError
 
 RolledOut: TypeAlias = apps_pb2.Deployment | apps_pb2.StatefulSet | apps_pb2.DaemonSet
@@ -21,8 +22,8 @@ class Progress:
 
 
 def progress(rolled_out: RolledOut) -> Progress:
-    """Return the progress of a rollout. Raises RefusedError if it cannot be followed or has exceeded its
-    deadline."""
+    """Return the progress of a rollout. Raises RefusedError if it cannot be followed, has failed to
+    begin, or has exceeded its deadline."""
     if isinstance(rolled_out, apps_pb2.Deployment):
         return _deployment_progress(rolled_out)
     if rolled_out.spec.update_strategy.type == "OnDelete":
@@ -39,6 +40,10 @@ def _deployment_progress(deployment: apps_pb2.Deployment) -> Progress:
     if deployment.metadata.generation > status.observed_generation:
         return Progress(f'Waiting for deployment "{name}" spec update to be observed...', done=False)
     progressing = conditions.get(status.conditions, "Progressing")
+    if progressing is not None and progressing.reason == UPDATE_FAILED:
+        raise RefusedError(f'deployment "{name}" is not updated: {as_clause(progressing.message)}')
+    if progressing is not None and progressing.reason == UPDATE_HELD:
+        return Progress(f"{waiting}{as_clause(progressing.message)}...", done=False)
     if progressing is not None and progressing.reason == "ProgressDeadlineExceeded":
         raise RefusedError(f'deployment "{name}" exceeded its progress deadline')
     if status.updated_replicas < wanted:
@@ -51,6 +56,11 @@ def _deployment_progress(deployment: apps_pb2.Deployment) -> Progress:
         text = f"{status.available_replicas} of {status.updated_replicas} updated replicas are available..."
         return Progress(waiting + text, done=False)
     return Progress(f'deployment "{name}" successfully rolled out', done=True)
+
+
+def as_clause(message: str) -> str:
+    """Return the sentence of a condition in a form that another sentence can quote."""
+    return message[:1].lower() + message[1:].rstrip(".")
 
 
 def _stateful_set_progress(stateful_set: apps_pb2.StatefulSet) -> Progress:

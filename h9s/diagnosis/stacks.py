@@ -20,7 +20,7 @@ from h9s.diagnosis.rules import diagnose, listed_objects
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.syncs import origin_of
 from h9s.diagnosis.verdict import State, Subject, Verdict, listed, look_closer, worst
-from h9s.diagnosis.workloads import rolled_back
+from h9s.diagnosis.workloads import of_held_rollout, rolled_back
 from h9s.errors import NotFoundError, RefusedError
 
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet | Job
@@ -137,6 +137,8 @@ def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
     runs, failure = _outcome(workload, snapshot)
     if problem := rolled_back(workload):
         runs, failure = False, problem.cause
+    elif problem := of_held_rollout(workload):
+        runs = False
     elif runs and _runs_nowhere(workload):
         # As in Swarm, the deploy does not wait for a machine that matches.
         problem = diagnose(workload, snapshot)

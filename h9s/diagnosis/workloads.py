@@ -29,11 +29,13 @@ from h9s.api.stacks.stack_labels import (
     STACK_LABEL,
 )
 from h9s.api.stacks.stopped_services import is_stopped
+from h9s.api.stacks.updates import UPDATE_FAILED, UPDATE_HELD
 from h9s.api.workloads import pods
 from h9s.api.workloads.single_pods import is_kept_apart
 from h9s.diagnosis import messages
 from h9s.diagnosis.pending import PATIENCE_SECONDS
 from h9s.diagnosis.pods import delay_of, of_pod, trouble_of
+from h9s.diagnosis.rollouts import as_clause
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.verdict import (
     Log,
@@ -275,16 +277,39 @@ def readiness_text(ready: int, wanted: int) -> str:
     return f"{ready:,} of {count(wanted, 'pod')} {'is' if 1 in (ready, wanted) else 'are'} ready"
 
 
+def of_held_rollout(workload: Replicated | Job) -> Verdict | None:
+    """Return what a Deployment's rollout waits for before it begins, or why that has failed."""
+    if (
+        not isinstance(workload, Deployment)
+        or workload.status.observed_generation < workload.metadata.generation
+    ):
+        return None
+    progressing = condition(workload, "Progressing")
+    if progressing is None:
+        return None
+    cause = as_clause(progressing.message)
+    if progressing.reason == UPDATE_HELD:
+        return Verdict("busy", "Preparing update", cause)
+    if progressing.reason == UPDATE_FAILED:
+        return Verdict("warning", "Update held", cause, "fix that, or deploy the stack again")
+    return None
+
+
 def _of_rollout(workload: Replicated, counts: Counts, snapshot: Snapshot) -> Verdict:
     wanted, ready, updated, old = counts
     progress = (
         f"{updated:,} of {count(wanted, 'pod')} {'has' if 1 in (updated, wanted) else 'have'} the new version"
     )
-    if condition(workload, "Progressing", "False"):
+    if held := of_held_rollout(workload):
+        return held
+    if overdue := condition(workload, "Progressing", "False"):
+        # If the rollout has not even begun, the message says what it waits for.
+        evidence = (as_clause(overdue.message),) if old and not updated and overdue.message else ()
         return Verdict(
             "warning",
             State.ROLLOUT_STUCK,
             f"the rollout has made no progress within its deadline: {progress}",
+            evidence=evidence,
         )
     if isinstance(workload, Deployment) and workload.spec.paused:
         cause, step = "changes are not rolled out until it is resumed", command("rollout resume", workload)

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb import core_pb2
+from h9s.api.images.image_checks import QUESTION_MARK, Answer, Question
 from h9s.api.images.loaded_images import uses_image
 from h9s.api.stacks.stack_labels import PULL_SUFFIX, STILL_PULLING
 from h9s.api.volumes import replication
@@ -40,8 +41,10 @@ from h9s.kubelet.eviction.decisions import Reading
 from h9s.kubelet.eviction.manager import EvictionManager
 from h9s.kubelet.images.garbage_collection import ImageGarbageCollector, ImageStore
 from h9s.kubelet.images.loaded_images import LoadedImages
+from h9s.kubelet.images.next_images import NextEngineImages, NextImages, NextPrograms
 from h9s.kubelet.images.pinned import PinnedImages
 from h9s.kubelet.images.pins import ImagePins
+from h9s.kubelet.images.pulls import ImagePulls
 from h9s.kubelet.images.standby import StandbyImages
 from h9s.kubelet.images.store import ArchiveStore
 from h9s.kubelet.kernel import linux_mounts
@@ -60,7 +63,7 @@ from h9s.kubelet.pods.desired_pods import DesiredPods, PodCheckpoint
 from h9s.kubelet.replication.host import ReplicationHost
 from h9s.kubelet.replication.manager import ReplicationManager
 from h9s.kubelet.replication.users import VolumeUsers
-from h9s.kubelet.runtime.interface import Runtime, RuntimeFailureError, RuntimeInfo
+from h9s.kubelet.runtime.interface import ImagePullError, Runtime, RuntimeFailureError, RuntimeInfo
 from h9s.kubelet.runtime.observed import ObservedPod
 from h9s.kubelet.saved_logs.folder import SAVED_LOGS, SavedLogFolder
 from h9s.kubelet.saved_logs.saver import LogSaver
@@ -248,14 +251,16 @@ class Howbelet:
         )
         self._image_gc: ImageGarbageCollector | None = None
         self._image_pins: ImagePins | None = None
+        self._image_pulls = pulls = ImagePulls(context)
+        self._next_images: NextImages = NextPrograms(self._runtime)
         if store is not None:
             self._image_gc = ImageGarbageCollector(
                 store,
                 context.data_dir / "image-use.json",
                 policy=self._settings.image_gc,
                 clock=self._clock,
-                pod_images=self._pod_images,
-                kept_ids=self.loaded_images.engine_ids,
+                pod_images=lambda: self._pod_images() | pulls.images_to_keep(),
+                kept_ids=lambda: {*self.loaded_images.engine_ids(), *pulls.ids_to_keep()},
                 record=partial(self._recorder.record, context.node),
                 standby_ids=lambda: self._standby_images.ids(),
             )
@@ -269,7 +274,9 @@ class Howbelet:
                 images,
                 standby_entries=self._standby_images.entries,
                 was_pulled=self._image_gc.was_pulled,
+                pulled_for=pulls.pulled_for,
             )
+            self._next_images = NextEngineImages(context, images, self._image_pins, self._image_gc)
 
     def _build_eviction(self, read_gauges: Callable[[], Reading] | None) -> None:
         self._evictions: EvictionManager | None = None
@@ -321,8 +328,11 @@ class Howbelet:
         """Return the id that the image name of a pod's container stands for now.
 
         `name` is the container's name. With `PULL_SUFFIX` at its end, the registry is asked, and the result
-        is `STILL_PULLING` if that takes too long. Raises H9sError.
+        is `STILL_PULLING` if that takes too long. If `name` is a question of `image_checks` instead, the
+        result is its answer. Raises H9sError.
         """
+        if name.startswith(QUESTION_MARK):
+            return (await self._check_image(uid, Question.read(name))).written()
         pull = name.endswith(PULL_SUFFIX)
         name = name.removesuffix(PULL_SUFFIX)
         pod = self.desired.get(uid)
@@ -335,6 +345,18 @@ class Howbelet:
                 return await worker.image_id(pod, container, pull=pull)
         except TimeoutError:
             return STILL_PULLING
+
+    async def _check_image(self, uid: str, question: Question) -> Answer:
+        """Return whether this node could get an image with the pull secrets of a pod. Raises H9sError."""
+        pod = self.desired.get(uid)
+        if pod is None:
+            raise NotFoundError("this node does not have that pod")
+        logins, _ = await self._run_options.pull_logins(pod)
+        try:
+            await self._next_images.check(question, logins)
+        except ImagePullError as error:
+            return Answer(error.message, error.fault)
+        return Answer()
 
     async def run(self, info: RuntimeInfo) -> NoReturn:
         """Run until cancelled. `info` has the properties of the prepared runtime."""
@@ -394,6 +416,7 @@ class Howbelet:
             group.create_task(self.usage_history.run(), name="usage history")
             group.create_task(self._log_links.run(), name="links to logs")
             group.create_task(self.saved_logs.run(), name="saved logs")
+            group.create_task(self._image_pulls.run(self._next_images), name="image pulls")
             if self._image_gc is not None:
                 group.create_task(self._image_gc.run(), name="unused images")
             if self._image_pins is not None:

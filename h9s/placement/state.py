@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 from h9s._pb import core_pb2, policy_pb2
 from h9s._pb.image_pins_pb2 import StandbyImageSet
+from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s.api.conditions import GATED_MESSAGE
 from h9s.api.objects import Key, key_of
 from h9s.api.workloads import pods
@@ -37,7 +38,7 @@ from h9s.placement.volume_cache import StorageCache, is_relevant
 #: The kinds that scheduling depends on.
 CLASSES = (core_pb2.Namespace, core_pb2.Node, core_pb2.Pod, policy_pb2.PodDisruptionBudget, *STORAGE_CLASSES)
 #: The same kinds, and those that only help to choose among the nodes that fit.
-ALL_CLASSES = (*CLASSES, StandbyImageSet)
+ALL_CLASSES = (*CLASSES, StandbyImageSet, ImagePull)
 #: `spec.schedulerName` of the pods that are scheduled here.
 SCHEDULER_NAMES = ("", "default-scheduler")
 #: How many pods one round schedules at most: meanwhile the process does nothing else, and has a lease to
@@ -152,6 +153,8 @@ class SchedulingState:
                 self._preemption.observe_budget(budget, exists=new is not None)
             case StandbyImageSet():
                 self._images.observe(old, new)
+            case ImagePull():
+                self._images.observe_pull(old, new)
             case _:
                 self.observe_storage(old, new)
 
@@ -355,6 +358,8 @@ class SchedulingState:
         pull the pod's images, `PULL_COST` is added to its cost, and it competes with the nodes that have
         them."""
         best = self._chooser.best(observed, states)
+        if best is not None and (prepared := self._best_prepared(pod, observed, states, best)):
+            return prepared
         keeping, recent = self._images.nodes_for(pod)
         if (
             best is None
@@ -376,6 +381,22 @@ class SchedulingState:
             if (chosen := min(costs)[1]) != best:
                 return chosen
         return best
+
+    def _best_prepared(
+        self, pod: core_pb2.Pod, observed: ObservedPod, states: Sequence[CycleState], best: str
+    ) -> str | None:
+        """Return the best of the nodes that have got the images of the pod's update, or None if it fits on
+        none of them. These nodes win whatever they cost, because the old pod may have stopped already."""
+        prepared = self._images.prepared_for(pod)
+        if not prepared:
+            return None
+        if best in prepared:
+            return best
+        suitable = self._chooser.suitable(observed.requirements)
+        scores = self._chooser.scores(observed, states, [name for name in prepared if name in suitable])
+        replicas = self._cluster.pods_per_owner.get(observed.owner, ())
+        ranks = [(each.name in replicas, each.cost, each.name) for each in scores]
+        return min(ranks)[2] if ranks else None
 
     def _set_aside(
         self,

@@ -409,7 +409,7 @@ def _controllers(cluster: Cluster, secrets: Informer[Secret]) -> Sequence[Contro
         ConfigChangeController(cluster, secrets),
         ReplicaSetController(cluster),
         ReplicationControllerController(cluster),
-        DeploymentController(cluster),
+        DeploymentController(cluster, waits_for_images=False),
         StatefulSetController(cluster),
         DaemonSetController(cluster),
         JobController(cluster),

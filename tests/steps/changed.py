@@ -78,6 +78,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/controllers": "properties sim controllers kubernetes soak-clusters churn",
     "h9s/controllers/endpoint_slice": "properties controllers network patroni",
     "h9s/controllers/image_pins.py": "sim images",
+    "h9s/controllers/image_pulls.py": "sim images",
     "h9s/controllers/replication": f"properties sim controllers soak-seeds {_VOLUMES}",
     "h9s/controllers/volumes": (
         "properties sim controllers backups power-cut restore-faults volume-operations volume-moves"

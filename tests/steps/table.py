@@ -331,8 +331,8 @@ AREAS = (
     ),
     Step(
         "images",
-        "one version of an image on several engines, with a registry that fails",
-        (Tests("lab/test_image_pins.py"),),
+        "one version of an image on several engines, and updates with a registry that fails",
+        (Tests("lab/test_image_pins.py"), Tests("e2e/test_image_pulls.py")),
         (*_DOCKER, "registry"),
     ),
     Step(

@@ -23,7 +23,8 @@ and custom objects. It reads ConfigMaps and Secrets only by name, and only these
 - those that a pod bound to it refers to, and Secrets that an Ingress refers to;
 - requests to upgrade machines;
 - ACME accounts, and the credentials for the DNS provider while ACME is on;
-- the pull secrets of pods that it would take over (`image_pins`).
+- the pull secrets of pods that it would take over (`image_pins`), or whose images it has yet to get
+  (`image_pulls`).
 
 A node writes:
 
@@ -32,6 +33,7 @@ A node writes:
 - the status of Ingresses and of its StandbyImageSet, and that of a ClaimSnapshot or ClaimRestore while it has
   to act on it;
 - its own part of the status of a LoadedImage, ReplicatedVolume or Maintenance (`admission.node_restriction`);
+- its own report in an ImagePull (`image_pulls`);
 - the Leases of virtual addresses, upgrades, ACME and its disk (`node_leases`), but no others, because their
   holders run the scheduler and the controllers;
 - the Secrets that `acme` allows, and the entries of ImagePins that `image_pins` allows.
@@ -57,6 +59,7 @@ from h9s._pb import (
     core_pb2,
     extensions_pb2,
     image_pins_pb2,
+    image_pulls_pb2,
     images_pb2,
     maintenance_pb2,
     network_pb2,
@@ -79,6 +82,7 @@ from h9s.apiserver.auth import notifier_role
 from h9s.apiserver.auth.acme_switch import is_acme_on
 from h9s.apiserver.auth.component_permissions import is_notifier, permissions_of
 from h9s.apiserver.auth.image_pins import is_needed_to_stand_by
+from h9s.apiserver.auth.image_pulls import is_needed_to_pull
 from h9s.apiserver.auth.user_info import SYSTEM, USER_ROLES
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_ADMIN, ROLE_COMPONENT, ROLE_GATEWAY, ROLE_NODE, ROLE_REPLICA, ROLE_USER, Identity
@@ -113,6 +117,7 @@ _USER_KIND = kind_of(access_pb2.User)
 _API_KINDS = (kind_of(extensions_pb2.CustomResourceDefinition), kind_of(extensions_pb2.APIService))
 _IMAGE_KIND = kind_of(images_pb2.LoadedImage)
 _STANDBY_KIND = kind_of(image_pins_pb2.StandbyImageSet)
+_PULL_KIND = kind_of(image_pulls_pb2.ImagePull)
 _MAINTENANCE_KIND = kind_of(maintenance_pb2.Maintenance)
 #: Components may not write these kinds.
 _ADMINISTERED_KINDS = (
@@ -429,7 +434,7 @@ def _node_may_write(
             or snapshots.acting_node(current) == caller.name
         )
     return (
-        kind in (_INGRESS_KIND, _IMAGE_KIND, _RECORD_KIND, _MAINTENANCE_KIND)
+        kind in (_INGRESS_KIND, _IMAGE_KIND, _PULL_KIND, _RECORD_KIND, _MAINTENANCE_KIND)
         and verb == api_pb2.Operation.UPDATE_STATUS
     )
 
@@ -440,8 +445,10 @@ def _node_needs_secret(node_name: str, namespace: str, name: str, view: View) ->
         return True
     if (namespace, name) == (acme.NAMESPACE, acme.DNS_SECRET) and is_acme_on(view):
         return True
-    return _is_for_an_ingress(namespace, name, view) or is_needed_to_stand_by(
-        node_name, namespace, name, view
+    return (
+        _is_for_an_ingress(namespace, name, view)
+        or is_needed_to_stand_by(node_name, namespace, name, view)
+        or is_needed_to_pull(node_name, namespace, name, view)
     )
 
 

@@ -51,6 +51,7 @@ from h9s.apiserver.auth.authorization import is_through_gateway
 from h9s.apiserver.auth.component_permissions import is_notifier
 from h9s.apiserver.auth.escalation import EVERYTHING, GRANTING, ReadObject, has_same_effect, refuse_escalation
 from h9s.apiserver.auth.image_pins import restrict_pin
+from h9s.apiserver.auth.image_pulls import restrict_pull_reports
 from h9s.apiserver.auth.methods import METHODS, SET_PROVIDER
 from h9s.apiserver.auth.node_leases import restrict_lease
 from h9s.apiserver.auth.role_index import RoleIndex
@@ -374,6 +375,7 @@ class Authorizer:
         if new is not None and _writes_metadata(operation, old):
             restrict_node(node, new, old)
         restrict_image_reports(node, new, old)
+        restrict_pull_reports(node, new, old)
         restrict_snapshot_reports(node, new, old)
         restrict_volume_record(node, new, old)
         restrict_maintenance(node, new, old)

@@ -8,13 +8,16 @@ from dataclasses import replace
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
+from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s.api.objects import controller_of
 from h9s.api.workloads import pods
 from h9s.api.workloads.single_pods import is_kept_apart
+from h9s.client import operations
 from h9s.client.informer import Key
+from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
-from h9s.controllers.deployment import revisions
+from h9s.controllers.deployment import image_holds, revisions
 from h9s.controllers.deployment.decide import ObservedDeployment, decide
 from h9s.controllers.deployment.rollout import is_recreated
 from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
@@ -27,10 +30,17 @@ class DeploymentController(WorkloadController):
     With the strategy Recreate, a new version waits for all old pods, even on a lost node, as in Kubernetes. A
     stack's only writer is the exception, because h9s, and not the user, has chosen its strategy. Its
     pod is not waited for on a lost node, provided that an anti-affinity keeps the new pod off that machine.
+
+    The rollout of a stack's Deployment waits until the nodes have its images (`image_holds`).
     """
 
     name: ClassVar[str] = "deployment"
     events_on = apps_pb2.Deployment
+
+    def __init__(self, cluster: Cluster, *, waits_for_images: bool = True) -> None:
+        """Create the controller. A plan turns `waits_for_images` off, since its nodes pull nothing."""
+        super().__init__(cluster)
+        self._waits_for_images = waits_for_images
 
     def watches(self) -> Sequence[Watch[Key]]:
         return (
@@ -38,6 +48,7 @@ class DeploymentController(WorkloadController):
             Watch(self._cluster.replica_sets, keys_of_old_and_new(self._keys_of_part)),
             Watch(self._cluster.pods, self._keys_of_ended_pod),
             Watch(self._cluster.nodes, self._keys_of_lost_node),
+            Watch(self._cluster.cache.of(ImagePull), keys_of_old_and_new(image_holds.keys_of_pull)),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -52,10 +63,22 @@ class DeploymentController(WorkloadController):
             (pod, until) for pod in existing_pods if (until := self._awaited_until(deployment, pod)) > now
         ]
         awaited = tuple(pod for pod, _ in waits)
-        decision = decide(ObservedDeployment(deployment, replica_sets, awaited, now))
+        decision = self._decide_after_images(ObservedDeployment(deployment, replica_sets, awaited, now))
         if (soonest := min((until for _, until in waits), default=math.inf)) < math.inf:
             decision = replace(decision, requeue_after=earliest(decision.requeue_after, soonest - now))
         return decision
+
+    def _decide_after_images(self, observed: ObservedDeployment) -> Decision:
+        """Decide on the Deployment. A hold for its images takes the place of any other."""
+        if not self._waits_for_images:
+            return decide(observed)
+        pull = image_holds.awaited_pull(self._cluster, observed.deployment, observed.replica_sets)
+        if pull is None:
+            return decide(observed)
+        if not pull.metadata.uid:
+            # While servers of 0.4.0 run, the kind cannot be stored, and the rollout goes on without it.
+            return Decision((operations.create(pull),), if_refused=lambda _: decide(observed))
+        return decide(replace(observed, hold=image_holds.hold_for(pull) or observed.hold))
 
     def _awaited_until(self, deployment: apps_pb2.Deployment, pod: core_pb2.Pod) -> float:
         """Return until when the strategy Recreate waits for the pod, in seconds since 1970; infinity for as

@@ -24,5 +24,5 @@ class Hold:
     #: A sentence for the condition Progressing.
     message: str
     stops: Stops = Stops.NONE
-    #: Waiting will not help. The hold stays until the stack's next update.
+    #: What the rollout has waited for has failed. The hold stays until that succeeds, or the next update.
     has_failed: bool = False

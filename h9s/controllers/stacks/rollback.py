@@ -11,7 +11,9 @@ from collections.abc import Iterable, Sequence
 from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
+from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s.api import conditions
+from h9s.api.images import image_pins, image_pulls
 from h9s.api.objects import controller_of, is_controlled_by
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
@@ -20,7 +22,7 @@ from h9s.client import operations
 from h9s.client.informer import Key, key_of
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
-from h9s.controllers.deployment import revisions, status
+from h9s.controllers.deployment import image_holds, revisions, status
 
 #: Reasons of containers that cannot start.
 _STUCK = ("ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerError")
@@ -50,6 +52,16 @@ def decide(
     if not cause and progress.reason != status.PROGRESS_DEADLINE_EXCEEDED:
         return NOTHING_TO_DO
     cause = cause or "its pods did not become ready in time"
+    return _rollback(deployment, old, cause, crashed_container)
+
+
+def _rollback(
+    deployment: apps_pb2.Deployment,
+    old: Sequence[apps_pb2.ReplicaSet],
+    cause: str,
+    crashed_container: str = "",
+) -> Decision:
+    """Return the decision that restores the template of the latest among the `old` ReplicaSets."""
     changed = copy.deepcopy(deployment)
     changed.spec.template.CopyFrom(max(old, key=revisions.revision_of).spec.template)
     changed.spec.template.metadata.labels.pop(TEMPLATE_HASH_LABEL, None)
@@ -91,6 +103,7 @@ class RollbackController(Controller[Key]):
         return (
             Watch(self._cluster.deployments, keys_of_old_and_new(_keys)),
             Watch(self._cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
+            Watch(self._cluster.cache.of(ImagePull), keys_of_old_and_new(image_holds.keys_of_pull)),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -99,6 +112,10 @@ class RollbackController(Controller[Key]):
         if deployment is None or not _keys(deployment):
             return NOTHING_TO_DO
         replica_sets = list(cluster.replica_sets_by_controller.get(deployment.metadata.uid))
+        if pull := image_holds.awaited_pull(cluster, deployment, replica_sets):
+            # The rollout has not begun, so there is no new pod that could fail.
+            state, cause = image_pulls.standing_of(pull)
+            return _rollback(deployment, replica_sets, cause) if state == image_pins.FAILED else NOTHING_TO_DO
         own = (pod for each in replica_sets for pod in cluster.pods_by_controller.get(each.metadata.uid))
         return decide(deployment, replica_sets, own)
 

@@ -16,12 +16,12 @@ import json
 import os
 import posixpath
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 from h9s.api.details import Fault
 from h9s.clock import Clock
@@ -39,6 +39,8 @@ from h9s.kubelet.runtime.interface import (
     RuntimeUnavailableError,
 )
 from h9s.syntax.image_names import DEFAULT_REGISTRY, is_reference, parse_reference
+
+T = TypeVar("T")
 
 #: How long to wait for a registry if the image is on this machine already. The engine itself waits as long
 #: for a connection.
@@ -71,6 +73,7 @@ _OVERLOADED = re.compile(
 )
 #: The words with which registries refuse a pull. The first match counts.
 _REFUSALS = {
+    Fault.WRONG_PLATFORM: "no matching manifest for|no match for platform",
     Fault.RATE_LIMITED: "toomanyrequests|too many requests",
     Fault.IMAGE_NOT_FOUND: "manifest unknown|not found",
     Fault.PULL_DENIED: "denied|unauthorized|forbidden|auth credentials",
@@ -106,6 +109,8 @@ class Images:
         #: By registry: until when it is avoided, on the monotonic clock, and the error that caused this.
         self._avoided_until: dict[str, float] = {}
         self._failures: dict[str, str] = {}
+        #: By repository and layer: the downloaded and the expected bytes of the pulls in progress.
+        self._downloads: dict[str, dict[str, tuple[int, int]]] = {}
         self._lookups: RequestCoalescer[str, Image | None] = RequestCoalescer(
             self._find_all, name="images looked up"
         )
@@ -169,6 +174,46 @@ class Images:
         except RuntimeFailureError as error:
             raise _pull_error(image, error, is_here=False) from error
 
+    async def platforms_in_registry(self, image: str, logins: Sequence[Login]) -> list[str]:
+        """Return the platforms for which the registry has the image, as far as it tells. Nothing is
+        downloaded. Raises ImagePullError."""
+        await self._find_valid(image)
+        try:
+            return await _with_any_login(image, matching(image, logins), partial(self._ask_registry, image))
+        except RuntimeUnavailableError:
+            raise
+        except RuntimeFailureError as error:
+            raise _pull_error(image, error, is_here=False) from error
+
+    async def _ask_registry(self, image: str, headers: dict[str, str]) -> list[str]:
+        try:
+            async with (
+                time_limit(_TIMEOUT_SECONDS),
+                self._engine.stream("GET", f"/distribution/{image}/json", headers=headers) as response,
+            ):
+                answer = json.loads(await response.read())
+        except TimeoutError:
+            registry = parse_reference(image)[0]
+            raise RegistryUnreachableError(
+                f"{registry} did not respond within {_TIMEOUT_SECONDS:.0f} s"
+            ) from None
+        except RuntimeUnavailableError:
+            raise
+        except RuntimeFailureError as error:
+            if _UNREACHABLE.search(error.message):
+                raise RegistryUnreachableError(error.message) from error
+            raise
+        found = (
+            _platform(each.get("os"), each.get("architecture")) for each in answer.get("Platforms") or ()
+        )
+        return sorted(set(filter(None, found)))
+
+    def progress(self, image: str) -> tuple[int, int]:
+        """Return the downloaded and the expected bytes of a pull from the image's repository, or zeros. A
+        layer counts from when its download begins."""
+        layers = self._downloads.get(parse_reference(image)[1], {}) if is_reference(image) else {}
+        return sum(done for done, _ in layers.values()), sum(total for _, total in layers.values())
+
     async def _find_valid(self, image: str) -> Image | None:
         if not is_reference(image):
             raise ImagePullError("InvalidImageName", f"{image!r} is not a valid image name")
@@ -217,6 +262,7 @@ class Images:
             size_bytes=int(inspected.get("Size") or 0),
             created_at=_seconds(inspected.get("Created")),
             tagged_at=_seconds((inspected.get("Metadata") or {}).get("LastTagTime")),
+            platform=_platform(inspected.get("Os"), inspected.get("Architecture")),
         )
 
     async def _pull(self, image: str, logins: tuple[Login, ...], *, timeout: float) -> None:
@@ -226,7 +272,8 @@ class Images:
         key = image, logins, timeout
         task = self._pulls.get(key)
         if task is None:
-            task = asyncio.create_task(self._pull_as_any(image, logins, timeout), name=f"pull {image}")
+            pull = partial(self._pull_now, image, timeout=timeout)
+            task = asyncio.create_task(_with_any_login(image, logins, pull), name=f"pull {image}")
             self._pulls[key] = task
             task.add_done_callback(partial(self._forget, key, self._clock.monotonic()))
         await shielded(task)
@@ -247,30 +294,6 @@ class Images:
         elif error is None:
             self._avoided_until.pop(registry, None)
 
-    async def _pull_as_any(self, image: str, logins: tuple[Login, ...], timeout: float) -> None:
-        """Pull with each of the pod's pull secrets in turn, and then with the node's own credentials.
-
-        The next login is tried after any error that the registry answers with, and not only after a refused
-        login. With containerd's image store such a refusal is worded differently, and each account has a rate
-        limit of its own.
-        """
-        refusals: dict[str, str] = {}
-        for login in (*logins, None):
-            try:
-                if login is None:
-                    # This may run a credential helper, which may be slow.
-                    headers = await asyncio.to_thread(credentials, parse_reference(image)[0])
-                else:
-                    headers = _header(dict(login.settings))
-                return await self._pull_now(image, headers, timeout)
-            except (RuntimeUnavailableError, RegistryDownError):
-                raise
-            except RuntimeFailureError as error:
-                who = "without them" if login is None else "with the pod's imagePullSecrets"
-                refusals.setdefault(error.message, f"{who}: {error.message}" if logins else error.message)
-        failure = RegistryDownError if any(map(_OVERLOADED.search, refusals)) else RuntimeFailureError
-        raise failure("; ".join(refusals.values()))
-
     async def _pull_now(self, image: str, headers: dict[str, str], timeout: float) -> None:
         registry, repository, tag = parse_reference(image)
         query = {"fromImage": repository, "tag": tag}
@@ -280,12 +303,14 @@ class Images:
         #: The last progress of each layer. With containerd's image store, the engine repeats its lines while
         #: nothing comes.
         last_lines: dict[str, object] = {}
+        downloads = self._downloads[repository] = {}
         try:
             async with time_limit(timeout) as limit:
                 request = self._engine.stream("POST", "/images/create", query=query, headers=headers)
                 async with request as response, aclosing(response.json_lines()) as lines:
                     async for line in lines:
                         raise_if_failed(line)
+                        _note_download(downloads, line)
                         progress = line.get("status"), line.get("progressDetail")
                         layer = str(line.get("id"))
                         if last_lines.get(layer) != progress:
@@ -303,6 +328,53 @@ class Images:
             if last_lines:
                 raise BrokenPullError(error.message) from error
             raise RegistryUnreachableError(error.message) from error
+        finally:
+            if self._downloads.get(repository) is downloads:
+                del self._downloads[repository]
+
+
+async def _with_any_login(
+    image: str, logins: Sequence[Login], ask: Callable[[dict[str, str]], Awaitable[T]]
+) -> T:
+    """Call `ask` with the headers for each of the pod's pull secrets in turn, and then with those for the
+    node's own credentials. Return the first result.
+
+    The next login is tried after any error that the registry answers with, and not only after a refused
+    login. With containerd's image store such a refusal is worded differently, and each account has a rate
+    limit of its own.
+    """
+    refusals: dict[str, str] = {}
+    for login in (*logins, None):
+        try:
+            if login is None:
+                # This may run a credential helper, which may be slow.
+                headers = await asyncio.to_thread(credentials, parse_reference(image)[0])
+            else:
+                headers = _header(dict(login.settings))
+            return await ask(headers)
+        except (RuntimeUnavailableError, RegistryDownError):
+            raise
+        except RuntimeFailureError as error:
+            who = "without them" if login is None else "with the pod's imagePullSecrets"
+            refusals.setdefault(error.message, f"{who}: {error.message}" if logins else error.message)
+    failure = RegistryDownError if any(map(_OVERLOADED.search, refusals)) else RuntimeFailureError
+    raise failure("; ".join(refusals.values()))
+
+
+def _note_download(downloads: dict[str, tuple[int, int]], line: Mapping[str, Any]) -> None:
+    """Update a layer's downloaded and expected bytes from a line of the engine's progress, in place."""
+    layer, detail = str(line.get("id")), line.get("progressDetail") or {}
+    if line.get("status") == "Downloading":
+        done = int(detail.get("current") or 0)
+        downloads[layer] = done, max(int(detail.get("total") or 0), done)
+    elif line.get("status") == "Download complete" and layer in downloads:
+        _, total = downloads[layer]
+        downloads[layer] = total, total
+
+
+def _platform(system: object, architecture: object) -> str:
+    """Return a platform such as `linux/amd64`, or "" if the architecture is unknown."""
+    return "" if architecture in (None, "", "unknown") else f"{system or 'linux'}/{architecture}"
 
 
 def _seconds(text: object) -> float:

@@ -39,6 +39,8 @@ _REMIND_SECONDS = 1800.0
 _NAMES_IN_EVENT = 5
 #: How full standby images may make a disk at most, whatever the thresholds are.
 _STANDBY_PERCENT = 90
+#: A disk is too full to start a container if it has fewer bytes left than this, and is fuller than this.
+_START_BYTES, _START_PERCENT = 64 << 20, 99
 
 
 class ImageStore(Protocol):
@@ -176,6 +178,22 @@ class ImageGarbageCollector:
             # The engine is on another machine, and will say so if its disk is full.
             return True
         return not missing(usage)
+
+    async def has_room_to_start(self) -> bool:
+        """Return whether the disk has room for a new container, if need be after removing unused images.
+        Raises RuntimeFailureError."""
+
+        def is_full(usage: DiskUsage) -> bool:
+            return usage.available < _START_BYTES and usage.percent > _START_PERCENT
+
+        try:
+            if not is_full(await self._store.disk_usage()):
+                return True
+            await self.reclaim(_START_BYTES)
+            return not is_full(await self._store.disk_usage())
+        except OSError:
+            # The engine is on another machine, and will say so if its disk is full.
+            return True
 
     def was_pulled(self, image_id: str) -> bool:
         """Return whether this node has pulled the image."""

@@ -40,6 +40,15 @@ class ImagePuller(Protocol):
         """Pull and return the image that the name stands for in its registry now."""
         ...
 
+    async def platforms_in_registry(self, image: str, logins: Sequence[Login]) -> list[str]:
+        """Return the platforms for which the registry has the image, as far as it tells. Nothing is
+        downloaded."""
+        ...
+
+    def progress(self, image: str) -> tuple[int, int]:
+        """Return the downloaded and the expected bytes of a pull in progress, or zeros."""
+        ...
+
 
 def digest_of(image: Image, name: str) -> str:
     """Return the digest under which the registry in `name` has the image, or "" if it is not from there."""

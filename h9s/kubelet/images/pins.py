@@ -23,6 +23,7 @@ from weakref import WeakValueDictionary
 
 from h9s._pb.core_pb2 import Container, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, PinnedImage
+from h9s._pb.image_pulls_pb2 import PulledImage
 from h9s.api.images import image_pins
 from h9s.api.images.image_pins import ALWAYS, NEVER, covers, entry_of
 from h9s.api.objects import Key, eventual_controller_of
@@ -77,12 +78,14 @@ class ImagePins:
         *,
         standby_entries: Callable[[Key], Sequence[PinnedImage]],
         was_pulled: Callable[[str], bool],
+        pulled_for: Callable[[Pod, Container], PulledImage | None],
     ) -> None:
-        """Create the object. `standby_entries` returns what the node keeps for a pin, and `was_pulled`
-        whether it has pulled the image with an id."""
+        """Create the object. `standby_entries` returns what the node keeps for a pin, `was_pulled` whether it
+        has pulled the image with an id, and `pulled_for` what an ImagePull has got for a container."""
         self._context, self._client = context, context.client
         self._images, self._puller = images, images.puller
         self._standby_entries, self._was_pulled = standby_entries, was_pulled
+        self._pulled_for = pulled_for
         self._states: dict[str, _PodState] = {}
         self._revisions = WeakValueDictionary[tuple[Key, str], _Revision]()
         #: By the pod's uid and the container's name: the runs whose image may be missing in their pin.
@@ -105,6 +108,8 @@ class ImagePins:
         if state.revision and image_pins.keeps_version(pod) and policy != ALWAYS:
             return replace(previous_image or await self._pinned(pod, container, logins), by_id=True)
         image = await self._images.loaded(name)
+        if image is None and last is None:
+            image = await self._pulled_ahead(pod, container)
         if image is None and policy == ALWAYS:
             fallback = previous_image or await self._last_run_here(pod, container)
             image = await self._puller.ensure(name, policy, logins, fallback=fallback)
@@ -118,6 +123,31 @@ class ImagePins:
         if policy == ALWAYS and not image.warning:
             state.fresh[container.name] = image.id
         return image
+
+    async def get_ahead(self, pod: Pod, container: Container, logins: Sequence[Login]) -> Image:
+        """Return the image that `get` would return for the first start of a pod that does not exist yet. No
+        pin is written. Raises H9sError."""
+        name, policy = container.image, container.image_pull_policy
+        entry = before = None
+        if image_pins.pin_key(pod) is not None:
+            pin, before = await self._stored_or_new(pod)
+            entry = entry_of(pin, container)
+        if image_pins.keeps_version(pod) and policy != ALWAYS:
+            if entry is not None and covers(entry, self._images.platform):
+                return await self._images.provide(entry, logins)
+            return await self._look_up(pod, container, logins, before)
+        last_run = await self._images.find(entry) if entry else None
+        loaded = await self._images.loaded(name)
+        return loaded or await self._puller.ensure(name, policy, logins, fallback=last_run)
+
+    async def _pulled_ahead(self, pod: Pod, container: Container) -> Image | None:
+        """Return the image that an ImagePull has got for the container, if it is still here. Asking the
+        registry again would delay a pod whose predecessor may have stopped."""
+        pulled = self._pulled_for(pod, container)
+        if pulled is None or await self._puller.find(pulled.id) is None:
+            return None
+        # With the policy Never, `ensure` only looks the image up, and notes that it is used.
+        return replace(await self._puller.ensure(pulled.id, NEVER), by_id=True, warning=pulled.warning)
 
     async def newest(
         self,
@@ -218,6 +248,8 @@ class ImagePins:
         name, policy = container.image, container.image_pull_policy
         if loaded := await self._images.loaded(name):
             return loaded
+        if pulled := await self._pulled_ahead(pod, container):
+            return pulled
         entry = entry_of(before, container) if before else None
         # Only an image that the previous revision ran, or that a deploy has found changed (NEW_IMAGE), is
         # compared with its registry. For any other, the pull policy decides.

@@ -128,6 +128,8 @@ class Image:
     #: When it was built, and when it last got a name here; seconds since 1970, 0 if unknown.
     created_at: float = 0.0
     tagged_at: float = 0.0
+    #: What it is built for, such as `linux/amd64`; "" if unknown.
+    platform: str = ""
 
 
 @dataclass(frozen=True)

@@ -1,10 +1,11 @@
-"""Columns of LoadedImages and ImagePins. Pure."""
+"""Columns of LoadedImages, ImagePins and ImagePulls. Pure."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from h9s._pb import image_pins_pb2, images_pb2
+from h9s._pb import image_pins_pb2, image_pulls_pb2, images_pb2
+from h9s.api.images.image_pulls import standing_of
 from h9s.api.images.loaded_images import platforms_text, size_text
 from h9s.presentation.columns.column import AGE, NAME, Column, joined
 
@@ -22,5 +23,13 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         Column("Images", lambda pin: joined(each.image for each in pin.spec.images)),
         Column("Standby", lambda pin: joined(pin.spec.standby_nodes)),
         AGE,
+    ),
+    image_pulls_pb2.ImagePull: (
+        NAME,
+        Column("Workload", lambda pull: f"{pull.spec.workload_kind.lower()}/{pull.spec.workload_name}"),
+        Column("State", lambda pull: standing_of(pull).state),
+        Column("Nodes", lambda pull: joined((*pull.status.nodes, *pull.status.standby_nodes))),
+        AGE,
+        Column("Message", lambda pull: standing_of(pull).text),
     ),
 }

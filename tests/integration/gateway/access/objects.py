@@ -57,6 +57,7 @@ _SPECS = {
     "SnapshotGroup": {"claims": [{"name": NAME}]},
     "Sync": {"url": "https://git.test/stacks.git", "serviceAccount": f"default:{NAME}"},
     "CronJob": {"schedule": "@daily", "jobTemplate": {"spec": _JOB}},
+    "ImagePull": {"workloadKind": "Deployment", "workloadName": NAME, "template": _TEMPLATE},
     "DaemonSet": {"selector": _SELECTOR, "template": _TEMPLATE},
     "HorizontalPodAutoscaler": {
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": NAME},

@@ -10,7 +10,7 @@ import { capitalized, count } from "../core/format.js";
 await useStyles(new URL("../styles/history.css", import.meta.url));
 
 const ICONS = { created: "plus", deleted: "minus", changed: "edit", replaced: "restart", unchanged: "ok" };
-const DERIVED_KINDS = ["Endpoints", "EndpointSlice", "ControllerRevision", "ImagePin", "StandbyImageSet"];
+const DERIVED_KINDS = ["Endpoints", "EndpointSlice", "ControllerRevision", "ImagePin", "ImagePull", "StandbyImageSet"];
 const FIRST_FIELDS = 4;
 const SHORT_VALUE = 60;
 const CONTEXT_LINES = 2;
