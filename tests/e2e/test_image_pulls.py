@@ -136,7 +136,7 @@ async def test_a_rollback_needs_no_registry_after_the_tag_has_moved(shop: Shop) 
     await shop.up("1", "--pull")
     assert await shop.version() == 3
     shop.registry.switch("off")
-    await shop.ok("stack", "rollback", "--yes", shop.name)
+    await shop.ok("stack", "rollback", shop.name)
     assert await shop.version() == 2
 
 
@@ -156,7 +156,7 @@ async def test_a_slow_download_shows_its_progress_and_outlasts_the_command(shop:
     await shop.publish("2", 2, ballast=random.Random(0).randbytes(4 << 20))
     shop.registry.switch("stalled")
     assert_refused(await shop.deploy("2", "--timeout=3s"), "pulling", "the download goes on")
-    await shop.until_printed("MB of", "get", "imagepulls")
+    await shop.until_printed("of 4.2MB", "get", "imagepulls")
     assert await shop.pods() == before
     shop.registry.switch("on")
     await shop.up("2")

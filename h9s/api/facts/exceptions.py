@@ -140,6 +140,7 @@ REQUIRED_IN_OPENAPI = _table(
     ClaimSnapshotSpec="claimName",
     ControllerRevision="revision",
     GroupRestoreSpec="groupName",
+    ImagePullSpec="workloadKind workloadName",
     Mutation="patchType",
     PriorityClass="value",
     ValidationRule="rule",
