@@ -15,6 +15,7 @@ from h9s.api.images import image_pins
 from h9s.api.objects import from_any, key_of
 from h9s.api.volumes import replication, storage
 from h9s.controllers import image_pins as controllers
+from h9s.controllers import suitable_nodes
 from h9s.controllers.cluster import Cluster
 from h9s.placement.filters import passes_static_filters
 from tests.sim.planning import make, workload
@@ -151,7 +152,7 @@ async def test_a_workload_rarely_makes_it_look_at_all_nodes(monkeypatch, pod, st
         tried.append(node.name)
         return passes_static_filters(requirements, node)
 
-    monkeypatch.setattr(controllers, "passes_static_filters", counted)
+    monkeypatch.setattr(suitable_nodes, "passes_static_filters", counted)
     world.run("n0", pod=pod)
     assert len(await world.standby()) == standbys
     assert len(tried) <= most_tries
