@@ -52,7 +52,7 @@ Global___SnapshotGroup: _TypeAlias = SnapshotGroup  # noqa: Y015
 
 @_typing.final
 class SnapshotGroupSpec(_message.Message):
-    """Only `paused` and `checkpoint.revision` can be changed."""
+    """Only `paused` can be changed."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -64,7 +64,9 @@ class SnapshotGroupSpec(_message.Message):
     paused: _builtins.bool
     """The files are copied ahead, but the snapshots are not taken until this is cleared."""
     node_name: _builtins.str
-    """A node that keeps the snapshots besides each volume's own. Default: that of a replicated volume's other copy."""
+    """A node that keeps the snapshots besides each volume's own. A checkpoint uses that of a replicated volume's
+    other copy.
+    """
     @_builtins.property
     def claims(self) -> _containers.RepeatedCompositeFieldContainer[Global___GroupClaim]: ...
     @_builtins.property
@@ -123,11 +125,14 @@ class UpdateCheckpoint(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     SERVICES_FIELD_NUMBER: _builtins.int
     ROLLS_BACK_DATA_FIELD_NUMBER: _builtins.int
+    FIRST_NAME_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     revision: _builtins.int
     """The revision that the update makes, or 0 if the stack has no history. The data is that of the revision before."""
     rolls_back_data: _builtins.bool
     """If the update fails, the cluster takes it back, and restores the snapshots."""
+    first_name: _builtins.str
+    """If it takes the place of a checkpoint that has failed: the name under which the stack's history knows that one."""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The services that the update gives new pods."""
@@ -139,10 +144,11 @@ class UpdateCheckpoint(_message.Message):
         revision: _builtins.int = ...,
         services: _abc.Iterable[_builtins.str] | None = ...,
         rolls_back_data: _builtins.bool = ...,
+        first_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["revision", b"revision", "rolls_back_data", b"rolls_back_data", "services", b"services", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_name", b"first_name", "revision", b"revision", "rolls_back_data", b"rolls_back_data", "services", b"services", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

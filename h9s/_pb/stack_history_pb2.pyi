@@ -177,6 +177,7 @@ class StackRevision(_message.Message):
     REPEATS_PREVIOUS_FIELD_NUMBER: _builtins.int
     UPDATE_POLICY_FIELD_NUMBER: _builtins.int
     RESTORED_CHECKPOINT_FIELD_NUMBER: _builtins.int
+    CHECKPOINT_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The first revision has the number 1."""
     time: _builtins.int
@@ -197,6 +198,8 @@ class StackRevision(_message.Message):
     """It has the files, variables, options and images of the revision before it."""
     restored_checkpoint: _builtins.str
     """For a rollback that has also brought back data: the checkpoint."""
+    checkpoint: _builtins.str
+    """The SnapshotGroup with the data as it was before this revision's update."""
     @_builtins.property
     def git(self) -> Global___GitOrigin:
         """Set if its files come from Git."""
@@ -249,10 +252,11 @@ class StackRevision(_message.Message):
         repeats_previous: _builtins.bool = ...,
         update_policy: Global___UpdatePolicy | None = ...,
         restored_checkpoint: _builtins.str = ...,
+        checkpoint: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "options", b"options", "update_policy", b"update_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "repeats_previous", b"repeats_previous", "restored", b"restored", "restored_checkpoint", b"restored_checkpoint", "services", b"services", "time", b"time", "update_policy", b"update_policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "checkpoint", b"checkpoint", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "repeats_previous", b"repeats_previous", "restored", b"restored", "restored_checkpoint", b"restored_checkpoint", "services", b"services", "time", b"time", "update_policy", b"update_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,10 +18,12 @@ from h9s._pb import (
     services_pb2,
     volumes_pb2,
 )
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import KINDS, ApiObject, Kind, M, is_custom_group, kind_of
 from h9s.api.network.services import ServicesByPod, selects_pod, service_keys
 from h9s.api.objects import controller_of
+from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.volumes import storage
 from h9s.api.workloads import pods
 from h9s.client import Client
@@ -110,6 +112,15 @@ class Cluster:
         self.jobs_by_controller = ByController(self.jobs)
         self.disruption_budgets_by_namespace = Index(self.disruption_budgets, _namespace)
         self.pods_by_namespace = Index(self.pods, _namespace)
+        self.snapshot_groups = self.cache.of(SnapshotGroup)
+        self.group_restores = self.cache.of(GroupRestore)
+        #: These indexes are by the namespace and the name of a stack.
+        self.pods_by_stack = Index(self.pods, stack_keys)
+        self.deployments_by_stack = Index(self.deployments, stack_keys)
+        self.daemon_sets_by_stack = Index(self.daemon_sets, stack_keys)
+        self.jobs_by_stack = Index(self.jobs, stack_keys)
+        self.checkpoints_by_stack = Index(self.snapshot_groups, stack_keys)
+        self.restores_by_stack = Index(self.group_restores, stack_keys)
         self.pods_by_node = Index(self.pods, _node)
         #: The key True has the terminated pods, and the key False all others.
         self.pods_by_end = Index(self.pods, lambda pod: (pods.is_terminal(pod),))
@@ -173,6 +184,17 @@ class Cluster:
         """Return whether objects can be created in the namespace."""
         found = self.namespaces.get("", namespace)
         return found is not None and not found.metadata.HasField("deletion_timestamp")
+
+
+def stack_keys(obj: ApiObject) -> tuple[tuple[str, str], ...]:
+    """Return the namespace and the name of the object's stack, or nothing if it has none."""
+    if isinstance(obj, SnapshotGroup):
+        name = obj.spec.checkpoint.stack
+    elif isinstance(obj, GroupRestore):
+        name = obj.spec.stack
+    else:
+        name = obj.metadata.labels.get(STACK_LABEL, "")
+    return ((obj.metadata.namespace, name),) if name else ()
 
 
 def _orphans_key(namespace: str) -> str:

@@ -42,6 +42,7 @@ from h9s.controllers.replication.controller import ReplicatedVolumeController
 from h9s.controllers.resource_quota import ResourceQuotaController
 from h9s.controllers.root_ca import RootCaPublisher
 from h9s.controllers.service_account import ServiceAccountController
+from h9s.controllers.stacks.checkpoints import CheckpointController
 from h9s.controllers.stacks.depends_on import DependsOnController
 from h9s.controllers.stacks.held_routes import HeldRouteController
 from h9s.controllers.stacks.rollback import RollbackController
@@ -50,6 +51,8 @@ from h9s.controllers.stateful_set.controller import StatefulSetController
 from h9s.controllers.volumes.claims import ClaimController
 from h9s.controllers.volumes.classes import StorageClassController
 from h9s.controllers.volumes.ephemeral import EphemeralVolumeController
+from h9s.controllers.volumes.group_restores import GroupRestoreController
+from h9s.controllers.volumes.groups import SnapshotGroupController
 from h9s.controllers.volumes.host_folders import HostFolderController
 from h9s.controllers.volumes.image_volumes import ImageVolumeController
 from h9s.controllers.volumes.moved_claims import MovedClaimController
@@ -110,6 +113,8 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         StorageClassController(cluster),
         SnapshotController(cluster),
         RestoreController(cluster),
+        SnapshotGroupController(cluster),
+        GroupRestoreController(cluster),
         RestoreLeftoverController(cluster),
         MovedClaimController(cluster),
         HostFolderController(cluster),
@@ -127,6 +132,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         StandbyImageController(cluster),
         ImagePullController(cluster),
         RollbackController(cluster),
+        CheckpointController(cluster),
         HeldRouteController(cluster),
         MoveController(cluster),
         RebalanceController(cluster),

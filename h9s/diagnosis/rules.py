@@ -37,6 +37,8 @@ _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     "ReplicatedVolume": volumes.of_replicated,
     "ClaimSnapshot": volumes.by_phase,
     "ClaimRestore": volumes.by_phase,
+    "SnapshotGroup": volumes.of_group,
+    "GroupRestore": volumes.by_phase,
     "BackupTarget": volumes.of_target,
     "ClusterBackup": volumes.of_backup,
     "BackupRestore": volumes.of_restore,

@@ -10,12 +10,13 @@ from typing import Any
 from h9s._pb.cluster_backups_pb2 import BackupRestore, BackupTarget, ClusterBackup
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim, StorageClass
 from h9s.api.backups import backups, restore_steps
 from h9s.api.details import Details, Fault
 from h9s.api.nodes.heartbeats import GIVE_UP_SECONDS, give_up_time
 from h9s.api.objects import controller_of
-from h9s.api.volumes import replication, replication_records, storage
+from h9s.api.volumes import replication, replication_records, snapshot_groups, storage
 from h9s.api.volumes.last_copies import ready_names
 from h9s.diagnosis import messages
 from h9s.diagnosis.full_volumes import with_fullness
@@ -43,6 +44,14 @@ BACK_UP = "fix that, and create a new backup: `howbectl backup create`"
 def by_phase(obj: Any, _: Snapshot) -> Verdict:
     """Judge an object whose status has a phase and a message."""
     return Verdict(_PHASES.get(obj.status.phase, "busy"), obj.status.phase or "Pending", obj.status.message)
+
+
+def of_group(group: SnapshotGroup, snapshot: Snapshot) -> Verdict:
+    """Judge a SnapshotGroup. One that is ready may still lack a volume, or the second archive of one."""
+    verdict = by_phase(group, snapshot)
+    if verdict.level == "ok" and (faults := list(snapshot_groups.faults(group))):
+        return Verdict("warning", "Incomplete", "; ".join(faults), "rely on a backup for these volumes")
+    return verdict
 
 
 def of_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Verdict:

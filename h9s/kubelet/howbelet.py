@@ -315,14 +315,19 @@ class Howbelet:
             self.storage = NodeStorage(
                 self.context, store, self.captures, self._volumes, self.loaded_images, jobs
             )
-            self._snapshots = VolumeSnapshotManager(client, store, jobs, node_name=node_name)
+            self._snapshots = VolumeSnapshotManager(
+                self.context, store, jobs, self.claim_users, self.captures
+            )
 
     async def _reclaim_copies(self) -> bool:
-        """Free disk space by removing staging copies and block snapshots. Return whether there were any."""
+        """Free disk space by removing the checkpoints of updates that are up, then staging copies and
+        block snapshots. Return whether there were any."""
         assert self.captures is not None
+        assert self._snapshots is not None
+        had_checkpoints = await self._snapshots.expendable.give_way()
         had_staging_copies = await self.captures.give_way()
         replication_gave_way = await self._replication.give_way()
-        return had_staging_copies or replication_gave_way
+        return had_checkpoints or had_staging_copies or replication_gave_way
 
     async def image_id(self, uid: str, name: str) -> str:
         """Return the id that the image name of a pod's container stands for now.

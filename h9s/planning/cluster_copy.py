@@ -148,6 +148,9 @@ class ClusterCopy:
         #: that no controller evicts them.
         self.hidden: set[str] = set()
         self.cluster.pods_by_node = _PodsByNode(self.cluster, self.hidden)
+        # A plan shows where an update ends, so no checkpoint or restore holds it back.
+        self.cluster.checkpoints_by_stack = Index(self.cluster.snapshot_groups, lambda _: ())
+        self.cluster.restores_by_stack = Index(self.cluster.group_restores, lambda _: ())
         self.scheduling = state.SchedulingState()
         #: By uid: the objects whose last change by a component has failed, with the reason.
         self.refusals: dict[str, tuple[ApiObject, Details]] = {}

@@ -7,7 +7,8 @@ nothing to change in a service that was stopped and started again.
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import TYPE_CHECKING, NamedTuple, cast
@@ -16,6 +17,9 @@ from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
 from h9s.api import conditions
+from h9s.api.managed_fields.steps import Action, Step
+from h9s.api.objects import object_name
+from h9s.api.stacks.stack_history import PULL
 from h9s.api.stacks.stack_labels import (
     ON_FAILURE,
     ROLLBACK,
@@ -27,10 +31,12 @@ from h9s.api.stacks.stack_labels import (
 from h9s.api.stacks.stopped_services import is_stopped, started, stopped
 from h9s.api.workloads.config_changes import CONFIG_CHANGE
 from h9s.client.objects.updates import read_merge_write, write_operation
+from h9s.client.reporter import Reporter
 from h9s.errors import RefusedError
 from h9s.stacks.data import forgets_unnamed_volumes, unnamed_volumes_warning
-from h9s.stacks.history.pulls import pull_operations
+from h9s.stacks.history.pulls import last_revision, pull_operations
 from h9s.stacks.members import (
+    MEMBER_KINDS,
     WORKLOAD_KINDS,
     Stack,
     Workload,
@@ -44,6 +50,7 @@ from h9s.stacks.syncs import sync_warnings
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+    from h9s.stacks.updating.steps import UpdateSteps
 
 _ONLY_A_DEPLOY = "not changed, because it is a job, which only a deploy runs again"
 
@@ -71,38 +78,61 @@ async def control_services(
     stack: Stack,
     control: Control,
     services: Sequence[str],
-    warn: Callable[[str], None],
+    reporter: Reporter,
     *,
     dry_run: bool = False,
+    update_timeout: float = 0.0,
 ) -> list[Outcome]:
     """Change these services in one transaction, or all if none is named. A dry run asks no registry. Raises
-    RefusedError, and what the commit raises."""
+    RefusedError, and what the commit raises.
+
+    A pull takes the steps of an update first, whose waits `update_timeout` limits unless it is 0.
+    """
+    warn = reporter.warn
+    #: For a pull: the new mark of each service that gets another image. None in a dry run.
+    marks: Mapping[str, str] | None = None
+    steps: UpdateSteps | None = None
 
     async def read() -> dict[str, Workload]:
         members = await read_members(client, stack, WORKLOAD_KINDS)
+        if not members:
+            raise await no_such_stack(client, stack)
         return {service_of(each): each for each in members if isinstance(each, Workload)}
 
-    async def write(workloads: Mapping[str, Workload]) -> list[Outcome]:
-        if not workloads:
-            raise await no_such_stack(client, stack)
+    def decide(workloads: Mapping[str, Workload]) -> list[Outcome]:
         chosen = _chosen(stack, workloads, services, with_dependencies=control is Control.START)
         if control is Control.PULL:
-            outcomes = await _pull(client, stack, chosen, dry_run=dry_run)
+            outcomes = [_pulled(each, marks) for each in chosen]
         else:
             outcomes = [_decide(each, control, client.clock.wall()) for each in chosen]
         _require_runnable(workloads, outcomes)
-        outcomes = [_watched_again(each, workloads[each.service]) for each in outcomes]
+        return [_watched_again(each, workloads[each.service]) for each in outcomes]
+
+    async def write(workloads: Mapping[str, Workload]) -> list[Outcome]:
+        outcomes = decide(workloads)
         if changed := [each.changed for each in outcomes if each.changed is not None]:
             writes = [write_operation(each, patch=True) for each in changed]
-            if control is Control.PULL:
-                writes += await pull_operations(client, stack, changed, warn)
+            if steps is not None:
+                checkpoint = steps.checkpoint.metadata.name if steps.checkpoint else ""
+                writes += await pull_operations(client, stack, changed, checkpoint, warn)
+                writes += await steps.operations()
             for each in (await client.commit(writes, dry_run=dry_run)).warnings:
                 warn(f"{each.path}: {each.message}".removeprefix(": "))
         # The dry run of a pull does not know yet which services get new pods.
         is_open = dry_run and control is Control.PULL
         return [_with_loss(each, workloads[each.service], is_open=is_open) for each in outcomes]
 
-    outcomes = await read_merge_write(client, read, write)
+    async with AsyncExitStack() as cleanup:
+        if control is Control.PULL and not dry_run:
+            workloads = await read()
+            marks = await _new_marks(
+                client, stack, _chosen(stack, workloads, services, with_dependencies=False)
+            )
+            if pulled := [each.changed for each in decide(workloads) if each.changed is not None]:
+                steps = await cleanup.enter_async_context(
+                    _prepared_pull(client, stack, pulled, reporter, update_timeout)
+                )
+        outcomes = await read_merge_write(client, read, write)
     changed = [each.changed for each in outcomes if each.changed is not None]
     if forgetful := [each.service for each in outcomes if each.loses_unnamed_volumes]:
         warn(unnamed_volumes_warning(forgetful))
@@ -162,22 +192,55 @@ def _decide(workload: Workload, control: Control, now: float) -> Outcome:
     return Outcome(name, "restarted", restarted)
 
 
-async def _pull(client: Client, stack: Stack, chosen: Sequence[Workload], *, dry_run: bool) -> list[Outcome]:
-    outcomes = {service_of(each): Outcome(service_of(each), _ONLY_A_DEPLOY) for each in chosen}
+async def _new_marks(client: Client, stack: Stack, chosen: Sequence[Workload]) -> Mapping[str, str]:
+    """Have the nodes ask the registries, and return the marks of the services that get another image."""
     lasting = [each for each in chosen if not isinstance(each, Job)]
-    marks: dict[str, str] = {}
-    if not dry_run:
-        pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
-        marks = (await find_new_images(client, lasting, lasting, pods, pull=True)).marks
-    marked = with_marks(lasting, marks)
-    for before, after in zip(lasting, cast("Sequence[Workload]", marked), strict=True):
-        name = service_of(before)
-        if after == before:
-            outcomes[name] = Outcome(name, "not checked in a dry run" if dry_run else "up to date")
-        else:
-            result = "gets the newest image when it starts" if is_stopped(before) else "updated"
-            outcomes[name] = Outcome(name, result, after)
-    return list(outcomes.values())
+    pods = (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items
+    return (await find_new_images(client, lasting, lasting, pods, pull=True)).marks
+
+
+def _pulled(workload: Workload, marks: Mapping[str, str] | None) -> Outcome:
+    name = service_of(workload)
+    if isinstance(workload, Job):
+        return Outcome(name, _ONLY_A_DEPLOY)
+    if marks is None:
+        return Outcome(name, "not checked in a dry run")
+    [marked] = cast("Sequence[Workload]", with_marks([workload], marks))
+    if marked == workload:
+        return Outcome(name, "up to date")
+    return Outcome(
+        name, "gets the newest image when it starts" if is_stopped(workload) else "updated", marked
+    )
+
+
+@asynccontextmanager
+async def _prepared_pull(
+    client: Client, stack: Stack, pulled: Sequence[Workload], reporter: Reporter, timeout: float
+) -> AsyncIterator[UpdateSteps]:
+    """Take the steps of the update that writes these workloads, as the stack's last revision asks."""
+    # Only a pull needs these modules.
+    from h9s.stacks.updating.steps import update_steps
+    from h9s.stacks.updating.update import Update
+
+    last = await last_revision(client, stack)
+    # Only a rehearsal needs the stack's Secrets, which not everybody who may pull may read.
+    members = await read_members(
+        client, stack, MEMBER_KINDS if last.update_policy.rehearse else WORKLOAD_KINDS
+    )
+    by_name = {object_name(each): each for each in members}
+    update = Update(
+        stack,
+        members,
+        (await client.list(Pod, stack.namespace, label_selector=stack.selector)).items,
+        [Step(Action.UPDATE, each, before=by_name.get(object_name(each), each)) for each in pulled],
+        last.update_policy,
+        PULL,
+        (await client.review_self()).name,
+    )
+    async with update_steps(client, update, reporter, timeout=timeout) as steps:
+        await steps.check()
+        await steps.prepare_data(last.number + 1 if last.number else 0)
+        yield steps
 
 
 def _with_loss(outcome: Outcome, before: Workload, *, is_open: bool) -> Outcome:
@@ -195,6 +258,9 @@ def _watched_again(outcome: Outcome, before: Workload) -> Outcome:
         return outcome
     changed = copy.deepcopy(changed)
     changed.metadata.annotations[ROLLBACK] = ON_FAILURE
+    # A rollback with data also takes back services without `failure_action`, which have no time to be watched.
+    if not (isinstance(changed, Deployment) and changed.spec.min_ready_seconds):
+        del changed.metadata.annotations[ROLLBACK]
     changed.metadata.annotations.pop(ROLLBACK_LOG, None)
     return outcome._replace(changed=changed)
 

@@ -1,7 +1,8 @@
 """Removes a stack.
 
 1. Its objects and its built images are deleted. The claims with data stay, unless the user asks otherwise.
-2. Its history stays for as long as any claim does, because the data there may need the stored passwords.
+2. Its history and its checkpoints stay for as long as any claim does. The data there may need the stored
+   passwords.
 3. Its namespace is deleted if the stack has created it, and nothing else is in it.
 """
 
@@ -15,17 +16,22 @@ from typing import TYPE_CHECKING
 from h9s._pb import api_pb2
 from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Event, Namespace, Pod
+from h9s._pb.image_pulls_pb2 import ImagePull
 from h9s._pb.services_pb2 import Endpoints
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
+from h9s._pb.updates_pb2 import StackUpdate
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api.access.token_volume import ROOT_CA_CONFIG_MAP
 from h9s.api.kinds import KINDS, ApiObject, Kind
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.objects import object_name
 from h9s.api.stacks.stack_volumes import is_helper
-from h9s.api.volumes import storage
+from h9s.api.volumes import snapshot_groups, storage
+from h9s.api.volumes.snapshot_groups import KEPT_FOR
 from h9s.api.workloads.pods import is_on_lost_node
 from h9s.client import operations
 from h9s.client.objects.commits import commit_in_batches
+from h9s.client.objects.served_objects import list_if_visible
 from h9s.client.reporter import Reporter
 from h9s.concurrency.bounded import gather_bounded
 from h9s.errors import ForbiddenError, InvalidError, NotFoundError, RefusedError
@@ -124,6 +130,7 @@ async def remove_stack(
     secrets = [each for each in members if isinstance(each, Secret)]
     kept_secrets = [] if await _deletable(client, secrets, "the stack's Secrets stay", warn) else secrets
     doomed = [each for each in members if each not in kept and each not in kept_secrets]
+    doomed += await _leftovers_of_updates(client, stack, keeps_data=bool(kept))
     doomed += await _own_volumes(client, stack, doomed)
     doomed += await ended_grant(client, stack, members, ())
     doomed += await _transfer_pods(client, stack, doomed)
@@ -134,6 +141,14 @@ async def remove_stack(
             doomed.append(namespace)
 
     warnings = [] if is_pruning else await sync_warnings(client, stack, members, "deploys the stack again")
+    replaced = await list_if_visible(
+        client, PersistentVolumeClaim, stack.namespace, f"{KEPT_FOR}={stack.name}"
+    )
+    if volumes and replaced:
+        names = ", ".join(each.metadata.name for each in replaced)
+        warnings.append(
+            f"the claims with data that a rollback has replaced stay until you delete them: {names}"
+        )
     await commit(
         [operations.delete(each, propagation_policy="Background") for each in (*doomed_history, *doomed)]
     )
@@ -174,6 +189,21 @@ async def _deletable(
         warn(f"{consequence}: {error.message}")
         return []
     return objects
+
+
+async def _leftovers_of_updates(client: Client, stack: Stack, *, keeps_data: bool) -> list[ApiObject]:
+    """Return what the stack's updates have left. Checkpoints stay for as long as its volumes do, except one
+    that would hold back the next deploy."""
+    kinds: tuple[type[ApiObject], ...] = (SnapshotGroup, GroupRestore, ImagePull, StackUpdate)
+    found = await gather_bounded(
+        list_if_visible(client, cls, stack.namespace, stack.selector) for cls in kinds
+    )
+    return [
+        each
+        for listing in found
+        for each in listing
+        if not (keeps_data and isinstance(each, SnapshotGroup) and snapshot_groups.is_taken(each))
+    ]
 
 
 async def _transfer_pods(client: Client, stack: Stack, doomed: Sequence[ApiObject]) -> list[Pod]:

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from h9s._pb.autoscaling_pb2 import HorizontalPodAutoscaler
 from h9s._pb.config_pb2 import ConfigMap
 from h9s._pb.core_pb2 import Pod
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s._pb.stack_history_pb2 import StackHistory, StackRevision
-from h9s.api.kinds import ApiObject
+from h9s.api.kinds import ApiObject, M
 from h9s.api.objects import object_name
 from h9s.api.stacks import syncs
 from h9s.api.stacks.stack_history import (
@@ -34,6 +35,8 @@ from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.stacks import of_stack
 from h9s.diagnosis.verdict import Subject, Verdict, is_deleted
 from h9s.errors import InvalidError
+from h9s.presentation.snapshot_groups import time_of
+from h9s.stacks.history import data_standing
 from h9s.stacks.history.autoscaling import has_scaling, without_autoscaling
 from h9s.stacks.history.outcome import judged
 from h9s.stacks.history.revisions import rollback_target
@@ -131,7 +134,8 @@ def of_object_with_history(obj: ApiObject, snapshot: Snapshot) -> Verdict:
     """Return the verdict of `diagnose`. For an object of a stack, it also has the stack's revision, and
     whether this object was changed since then."""
     verdict = diagnose(obj, snapshot)
-    if not (isinstance(obj, COMPARED_KINDS) and stack_of(obj) and was_deployed(obj)):
+    is_deployed = isinstance(obj, COMPARED_KINDS) and was_deployed(obj)
+    if not (stack_of(obj) and (is_deployed or (isinstance(obj, Pod) and verdict.is_unwell))):
         return verdict
     stack = Stack(stack_of(obj), obj.metadata.namespace)
     standing = _find_standing(stack, snapshot)
@@ -160,8 +164,12 @@ def _with_history(
             evidence.append(f"and {len(gap) - _MAX_CHANGES} more changes")
         if any(each.change is not Change.ROLLED_BACK for each in gap):
             steps.append(f"a change by hand stays until the next deploy: to take it back, run {to_latest}")
+        if snapshot.may_read(Query(SnapshotGroup, stack.namespace, labels=stack.selector)):
+            groups = _of_stack(SnapshotGroup, stack, snapshot)
+            restores = _of_stack(GroupRestore, stack, snapshot)
+            evidence += data_standing.evidence(stack, latest, groups, restores)
         if verdict.is_unwell:
-            steps.append(_rollback_advice(stack, standing))
+            steps.append(_rollback_advice(stack, standing, snapshot))
     return verdict._replace(evidence=(*verdict.evidence, *evidence), next_step="; ".join(filter(None, steps)))
 
 
@@ -169,16 +177,32 @@ def rollback_advice(stack: Stack, snapshot: Snapshot) -> str:
     """Return a clause that names `stack rollback` if the stack's last revision is not up, and there is one to
     return to. Otherwise return ""."""
     standing = _find_standing(stack, snapshot)
-    return _rollback_advice(stack, standing) if standing else ""
+    return _rollback_advice(stack, standing, snapshot) if standing else ""
 
 
-def _rollback_advice(stack: Stack, standing: Standing) -> str:
-    if standing.latest.outcome != NOT_UP:
-        return ""
-    target = rollback_target(standing.record, standing.gap)
+def _rollback_advice(stack: Stack, standing: Standing, snapshot: Snapshot) -> str:
+    record, gap = standing.record, standing.gap
+    command = f"howbectl stack rollback {stack.arguments}"
+    restorable = data_standing.restorable_revision(record, gap, _of_stack(SnapshotGroup, stack, snapshot))
+    if restorable and data_standing.crashes_on_newer_data(record, gap, _of_stack(Pod, stack, snapshot)):
+        revision, group = restorable
+        return (
+            f"the version that was rolled back to may not read data that the newer one has changed: `{command}"
+            f" --with-data` also returns the data to {time_of(group)}, as revision {revision.number} left it"
+        )
+    target = rollback_target(record, gap) if standing.latest.outcome == NOT_UP else None
     if target is None:
         return ""
-    return (
-        f"if revision {standing.latest.number} is the cause, `howbectl stack rollback {stack.arguments}`"
-        f" returns to revision {target.number}"
+    advice = (
+        f"if revision {standing.latest.number} is the cause, `{command}` returns to revision {target.number}"
     )
+    if restorable and restorable[0].number == target.number:
+        advice += ", and with `--with-data` to its data too"
+    return advice
+
+
+def _of_stack(cls: type[M], stack: Stack, snapshot: Snapshot) -> list[M]:
+    """Return the stack's objects of a kind, or none if the user may not list them."""
+    if not snapshot.may_read(Query(cls, stack.namespace, labels=stack.selector)):
+        return []
+    return snapshot.find(cls, stack.namespace, ("label", STACK_LABEL, stack.name), labels=stack.selector)

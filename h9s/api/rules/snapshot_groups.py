@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import copy
-
 from h9s._pb.snapshot_groups_pb2 import GroupClaim, GroupRestore, SnapshotGroup
 from h9s.api import rules
 from h9s.api.rules import check
@@ -52,17 +50,6 @@ def restore_status_errors(restore: GroupRestore) -> FieldErrors:
 
 
 @rules.update
-def group_update_errors(new: SnapshotGroup, old: SnapshotGroup) -> FieldErrors:
-    """Refuse changes of the spec, except the one that ends the pause. That may also name the revision."""
-    expected = copy.deepcopy(old.spec)
-    if old.spec.paused:
-        expected.paused = new.spec.paused
-        if snapshot_groups.is_checkpoint(old):
-            expected.checkpoint.revision = new.spec.checkpoint.revision
-    return check.unchanged(new.spec, expected, "spec")
-
-
-@rules.update
-def restore_update_errors(new: GroupRestore, old: GroupRestore) -> FieldErrors:
+def update_errors(new: SnapshotGroup | GroupRestore, old: SnapshotGroup | GroupRestore) -> FieldErrors:
     """Refuse changes of the spec, except the one that ends the pause."""
     return check.unchanged(new.spec, old.spec, "spec", but=("paused",) if old.spec.paused else ())

@@ -114,6 +114,7 @@ def _check_size(history: StackHistory) -> None:
     collections: list[Sized] = [history.objects, history.warnings, history.ties]
     for each in history.revisions:
         collections += [each.services, each.changes, each.gap, each.orphans, each.copies]
+        collections += [each.content_secrets, each.update_policy.volumes, each.update_policy.unrehearsed]
     if sum(map(len, collections)) > _MAX_ENTRIES:
         raise ValueError("it has too many entries")
 

@@ -58,6 +58,7 @@ IMAGE_ID_PATH = "image-id/"
 #: answer is `STILL_PULLING`.
 PULL_SUFFIX, STILL_PULLING = "/pull", "pulling"
 #: On a Deployment: `on-failure` takes back an update that fails. The value then becomes `done: CAUSE`.
+#: A rollback with data also gives that value to the update's other Deployments, and to its Jobs.
 ROLLBACK, ROLLED_BACK = "h9s.io/rollback", "done: "
 #: On a Deployment that was rolled back: POD/CONTAINER, if the crash of that container was the cause.
 ROLLBACK_LOG = "h9s.io/rollback-log"
@@ -132,6 +133,11 @@ def keeps_client_address(service: services_pb2.Service) -> bool:
 def aliases(service: services_pb2.Service) -> list[str]:
     """Return the further names of a Service."""
     return [name for name in service.metadata.annotations.get(ALIASES, "").split(",") if name][:MAX_ALIASES]
+
+
+def is_rolled_back(workload: meta_pb2.ObjectMeta) -> bool:
+    """Return whether the cluster has taken back the workload's last update."""
+    return workload.annotations.get(ROLLBACK, "").startswith(ROLLED_BACK)
 
 
 def is_proxy(workload: meta_pb2.ObjectMeta) -> bool:

@@ -57,6 +57,8 @@ REPLACE, TOP = "replace", "files"
 #: In the refusal of a command that is unknown, or that the pod may not run.
 NOT_FOR_TRANSFER = "is not meant for this transfer of files"
 
+#: Where the volumes of global services are, on each machine.
+PER_MACHINE = "/var/lib/h9s-volumes"
 #: The host paths that hold no data. /run/media is not among them, because desktops mount disks there.
 _NO_DATA = re.compile(r"/(?:dev|proc|sys|(?:var/)?run(?!/media(?:/|$))|etc/localtime|etc/timezone)(?:/|$)")
 

@@ -19,12 +19,16 @@ The others go on, unless the group needs it (`needs`).
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, GroupVolume, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.objects import controller_of
+from h9s.api.stacks.stack_names import digest
+from h9s.api.volumes import storage
 from h9s.api.volumes.snapshots import FAILED, PENDING, READY, STOPPING, SUCCEEDED, UNPACKING
+from h9s.syntax.names import MAX_SUBDOMAIN, joined
 
 STAGING, STAGED, FREEZING, SAVING = "Staging", "Staged", "Freezing", "Saving"
 GROUP_PHASES = (PENDING, STAGING, STAGED, STOPPING, FREEZING, SAVING, READY, FAILED)
@@ -43,10 +47,22 @@ MAX_CLAIMS = 100
 #: The outcomes of the update that a checkpoint was taken for.
 UP, NOT_UP, ROLLED_BACK, UNKNOWN = "Up", "NotUp", "RolledBack", "Unknown"
 
-#: The label of a claim that keeps a volume which a GroupRestore has replaced: the name of that restore.
-KEPT_BY = "h9s.io/kept-by"
+#: The label of a claim that keeps a volume which a GroupRestore has replaced: the restore's stack, or "".
+KEPT_FOR = "h9s.io/kept-for"
 #: The annotation of such a claim: the claim that had the volume before.
 KEPT_FROM = "h9s.io/kept-from"
+
+
+def kept_claim(claim: PersistentVolumeClaim, name: str, stack: str) -> PersistentVolumeClaim:
+    """Return the claim that keeps the present volume of `claim` when a GroupRestore replaces it."""
+    kept = PersistentVolumeClaim(spec=claim.spec)
+    kept.metadata.namespace, kept.metadata.name = claim.metadata.namespace, name
+    kept.metadata.labels[KEPT_FOR] = stack
+    kept.metadata.annotations[KEPT_FROM] = claim.metadata.name
+    # With this mark, the claim gets its volume even if that is smaller than it requests.
+    kept.metadata.annotations[storage.BIND_COMPLETED] = "yes"
+    kept.spec.storage_class_name = storage.class_of(claim) or ""
+    return kept
 
 
 def is_checkpoint(group: SnapshotGroup) -> bool:
@@ -54,9 +70,12 @@ def is_checkpoint(group: SnapshotGroup) -> bool:
     return bool(group.spec.checkpoint.stack)
 
 
-def is_over(obj: SnapshotGroup | GroupRestore) -> bool:
-    """Return whether the group or restore is in a final phase."""
-    return obj.status.phase in (READY, SUCCEEDED, FAILED)
+def find_checkpoint(groups: Iterable[SnapshotGroup], name: str) -> SnapshotGroup | None:
+    """Return the checkpoint that a revision names, or the one that has taken its place."""
+    known = (each for each in groups if not each.spec.paused)
+    return next(
+        (it for it in known if name and name in (it.metadata.name, it.spec.checkpoint.first_name)), None
+    )
 
 
 def is_member(obj: ClaimSnapshot | ClaimRestore) -> bool:
@@ -84,19 +103,35 @@ def policy_of(group: SnapshotGroup, claim_name: str) -> str:
 def needs(group: SnapshotGroup, volume: GroupVolume) -> bool:
     """Return whether the group must fail if it cannot take this volume.
 
-    A checkpoint whose data goes back by itself needs all volumes that are not too large, because the others
-    would go back without that one.
+    A checkpoint whose data goes back by itself needs all volumes, because the others would go back without
+    that one.
     """
     return group.spec.checkpoint.rolls_back_data or policy_of(group, volume.claim_name) == REQUIRE
+
+
+def lacks(group: SnapshotGroup) -> list[GroupVolume]:
+    """Return the volumes that have dropped out although the group needs them."""
+    return [each for each in group.status.volumes if has_dropped_out(each) and needs(group, each)]
+
+
+def is_cheap_only(group: SnapshotGroup) -> bool:
+    """Return whether nobody has asked for any of the group's volumes, so that it may not take long."""
+    return all(each.policy == IF_CHEAP for each in group.spec.claims)
+
+
+def volumes_on(group: SnapshotGroup, node_name: str) -> list[GroupVolume]:
+    """Return the volumes for which the node still has work, in the order of their names."""
+    if group.status.phase in (PENDING, READY, FAILED) or group.metadata.HasField("deletion_timestamp"):
+        return []
+    own = [each for each in remaining(group) if each.node_name == node_name and each.state != SAVED]
+    return sorted(own, key=lambda each: each.volume_name)
 
 
 def is_taken(group: SnapshotGroup) -> bool:
     """Return whether the pods may write again, because each volume has been taken or has dropped out."""
     if group.status.phase != FREEZING:
         return group.status.phase in (SAVING, READY)
-    if any(each.state == FAILED and needs(group, each) for each in group.status.volumes):
-        return False
-    return all(each.state in (TAKEN, SAVED) for each in remaining(group))
+    return not lacks(group) and all(each.state in (TAKEN, SAVED) for each in remaining(group))
 
 
 def is_expendable(group: SnapshotGroup) -> bool:
@@ -124,3 +159,19 @@ def faults(group: SnapshotGroup) -> Iterator[str]:
             yield f"volume {each.claim_name} is missing: {each.message}"
         elif each.state == SAVED and each.message:
             yield f"volume {each.claim_name} {each.message}"
+
+
+def holds_update(obj: SnapshotGroup | GroupRestore) -> bool:
+    """Return whether the new pods of a stack's update must wait for this checkpoint or restore. One that has
+    failed holds them until it is deleted."""
+    if obj.spec.paused or obj.metadata.HasField("deletion_timestamp"):
+        return False
+    if isinstance(obj, GroupRestore):
+        return bool(obj.spec.stack) and obj.status.phase != SUCCEEDED
+    return is_checkpoint(obj) and not is_taken(obj)
+
+
+def member_name(owner: str, claim: str) -> str:
+    """Return the name of the ClaimSnapshot or ClaimRestore that a group or its restore makes for a claim."""
+    name = f"{owner}-{claim}"
+    return name if len(name) <= MAX_SUBDOMAIN else joined(name, digest(name), limit=MAX_SUBDOMAIN)

@@ -11,6 +11,7 @@ import copy
 from operator import attrgetter
 from typing import NamedTuple, TypeAlias, TypeVar
 
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.revisions import REVISION_GAP
 from h9s.errors import RefusedError
@@ -62,7 +63,7 @@ class _Turn(NamedTuple):
 
 _NODE_TURNS = {
     TAKING: _Turn("status.node_name", ("size_bytes", "sha256", "frozen_milliseconds", "files")),
-    COPYING: _Turn("spec.node_name"),
+    COPYING: _Turn("spec.node_name", ("copy_failure",)),
     MEASURING: _Turn("status.old_node_name", ("replicated_bytes",)),
     STOPPING: _Turn("status.old_node_name"),
     UNPACKING: _Turn("status.node_name", ("inode",)),
@@ -101,7 +102,7 @@ def transitions_of(obj: SnapshotOrRestore) -> Transitions:
     return TRANSITIONS[mode_of(obj)] if isinstance(obj, ClaimRestore) else _SNAPSHOT
 
 
-def is_over(obj: SnapshotOrRestore) -> bool:
+def is_over(obj: SnapshotOrRestore | SnapshotGroup | GroupRestore) -> bool:
     """Return whether the snapshot or restore is in a final phase."""
     return obj.status.phase in (READY, SUCCEEDED, FAILED)
 
@@ -111,7 +112,7 @@ def is_under_way(obj: SnapshotOrRestore) -> bool:
     return not (obj.status.phase == PENDING or is_over(obj) or obj.metadata.HasField("deletion_timestamp"))
 
 
-def predates_cluster_restore(obj: SnapshotOrRestore, revision: int) -> bool:
+def predates_cluster_restore(obj: SnapshotOrRestore | SnapshotGroup | GroupRestore, revision: int) -> bool:
     """Return whether the object is unfinished, and was last written before a backup of the cluster was
     restored.
 
@@ -170,6 +171,8 @@ def nodes_of(snapshot: ClaimSnapshot) -> list[str]:
     """Return the nodes that keep the snapshot once it is ready, the volume's own first."""
     if snapshot.status.phase in (PENDING, FAILED):
         return []
+    if snapshot.status.copy_failure:
+        return [snapshot.status.node_name]
     # The status names the volume's node, and the spec may name another node that keeps the snapshot too.
     return list(dict.fromkeys(filter(None, (snapshot.status.node_name, snapshot.spec.node_name))))
 

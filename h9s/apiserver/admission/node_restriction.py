@@ -12,9 +12,10 @@ from collections.abc import Mapping
 from h9s._pb import core_pb2, images_pb2
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.replication_pb2 import ReplicatedVolume, ReplicatedVolumeStatus
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s.api.kinds import ApiObject
 from h9s.api.nodes.node_labels import may_node_set
-from h9s.api.volumes import snapshots
+from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_NODE, Identity
 
@@ -70,6 +71,19 @@ def restrict_snapshot_reports(caller: Identity, new: ApiObject | None, old: ApiO
     for field in old.status.DESCRIPTOR.fields:
         if field.name not in results and getattr(new.status, field.name) != getattr(old.status, field.name):
             raise ForbiddenError(f"node {caller.name!r} may not change status.{field.json_name}")
+
+
+def restrict_group_reports(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:
+    """Raise ForbiddenError if a node changes more of a SnapshotGroup than the states of its own volumes."""
+    if not isinstance(new, SnapshotGroup) or not isinstance(old, SnapshotGroup):
+        return
+    allowed = copy.deepcopy(old.status)
+    own = snapshot_groups.volumes_on(old, caller.name)
+    for kept, sent in zip(allowed.volumes, new.status.volumes, strict=False):
+        if kept in own:
+            kept.state, kept.message = sent.state, sent.message
+    if new.status != allowed:
+        raise ForbiddenError(f"node {caller.name!r} may only report on its own volumes of a snapshot group")
 
 
 def restrict_volume_record(caller: Identity, new: ApiObject | None, old: ApiObject | None) -> None:

@@ -30,6 +30,7 @@ A node writes:
 
 - its own Node, Events, and the status of pods bound to it, which it may also delete;
 - volumes of its own that are being deleted;
+- the states of its own volumes in a SnapshotGroup, and it deletes checkpoints that may go when a disk is full;
 - the status of Ingresses and of its StandbyImageSet, and that of a ClaimSnapshot or ClaimRestore while it has
   to act on it;
 - its own part of the status of a LoadedImage, ReplicatedVolume or Maintenance (`admission.node_restriction`);
@@ -69,13 +70,14 @@ from h9s._pb import (
     sync_pb2,
     volumes_pb2,
 )
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s.api.ingress import acme
 from h9s.api.ingress.ingress_secrets import secrets_of
 from h9s.api.kinds import ADMISSION_GROUP, KINDS, RBAC_GROUP, ApiObject, Kind, kind_of
 from h9s.api.machines.upgrades import NAMESPACE, UPGRADE, controls_upgrades, is_upgrade_request
 from h9s.api.network.cluster_network import CLUSTER_NETWORK
 from h9s.api.network.virtual_ips import LEASE_PREFIX
-from h9s.api.volumes import snapshots, storage
+from h9s.api.volumes import snapshot_groups, snapshots, storage
 from h9s.api.volumes.replication_records import DISK_LEASE_PREFIX
 from h9s.api.workloads.pods import references
 from h9s.apiserver.auth import notifier_role
@@ -95,6 +97,7 @@ _NODE_KIND = kind_of(core_pb2.Node)
 _POD_KIND = kind_of(core_pb2.Pod)
 _VOLUME_KIND = kind_of(volumes_pb2.PersistentVolume)
 _SNAPSHOT_KINDS = (kind_of(snapshots_pb2.ClaimSnapshot), kind_of(snapshots_pb2.ClaimRestore))
+_GROUP_KIND = kind_of(SnapshotGroup)
 _RECORD_KIND = kind_of(replication_pb2.ReplicatedVolume)
 _TOKEN_KIND = kind_of(cluster_pb2.JoinToken)
 _SECRET_KIND = kind_of(config_pb2.Secret)
@@ -428,6 +431,12 @@ def _node_may_write(
         )
     if kind is _POD_KIND and verb in (api_pb2.Operation.UPDATE_STATUS, api_pb2.Operation.DELETE):
         return not isinstance(current, core_pb2.Pod) or current.spec.node_name == caller.name
+    if kind is _GROUP_KIND and verb == api_pb2.Operation.UPDATE_STATUS:
+        return not isinstance(current, SnapshotGroup) or bool(
+            snapshot_groups.volumes_on(current, caller.name)
+        )
+    if kind is _GROUP_KIND and verb == api_pb2.Operation.DELETE:
+        return not isinstance(current, SnapshotGroup) or snapshot_groups.is_expendable(current)
     if kind in _SNAPSHOT_KINDS and verb == api_pb2.Operation.UPDATE_STATUS:
         return (
             not isinstance(current, snapshots.SnapshotOrRestore)

@@ -22,6 +22,7 @@ from h9s.api.machines.upgrades import NAMESPACE, controls_upgrades
 from h9s.api.objects import object_key
 from h9s.api.stacks import syncs
 from h9s.apiserver.admission.node_restriction import (
+    restrict_group_reports,
     restrict_image_reports,
     restrict_maintenance,
     restrict_node,
@@ -377,6 +378,7 @@ class Authorizer:
         restrict_image_reports(node, new, old)
         restrict_pull_reports(node, new, old)
         restrict_snapshot_reports(node, new, old)
+        restrict_group_reports(node, new, old)
         restrict_volume_record(node, new, old)
         restrict_maintenance(node, new, old)
         # `new` is `old` if a precondition has failed, which is then the error to report.

@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 
 import click
 
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.managed_fields.steps import Step
 from h9s.api.stacks import stack_volumes
+from h9s.api.volumes import snapshot_groups
 from h9s.cli.errors import print_warning
 from h9s.cli.plans import Question
 from h9s.cli.printers.objects import print_reports
@@ -24,6 +26,8 @@ from h9s.stacks.deploying.request import Caller, DeployRequest, DeployResult
 from h9s.stacks.deploying.volumes import push_advice
 from h9s.stacks.history.outcome import note_up
 from h9s.stacks.members import Stack, read_members
+from h9s.stacks.updating.data_rollback import wait_for_restore
+from h9s.stacks.updating.paused import list_of_stack
 from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
@@ -92,12 +96,14 @@ async def _wait(client: Client, stack: Stack, result: DeployResult, output: Outp
     # A deploy that does not wait starts faster without the rules of `why`.
     from h9s.cli.stacks.waiting import wait_for_services
 
+    if result.restore is not None:
+        await _wait_for_data(client, result.restore)
     await wait_for_services(
         client,
         stack,
         result.conversion.order,
         timeout=output.timeout,
-        has_changed=result.has_changes,
+        has_changed=result.has_changes or result.restore is not None,
         quiet=output.quiet,
     )
     if result.revision is not None:
@@ -105,10 +111,32 @@ async def _wait(client: Client, stack: Stack, result: DeployResult, output: Outp
             await note_up(client, stack, result.revision.number)
         except H9sError as error:
             print_warning(f"cannot note in the history that the stack is up: {error.message}")
+    if result.has_new_revision and result.revision is not None and result.revision.checkpoint:
+        await _tell_of_checkpoint(client, stack, result.revision.checkpoint, quiet=output.quiet)
     if not output.quiet:
         await _tell_of_unnamed_volumes(client, stack, result.known_claims)
         if result.conversion.losses:
             print_warning(f"the stack does less than in Docker: see the lines with {LOST} above")
+
+
+async def _wait_for_data(client: Client, restore: GroupRestore) -> None:
+    from h9s.cli.stacks.checkpoints import print_kept_claims
+
+    print_kept_claims(await wait_for_restore(client, restore))
+
+
+async def _tell_of_checkpoint(client: Client, stack: Stack, name: str, *, quiet: bool) -> None:
+    """Say how the update's checkpoint has turned out so far. Its archives may still be being written."""
+    group = snapshot_groups.find_checkpoint(await list_of_stack(client, SnapshotGroup, stack), name)
+    if group is None:
+        return
+    for fault in snapshot_groups.faults(group):
+        print_warning(printable(f"checkpoint {name} is incomplete: {fault}"))
+    if snapshot_groups.remaining(group) and not quiet:
+        command = f"howbectl stack rollback {stack.arguments} --with-data"
+        click.echo(
+            printable(f"Checkpoint {name} has the data from before this update, for `{command}`."), err=True
+        )
 
 
 async def _tell_of_unnamed_volumes(client: Client, stack: Stack, known_claims: Collection[str]) -> None:

@@ -196,6 +196,10 @@ def _revision_documents(revisions: Sequence[StackRevision]) -> list[dict[str, An
         }
         if revision.restored:
             document["restored"] = revision.restored
+        if revision.checkpoint:
+            document["checkpoint"] = revision.checkpoint
+        if revision.restored_checkpoint:
+            document["restoredCheckpoint"] = revision.restored_checkpoint
         if revision.folder:
             document["folder"] = revision.folder
         if revision.HasField("git"):

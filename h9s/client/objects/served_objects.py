@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M, is_unknown_kind, kind_of
-from h9s.errors import InvalidError, NotFoundError
+from h9s.api.kinds import ApiObject, ClassOrKind, CustomKind, Kind, M, is_too_new, is_unknown_kind, kind_of
+from h9s.errors import ForbiddenError, InvalidError, NotFoundError
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -75,3 +75,16 @@ async def find_object(client: Client, cls: ClassOrKind[M], name: str, namespace:
 def is_undefined(cls: ClassOrKind[M], error: InvalidError) -> bool:
     """Return whether the definition of a custom kind is gone, or not written yet: then it has no objects."""
     return isinstance(cls, CustomKind) and is_unknown_kind(error)
+
+
+async def list_if_visible(client: Client, cls: type[M], namespace: str, selector: str = "") -> list[M]:
+    """Return the objects of a kind. There are none for a user who may not list them, or while the cluster is
+    too old to know the kind."""
+    try:
+        return (await client.list(cls, namespace, label_selector=selector)).items
+    except ForbiddenError:
+        return []
+    except InvalidError as error:
+        if not is_too_new(kind_of(cls), error):
+            raise
+        return []

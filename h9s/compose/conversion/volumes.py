@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from h9s.api.stacks.stack_names import digest, object_name
-from h9s.api.stacks.stack_volumes import FOLDER
+from h9s.api.stacks.stack_volumes import FOLDER, PER_MACHINE
 from h9s.api.workloads.single_pods import WRITER_LABEL
 from h9s.compose.conversion.context import Service, Stack, metadata_of
 from h9s.compose.conversion.keys import Keys
@@ -18,8 +18,6 @@ _CLAIM = "v1/PersistentVolumeClaim"
 #: A claim must name a size. Local volumes and NFS do not enforce it, and replicated ones grow beyond it.
 _SIZE = {"storage": "1Gi"}
 _GROUP_LABEL = "h9s.io/volume-group"
-#: Where the volumes of global services are, on each machine.
-_PER_MACHINE = "/var/lib/h9s-volumes"
 
 
 def named_volume(service: Service, source: str) -> tuple[Model, bool]:
@@ -71,7 +69,7 @@ def is_bind(options: Model) -> bool:
 
 def per_machine_path(stack: Stack, name: str) -> str:
     """Return where a global service has the volume of this name."""
-    return f"{_PER_MACHINE}/{stack.namespace}/{name}"
+    return f"{PER_MACHINE}/{stack.namespace}/{name}"
 
 
 def folder_volume(service: Service, claim: str, annotations: dict[str, str]) -> Model:

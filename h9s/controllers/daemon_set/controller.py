@@ -11,6 +11,7 @@ from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.controller_revisions import new_revision
 from h9s.controllers.daemon_set.decide import ObservedDaemonSet, decide
 from h9s.controllers.decision import NOTHING_TO_DO, Decision
+from h9s.controllers.stacks import holds
 from h9s.controllers.workloads import WorkloadController
 
 
@@ -28,12 +29,17 @@ class DaemonSetController(WorkloadController):
             Watch(cluster.controller_revisions, keys_of_old_and_new(self._keys_of_part)),
             Watch(cluster.nodes, self._keys_of_node),
             *self._watch_obstacles(_is_short),
+            *holds.watches(cluster, cluster.daemon_sets_by_stack),
         )
 
     async def decide(self, key: Key) -> Decision:
         cluster = self._cluster
         daemon_set = cluster.daemon_sets.get(*key)
         if daemon_set is None:
+            return NOTHING_TO_DO
+        # A change that the controller has not seen yet belongs to the update that is held.
+        is_changed = daemon_set.metadata.generation > daemon_set.status.observed_generation
+        if is_changed and holds.of_workload(cluster, daemon_set) is not None:
             return NOTHING_TO_DO
         # Only the name is needed. It does not depend on the revision's number, so 0 will do.
         next_name = new_revision(daemon_set, 0).metadata.name

@@ -19,8 +19,10 @@ from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment import image_holds, revisions
 from h9s.controllers.deployment.decide import ObservedDeployment, decide
+from h9s.controllers.deployment.holds import Stops
 from h9s.controllers.deployment.rollout import is_recreated
 from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
+from h9s.controllers.stacks import holds
 from h9s.controllers.workloads import WorkloadController
 
 
@@ -49,6 +51,7 @@ class DeploymentController(WorkloadController):
             Watch(self._cluster.pods, self._keys_of_ended_pod),
             Watch(self._cluster.nodes, self._keys_of_lost_node),
             Watch(self._cluster.cache.of(ImagePull), keys_of_old_and_new(image_holds.keys_of_pull)),
+            *holds.watches(self._cluster, self._cluster.deployments_by_stack),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -63,14 +66,16 @@ class DeploymentController(WorkloadController):
             (pod, until) for pod in existing_pods if (until := self._awaited_until(deployment, pod)) > now
         ]
         awaited = tuple(pod for pod, _ in waits)
-        decision = self._decide_after_images(ObservedDeployment(deployment, replica_sets, awaited, now))
+        hold = holds.of_workload(self._cluster, deployment)
+        decision = self._decide_after_images(ObservedDeployment(deployment, replica_sets, awaited, now, hold))
         if (soonest := min((until for _, until in waits), default=math.inf)) < math.inf:
             decision = replace(decision, requeue_after=earliest(decision.requeue_after, soonest - now))
         return decision
 
     def _decide_after_images(self, observed: ObservedDeployment) -> Decision:
-        """Decide on the Deployment. A hold for its images takes the place of any other."""
-        if not self._waits_for_images:
+        """Decide on the Deployment. A hold for its images takes the place of that for a checkpoint, so that
+        no pod stops before its image is there. A restore must stop all pods anyway."""
+        if not self._waits_for_images or (observed.hold is not None and observed.hold.stops is Stops.ALL):
             return decide(observed)
         pull = image_holds.awaited_pull(self._cluster, observed.deployment, observed.replica_sets)
         if pull is None:

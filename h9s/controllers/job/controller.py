@@ -11,9 +11,10 @@ from h9s.api.objects import controller_of
 from h9s.client.informer import Index, Key
 from h9s.controllers.cluster import Cluster
 from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
-from h9s.controllers.decision import Decision
+from h9s.controllers.decision import NOTHING_TO_DO, Decision
 from h9s.controllers.job.decide import ObservedJob, decide, release_pods
 from h9s.controllers.job.job_spec import is_finished, is_tracked, job_key_of, parallelism, selector_of
+from h9s.controllers.stacks import holds
 from h9s.controllers.workloads import WorkloadController
 
 
@@ -37,6 +38,7 @@ class JobController(WorkloadController):
             Watch(self._cluster.pods, keys_of_old_and_new(self._keys_of_pod)),
             # Try again to create refused pods when a quota may admit more, or a service account is new.
             *self._watch_obstacles(_is_short),
+            *holds.watches(self._cluster, self._cluster.jobs_by_stack),
         )
 
     async def decide(self, key: Key) -> Decision:
@@ -48,6 +50,10 @@ class JobController(WorkloadController):
         strays = [pod for pod in self._tracked.get(key) if _controller_uid(pod) != uid]
         if job is None or strays:
             return release_pods(strays)
+        # A task of an update must not write before its checkpoint is taken, or its data is back.
+        has_begun = job.status.HasField("start_time") or job.metadata.HasField("deletion_timestamp")
+        if not has_begun and holds.of_workload(cluster, job) is not None:
+            return NOTHING_TO_DO
         return decide(
             ObservedJob(
                 job=job,

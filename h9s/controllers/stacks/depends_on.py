@@ -10,7 +10,7 @@ those that replace it or are added do not wait. So a lost machine holds up only 
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import ClassVar, TypeAlias
 
@@ -21,10 +21,10 @@ from h9s.api.objects import eventual_controller_of
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
 from h9s.client import operations
-from h9s.client.informer import Index
-from h9s.controllers.cluster import Cluster
+from h9s.controllers.cluster import Cluster, stack_keys
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import Decision, EventNote, first_batch
+from h9s.controllers.stacks import holds
 
 #: Namespace and name of a stack.
 StackKey: TypeAlias = tuple[str, str]
@@ -45,6 +45,8 @@ class ObservedStack:
     deployments: Sequence[apps_pb2.Deployment]
     jobs: Sequence[batch_pb2.Job]
     reported: Mapping[str, str]
+    #: The stack's update will not begin, so the version before it runs.
+    has_failed_hold: bool = False
 
 
 def decide(observed: ObservedStack) -> Decision:
@@ -54,9 +56,9 @@ def decide(observed: ObservedStack) -> Decision:
     reasons: dict[tuple[str, str], str] = {}
     released, notes = [], []
     for pod in observed.pods:
-        wanted = stack_labels.dependencies(pod).items()
-        if not wanted or not pods.is_active(pod):
+        if not stack_labels.dependencies(pod) or not pods.is_active(pod):
             continue
+        wanted = _awaited(observed, pod)
         reasons |= {each: _unmet(observed, *each) for each in wanted if each not in reasons}
         reason = next(filter(None, (reasons[each] for each in wanted)), "")
         if not reason or revision_of(pod) in started_revisions:
@@ -66,6 +68,24 @@ def decide(observed: ObservedStack) -> Decision:
     if released:
         return Decision(tuple(operations.update(_without_gate(pod)) for pod in first_batch(released)))
     return Decision(event_notes=tuple(notes))
+
+
+def _awaited(observed: ObservedStack, pod: core_pb2.Pod) -> list[tuple[str, str]]:
+    """Return the pod's dependencies, without the tasks of an update that the pod is no part of.
+
+    The version before a failed update has had its own tasks long ago, and the new ones will never complete.
+    """
+    service = pod.metadata.labels.get(stack_labels.SERVICE_LABEL, "")
+    is_rolled_back = any(
+        _is_of(each, service) and stack_labels.is_rolled_back(each.metadata) for each in observed.deployments
+    )
+    is_earlier_version = is_rolled_back or observed.has_failed_hold
+    ignored = {
+        job.metadata.labels.get(stack_labels.SERVICE_LABEL)
+        for job in observed.jobs
+        if is_earlier_version or stack_labels.is_rolled_back(job.metadata)
+    }
+    return [each for each in stack_labels.dependencies(pod).items() if each[0] not in ignored]
 
 
 def revision_of(pod: core_pb2.Pod) -> tuple[str, str]:
@@ -87,7 +107,8 @@ def _unmet(observed: ObservedStack, service: str, condition: str) -> str:
     for deployment in observed.deployments:
         is_current = deployment.status.observed_generation >= deployment.metadata.generation
         # Until the Deployment has a pod of its current template, its old pods may be about to go.
-        if _is_of(deployment, service) and not (is_current and deployment.status.updated_replicas):
+        has_begun = observed.has_failed_hold or (is_current and deployment.status.updated_replicas)
+        if _is_of(deployment, service) and not has_begun:
             return waiting
         # A pod that has done its work and stays ended meets every condition.
         if _is_of(deployment, service) and stack_labels.ended_pods(deployment.status.conditions):
@@ -122,11 +143,6 @@ def _without_gate(pod: core_pb2.Pod) -> core_pb2.Pod:
     return changed
 
 
-def _stack_of(obj: ApiObject) -> Iterable[StackKey]:
-    name = obj.metadata.labels.get(stack_labels.STACK_LABEL)
-    return ((obj.metadata.namespace, name),) if name else ()
-
-
 class DependsOnController(Controller[StackKey]):
     """Removes the scheduling gates of pods whose dependencies are met. Its keys are those of stacks."""
 
@@ -134,22 +150,28 @@ class DependsOnController(Controller[StackKey]):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self._pods = Index(cluster.pods, _stack_of)
-        self._deployments = Index(cluster.deployments, _stack_of)
-        self._jobs = Index(cluster.jobs, _stack_of)
         #: For each stack: what the last event of each waiting pod said, by the pod's uid.
         self._reported: dict[StackKey, dict[str, str]] = {}
 
     def watches(self) -> Sequence[Watch[StackKey]]:
-        cluster, keys = self._cluster, keys_of_old_and_new(_stack_of)
-        return Watch(cluster.pods, keys), Watch(cluster.deployments, keys), Watch(cluster.jobs, keys)
+        cluster, keys = self._cluster, keys_of_old_and_new(stack_keys)
+        watched = (cluster.pods, cluster.deployments, cluster.jobs, *holds.sources(cluster))
+        return [Watch(each, keys) for each in watched]
 
     async def decide(self, key: StackKey) -> Decision:
-        found = list(self._pods.get(key))
+        cluster = self._cluster
+        found = cluster.pods_by_stack.get(key)
         waiting = {pod.metadata.uid for pod in found if stack_labels.dependencies(pod)}
         reported = {uid: text for uid, text in self._reported.pop(key, {}).items() if uid in waiting}
+        hold = holds.of_stack(cluster, key)
         decision = decide(
-            ObservedStack(found, list(self._deployments.get(key)), list(self._jobs.get(key)), reported)
+            ObservedStack(
+                found,
+                cluster.deployments_by_stack.get(key),
+                cluster.jobs_by_stack.get(key),
+                reported,
+                has_failed_hold=hold is not None and hold.has_failed,
+            )
         )
         if waiting:
             noted = {note.event_object.metadata.uid: note.message for note in decision.event_notes}

@@ -15,7 +15,7 @@ from h9s._pb import api_pb2, meta_pb2, volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.objects import is_controlled_by, new_controller_ref
 from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.api.volumes import host_folders, snapshots, storage
+from h9s.api.volumes import host_folders, snapshot_groups, snapshots, storage
 from h9s.api.volumes.snapshots import (
     BINDING,
     FROM_BACKUP,
@@ -51,7 +51,7 @@ def decide(state: RestoreState) -> Decision:
         state.around.require_current(restore)
         _require_no_rival(state)
         if restore.status.phase != PENDING:
-            _require_still_possible(state)
+            require_still_possible(state)
         step = STEPS[state.mode].get(restore.status.phase)
         decision = step(state) if step else NOTHING_TO_DO
     except RefusedError as error:
@@ -78,6 +78,8 @@ def _require_no_rival(state: RestoreState) -> None:
     for rival in state.rivals:
         mode = snapshots.mode_of(rival)
         take_turns = {state.mode, mode} <= {FROM_SNAPSHOT, FROM_CLAIM} and not rival.status.replicated_bytes
+        if snapshot_groups.is_member(rival) or snapshot_groups.is_member(restore):
+            take_turns = False
         if state.mode == MOVE or (restore.status.phase == PENDING and not take_turns):
             raise RefusedError(
                 f"claim {restore.spec.claim_name!r} is being {'moved' if mode == MOVE else 'restored'}: "
@@ -114,7 +116,8 @@ def _start(state: RestoreState) -> Decision:
         )
     taken = snapshot.status
     needed = taken.replicated_bytes or storage.room_for(taken.size_bytes, taken.files)
-    return _begin(state, node, needed, may_replace=node == current)
+    # The volumes of a group are replaced together, and the old ones are kept. So each needs a new one.
+    return _begin(state, node, needed, may_replace=node == current and not snapshot_groups.is_member(restore))
 
 
 def _start_from_backup(state: RestoreState) -> Decision:
@@ -187,7 +190,7 @@ def _usable_source(snapshot: ClaimSnapshot, around: Surroundings) -> str:
     raise RefusedError(f"snapshot {snapshot.metadata.name!r} cannot be read: {'; '.join(problems.values())}")
 
 
-def _require_still_possible(state: RestoreState) -> None:
+def require_still_possible(state: RestoreState) -> None:
     """Raise RefusedError if a node, the snapshot, the claim or its volume is no longer what the restore began
     with."""
     restore, snapshot, around = state.restore, state.snapshot, state.around
@@ -263,8 +266,9 @@ def _read(state: RestoreState) -> Decision:
 
 
 def _bind(state: RestoreState) -> Decision:
-    """Give the claim its new volume, after closing an old one whose pods would otherwise run on."""
-    if not (node := new_volumes.prepared_node(state)):
+    """Give the claim its new volume, after closing an old one whose pods would otherwise run on. For the
+    members of a GroupRestore, its controller does that."""
+    if not (node := new_volumes.prepared_node(state)) or snapshot_groups.is_member(state.restore):
         return NOTHING_TO_DO
     if state.around.record is not None and _must_stop_pods(state, state.around.record.status.primary):
         return new_volumes.close_old_volume(state)
@@ -314,6 +318,17 @@ STEPS: dict[str, dict[str, Callable[[RestoreState], Decision]]] = {
 }
 
 
+def state_of(restore: ClaimRestore, cluster: Cluster) -> RestoreState:
+    """Return what a restore from a snapshot depends on, from the cache."""
+    return RestoreState(
+        restore,
+        cluster.cache.of(ClaimSnapshot).get(restore.metadata.namespace, snapshots.snapshot_name_of(restore)),
+        Surroundings.of(restore, cluster),
+        {each.metadata.name: each for each in cluster.storage_classes.items()},
+        {each.metadata.name: each for each in cluster.replicated_volumes.items()},
+    )
+
+
 class RestoreController(Controller[Key]):
     """The controller of ClaimRestores. Its keys are their namespaces and names."""
 
@@ -337,15 +352,7 @@ class RestoreController(Controller[Key]):
         restore = self._restores.get(*key)
         if restore is None or restore.metadata.HasField("deletion_timestamp"):
             return NOTHING_TO_DO
-        cluster, namespace = self._cluster, restore.metadata.namespace
-        state = RestoreState(
-            restore,
-            self._snapshots.get(namespace, snapshots.snapshot_name_of(restore)),
-            Surroundings.of(restore, cluster),
-            {each.metadata.name: each for each in cluster.storage_classes.items()},
-            {each.metadata.name: each for each in cluster.replicated_volumes.items()},
-            self._rivals_of(restore),
-        )
+        state = replace(state_of(restore, self._cluster), rivals=self._rivals_of(restore))
         # Only a move needs the pods, volumes and workloads, which are expensive to gather.
         if state.mode == MOVE:
             state = self._with_pods_and_volumes(state)

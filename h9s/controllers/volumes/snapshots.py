@@ -14,7 +14,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api import conditions
 from h9s.api.cluster import releases
-from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes import host_folders, replication, snapshot_groups, snapshots, storage
 from h9s.client import operations
 from h9s.client.informer import Collection, Key, key_of
 from h9s.controllers.cluster import Cluster
@@ -39,7 +39,12 @@ class Surroundings:
     @classmethod
     def of(cls, obj: ClaimSnapshot | ClaimRestore, cluster: Cluster) -> Surroundings:
         """Return the surroundings of a snapshot or restore, from the cache."""
-        claim = cluster.claims.get(obj.metadata.namespace, obj.spec.claim_name)
+        return cls.of_claim(obj.metadata.namespace, obj.spec.claim_name, cluster)
+
+    @classmethod
+    def of_claim(cls, namespace: str, name: str, cluster: Cluster) -> Surroundings:
+        """Return the surroundings of a claim, from the cache."""
+        claim = cluster.claims.get(namespace, name)
         volume = cluster.volumes.get("", claim.spec.volume_name) if claim is not None else None
         nodes = {node.metadata.name: node for node in cluster.nodes.items()}
         record = None if volume is None else cluster.replicated_volumes.get("", volume.metadata.name)
@@ -97,33 +102,52 @@ def decide(snapshot: ClaimSnapshot, around: Surroundings) -> Decision:
     try:
         around.require_current(snapshot)
         if snapshot.status.phase == snapshots.PENDING:
-            return Decision((operations.update_status(_started(snapshot, around)),))
+            taking = started(snapshot, around)
+            around.require_nodes(*snapshots.nodes_of(taking))
+            return Decision((operations.update_status(taking),))
+        if snapshot_groups.is_member(snapshot):
+            return _follow_member(snapshot, around)
         around.require_nodes(*snapshots.nodes_of(snapshot))
     except RefusedError as error:
         return failure(snapshot, error.message)
     return NOTHING_TO_DO
 
 
-def _started(snapshot: ClaimSnapshot, around: Surroundings) -> ClaimSnapshot:
-    started = snapshots.with_phase(snapshot, snapshots.TAKING)
-    started.status.node_name = around.volume_node(snapshot.spec.claim_name)
-    around.require_nodes(*snapshots.nodes_of(started))
+def _follow_member(snapshot: ClaimSnapshot, around: Surroundings) -> Decision:
+    """Follow the snapshot of a group. Its instant cannot be taken again, so it does without a second archive
+    if a node is lost. Raises RefusedError if there will be none at all."""
+    if snapshot.status.phase == snapshots.TAKING:
+        around.require_nodes(snapshot.status.node_name)
+        return NOTHING_TO_DO
+    for problem in filter(None, map(around.node_problem, snapshots.nodes_of(snapshot))):
+        ready = snapshots.advanced(snapshot)
+        ready.status.copy_failure = problem
+        return Decision((operations.update_status(ready),))
+    return NOTHING_TO_DO
+
+
+def started(snapshot: ClaimSnapshot, around: Surroundings) -> ClaimSnapshot:
+    """Return a new snapshot as its volume's node gets it. Raises RefusedError if that node cannot take it."""
+    taking = snapshots.with_phase(snapshot, snapshots.TAKING)
+    status = taking.status
+    status.node_name = around.volume_node(snapshot.spec.claim_name)
+    around.require_nodes(status.node_name)
     assert around.claim is not None
     spec = around.claim.spec
-    started.status.volume_name = spec.volume_name
-    started.status.claim_labels.update(around.claim.metadata.labels)
-    started.status.claim_spec.CopyFrom(
+    status.volume_name = spec.volume_name
+    status.claim_labels.update(around.claim.metadata.labels)
+    status.claim_spec.CopyFrom(
         volumes_pb2.PersistentVolumeClaimSpec(
             access_modes=spec.access_modes,
             resources=spec.resources,
             storage_class_name=storage.declared_class(around.claim),
         )
     )
-    started.status.storage_class_name = storage.moved_class(around.claim)
+    status.storage_class_name = storage.moved_class(around.claim)
     if around.record is not None:
-        started.status.replicated_bytes = around.record.spec.size_bytes
-        started.status.auto_grow = around.record.spec.auto_grow
-    return started
+        status.replicated_bytes = around.record.spec.size_bytes
+        status.auto_grow = around.record.spec.auto_grow
+    return taking
 
 
 def failure(obj: snapshots.S, message: str) -> Decision:

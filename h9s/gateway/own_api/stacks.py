@@ -12,6 +12,7 @@ from aiohttp import web
 from h9s._pb import api_pb2
 from h9s.api.stacks.stack_history import REDEPLOY, ROLL_BACK
 from h9s.client.objects.history import Point
+from h9s.client.reporter import CollectingReporter
 from h9s.concurrency.imports import load_modules
 from h9s.diagnosis.reading import Reader
 from h9s.errors import FieldCode, H9sError
@@ -22,6 +23,7 @@ from h9s.gateway.objects.options import WriteOptions, field_of
 from h9s.gateway.own_api.answers import Document, Row, metadata_filter, send_items
 from h9s.gateway.own_api.history.queries import find_point, selected_fields
 from h9s.gateway.own_api.stack_content import content_document
+from h9s.gateway.own_api.submissions.deployer import UPDATE_SECONDS
 from h9s.gateway.request import ApiRequest
 from h9s.gateway.responses import respond
 from h9s.gateway.status import bad_request, not_found, status_of
@@ -176,9 +178,11 @@ async def _act(
         if forgetful := removal.forgetful:
             warnings.append(unnamed_volumes_warning(forgetful))
     else:
+        reporter = CollectingReporter()
         outcomes = await control_services(
-            client, stack, Control(action), services, warnings.append, dry_run=dry_run
+            client, stack, Control(action), services, reporter, dry_run=dry_run, update_timeout=UPDATE_SECONDS
         )
+        warnings += reporter.warnings
         status["services"] = [
             {"name": it.service, "result": it.result, "changed": it.changed is not None} for it in outcomes
         ]

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import hashlib
+import math
 import os
 import re
 import shutil
@@ -89,9 +90,9 @@ def _check_index(index: Path) -> int:
     return count
 
 
-def measure(directory: Path) -> tuple[int, int]:
-    """Return the bytes and the number of the files in a directory that is in use. The call blocks, and raises
-    OSError."""
+def measure(directory: Path, most_bytes: float = math.inf, most_files: float = math.inf) -> tuple[int, int]:
+    """Return the bytes and the number of the files in a directory that is in use. The counting ends as soon
+    as one of the two exceeds its limit. The call blocks, and raises OSError."""
     size, count, waiting = 0, 0, [str(directory)]
     while waiting:
         with suppress(FileNotFoundError, NotADirectoryError), os.scandir(waiting.pop()) as entries:
@@ -103,6 +104,8 @@ def measure(directory: Path) -> tuple[int, int]:
                     count += 1
                     if entry.is_dir(follow_symlinks=False):
                         waiting.append(entry.path)
+                if size > most_bytes or count > most_files:
+                    return size, count
     return size, count
 
 

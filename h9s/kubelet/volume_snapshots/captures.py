@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 _UNUSED_SECONDS = 8 * 24 * 3600
 _SWEEP_SECONDS = 10.0
 #: If the first pass was as short as this, a second one would not shorten the freeze, and is skipped.
-_SHORT_PASS_SECONDS = 1.0
+SHORT_PASS_SECONDS = 1.0
 #: Staging copies leave this multiple of the eviction thresholds free.
 _HEADROOM = 1.25
 #: How long an eviction waits for a capture to end.
@@ -113,6 +113,23 @@ class Copier:
             raise RefusedError(f"volume {self._name!r} cannot be copied: {cause}")
 
 
+@dataclass(frozen=True)
+class StagedVolume:
+    """A volume that is ready to be taken quickly: a local one with its copier, or a replicated one with its
+    block snapshot."""
+
+    source: Copier | BlockSnapshot
+    #: The staging copy of a local volume.
+    content: Path | None = None
+
+    async def folder(self) -> Path:
+        """Return the folder with what `Captures.take` has taken. Call this once."""
+        if isinstance(self.source, Copier):
+            assert self.content is not None
+            return self.content
+        return await self.source.open()
+
+
 class Captures:
     """Takes the volumes of one node at one instant, and manages their staging copies."""
 
@@ -177,7 +194,7 @@ class Captures:
                 async with hooks() if hooks else nullcontext():
                     # Much may have changed during a long first pass, or by the hooks. Copy that before the
                     # freeze too.
-                    if hooks or self._clock.monotonic() - began > _SHORT_PASS_SECONDS:
+                    if hooks or self._clock.monotonic() - began > SHORT_PASS_SECONDS:
                         await self._copy_ahead(copiers)
                         for block in blocks.values():
                             await block.flush()
@@ -186,6 +203,37 @@ class Captures:
             for name, block in blocks.items():
                 folders[name] = await block.open()
             yield Capture(folders, freeze.seconds)
+
+    @asynccontextmanager
+    async def staged(self, volume: PersistentVolume) -> AsyncIterator[StagedVolume]:
+        """Prepare a volume for `take` and for an archive, while its pods run.
+
+        This is for callers that freeze the pods themselves. Enter the blocks of several volumes in the order
+        of their names. Raises as `taken` does.
+        """
+        name = volume.metadata.name
+        if replication.is_replicated(volume):
+            async with self._replicated.block_snapshot(name) as block:
+                yield StagedVolume(block)
+            return
+        async with self._home(name, keep=False) as home, AsyncExitStack() as processes:
+            copier = await self._start(processes, volume, home, for_archive=True)
+            await self._copy_ahead([copier])
+            yield StagedVolume(copier, home / "content")
+
+    async def catch_up(self, volumes: Sequence[StagedVolume]) -> None:
+        """Copy or sync what has changed since the volumes were staged, which leaves less for `take`."""
+        for each in volumes:
+            if isinstance(each.source, Copier):
+                await self._copy_ahead([each.source])
+            else:
+                await each.source.flush()
+
+    async def take(self, volumes: Sequence[StagedVolume]) -> None:
+        """Take staged volumes whose pods are frozen or stopped."""
+        copiers = [each.source for each in volumes if isinstance(each.source, Copier)]
+        blocks = [each.source for each in volumes if not isinstance(each.source, Copier)]
+        await self._take(copiers, blocks)
 
     async def _copy_ahead(self, copiers: list[Copier]) -> None:
         """Make a pass over each volume while its pods run. If the disk is full, drop unused copies and
@@ -310,8 +358,14 @@ class Captures:
             if await in_thread(self._is_short):
                 raise DiskFullError("its disk is too full")
 
-    def _is_short(self) -> bool:
-        return not self._reserve().is_left(self._store.root)
+    async def is_short(self, more_bytes: int = 0) -> bool:
+        """Return whether the disk would have less free than staging copies must leave, after writing
+        `more_bytes`. Raises OSError."""
+        await in_thread(self._store.make_root)
+        return await in_thread(self._is_short, more_bytes)
+
+    def _is_short(self, more_bytes: int = 0) -> bool:
+        return not self._reserve().is_left(self._store.root, more_bytes)
 
 
 async def _remove(home: Path) -> bool:

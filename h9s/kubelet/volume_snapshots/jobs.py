@@ -17,7 +17,7 @@ from typing import Any, Protocol
 
 from h9s._pb import volumes_pb2
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api.volumes import host_folders, replication, snapshots, storage
+from h9s.api.volumes import host_folders, replication, snapshot_groups, snapshots, storage
 from h9s.api.volumes.snapshots import SnapshotOrRestore
 from h9s.client.caches.object_watches import ObjectReader
 from h9s.client.retry import is_retriable
@@ -64,6 +64,12 @@ def job_of(request: SnapshotOrRestore) -> tuple[str, str]:
     return request.metadata.uid, snapshots.UNPACKING if phase == snapshots.REPLACING else phase
 
 
+def archive_label(snapshot: ClaimSnapshot) -> str:
+    """Return the label by which a person can tell an archive without the cluster."""
+    metadata = snapshot.metadata
+    return f"snapshot {metadata.name} of claim {snapshot.spec.claim_name} in namespace {metadata.namespace}"
+
+
 class Jobs:
     """Does the work of one node."""
 
@@ -102,7 +108,7 @@ class Jobs:
             result = await self._in_work_directory(request)
         except (H9sError, OSError) as error:
             result = snapshots.with_phase(
-                request, snapshots.FAILED, f"node {self._node_name!r}: {_cause(error)}"
+                request, snapshots.FAILED, f"node {self._node_name!r}: {cause_of(error)}"
             )
         what = f"{type(request).__name__} {request.metadata.namespace}/{request.metadata.name}"
         logger.info("%s: %s %s", what, result.status.phase, result.status.message)
@@ -145,16 +151,23 @@ class Jobs:
     # -- snapshots
 
     async def _take(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
-        volume = await self._volume(snapshot, snapshot.status.volume_name)
+        volume = await self.volume(snapshot, snapshot.status.volume_name)
         archive = work / "snapshot.tar"
-        namespace, claim = snapshot.metadata.namespace, snapshot.spec.claim_name
-        label = f"snapshot {snapshot.metadata.name} of claim {claim} in namespace {namespace}"
-        frozen_seconds = await self._pack(volume, archive, label)
+        label = archive_label(snapshot)
+        return await self._keep(snapshot, archive, await self._pack(volume, archive, label))
+
+    async def finish_member(self, member: ClaimSnapshot, archive: Path, frozen_seconds: float) -> None:
+        """Keep the archive that the job of a SnapshotGroup has written for one of its snapshots, and report
+        that. Raises H9sError, OSError."""
+        await self._report(await self._keep(member, archive, frozen_seconds), member)
+
+    async def _keep(self, snapshot: ClaimSnapshot, archive: Path, frozen_seconds: float) -> ClaimSnapshot:
+        """Make a complete archive the snapshot's, and return the snapshot in its next phase."""
         files = await archives.check_paths(archive)
         is_complete = snapshots.nodes_of(snapshot) == [self._node_name]
         taken = snapshots.advanced(snapshot, snapshots.READY if is_complete else snapshots.COPYING)
         taken.status.frozen_milliseconds, taken.status.files = round(frozen_seconds * 1000), files
-        taken.status.size_bytes = archive.stat().st_size
+        taken.status.size_bytes = (await in_thread(archive.stat)).st_size
         taken.status.sha256 = await archives.sha256(archive)
         await in_thread(self._store.keep, archive, snapshot.metadata.uid)
         return taken
@@ -170,7 +183,7 @@ class Jobs:
                     await archives.pack(capture.folders[volume.metadata.name], archive, label)
                 return capture.frozen_seconds
             except (H9sError, OSError) as error:
-                logger.warning("%s: pods are frozen until all is packed: %s", label, _cause(error))
+                logger.warning("%s: pods are frozen until all is packed: %s", label, cause_of(error))
                 await in_thread(partial(archive.unlink, missing_ok=True))
         # There is no staging copy, so pack the volume itself, with its pods frozen until the end.
         archives.require_space(archive.parent)
@@ -180,9 +193,16 @@ class Jobs:
         return freeze.seconds
 
     async def _copy(self, snapshot: ClaimSnapshot, work: Path) -> ClaimSnapshot:
-        archive = await self._archive_from(snapshot.status.node_name, snapshot, work)
-        await in_thread(self._store.keep, archive, snapshot.metadata.uid)
-        return snapshots.advanced(snapshot)
+        copied = snapshots.advanced(snapshot)
+        try:
+            archive = await self._archive_from(snapshot.status.node_name, snapshot, work)
+            await in_thread(self._store.keep, archive, snapshot.metadata.uid)
+        except (H9sError, OSError) as error:
+            # The instant of a group cannot be taken again, so one archive is better than none.
+            if not snapshot_groups.is_member(snapshot):
+                raise
+            copied.status.copy_failure = f"node {self._node_name!r}: {cause_of(error)}"
+        return copied
 
     async def _archive_from(self, node_name: str, snapshot: ClaimSnapshot, work: Path) -> Path:
         """Return a file with the archive that this or another node has, checked against the snapshot."""
@@ -209,7 +229,7 @@ class Jobs:
             await self._make(content, restore, work)
             await in_thread(self._store.add_volume, content, restore.status.volume_name)
             return snapshots.advanced(restore)
-        directory = await self._directory(await self._volume(restore, restore.status.volume_name))
+        directory = await self._directory(await self.volume(restore, restore.status.volume_name))
         # `status.inode` is that of the new content. If the directory has it, an earlier howbelet has replaced
         # the content, and pods may have written to it since.
         if _inode(directory) != restore.status.inode:
@@ -253,14 +273,14 @@ class Jobs:
         """Measure how large a replicated volume must be for the files. A local volume may hold any amount,
         whatever its claim requests."""
         self._users.require_restartable((restore.metadata.namespace, restore.spec.claim_name))
-        async with self.opened(await self._volume(restore, restore.status.old_volume_name)) as directory:
+        async with self.opened(await self.volume(restore, restore.status.old_volume_name)) as directory:
             needed = replication.volume_bytes(storage.room_for(*await in_thread(archives.measure, directory)))
         measured = snapshots.advanced(restore)
         measured.status.replicated_bytes = max(restore.status.replicated_bytes, needed)
         return measured
 
     async def _require_room_for_archive(self, restore: ClaimRestore, work: Path) -> None:
-        volume = await self._volume(restore, restore.status.old_volume_name)
+        volume = await self.volume(restore, restore.status.old_volume_name)
         async with self.opened(volume) as directory:
             if host_folders.is_folder(volume):
                 mounts = [each for each in linux_mounts.mounts_below(directory) if each != directory]
@@ -325,7 +345,7 @@ class Jobs:
             raise RefusedError("no apiserver has answered while the pods were stopped") from None
         return replacing
 
-    async def _volume(self, request: SnapshotOrRestore, name: str) -> volumes_pb2.PersistentVolume:
+    async def volume(self, request: SnapshotOrRestore, name: str) -> volumes_pb2.PersistentVolume:
         """Return the volume of this name. Raises RefusedError unless it still belongs to the claim of the
         snapshot or restore."""
         volume = await self._client.get(volumes_pb2.PersistentVolume, name)
@@ -359,7 +379,8 @@ def _inode(directory: Path) -> str:
     return str(directory.stat().st_ino)
 
 
-def _cause(error: H9sError | OSError) -> str:
+def cause_of(error: H9sError | OSError) -> str:
+    """Return the words for an error in a status."""
     if isinstance(error, H9sError):
         return error.message
     return "the disk is full" if error.errno == errno.ENOSPC else str(error)

@@ -1,20 +1,27 @@
-"""Follows ClaimSnapshots and ClaimRestores: runs a job for each that waits for this node, and removes the
-files that no object needs."""
+"""Follows ClaimSnapshots, ClaimRestores and SnapshotGroups: runs a job for each that waits for this node, and
+removes the files that no object needs."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any, NoReturn
 
 from h9s._pb import volumes_pb2
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.revisions import may_be_restored
-from h9s.api.volumes import snapshots
-from h9s.client.client import Client
+from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.client.informer import Informer
 from h9s.errors import H9sError, NotFoundError
+from h9s.kubelet.context import NodeContext
 from h9s.kubelet.kernel.remove_tree import remove_tree
+from h9s.kubelet.volume_snapshots.captures import Captures
+from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
+from h9s.kubelet.volume_snapshots.expendable import ExpendableCheckpoints
+from h9s.kubelet.volume_snapshots.group_jobs import GroupJobs
 from h9s.kubelet.volume_snapshots.jobs import Jobs, job_of
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
 
@@ -30,13 +37,25 @@ _RESYNC_SECONDS = 60.0
 class VolumeSnapshotManager:
     """The snapshots of one node."""
 
-    def __init__(self, client: Client, store: VolumeSnapshotStore, jobs: Jobs, *, node_name: str) -> None:
-        self._client = client
+    def __init__(
+        self,
+        context: NodeContext,
+        store: VolumeSnapshotStore,
+        jobs: Jobs,
+        users: ClaimUsers,
+        captures: Captures,
+    ) -> None:
+        self._client = client = context.client
         self._store = store
         self._jobs = jobs
-        self._node_name = node_name
+        self._node_name = context.settings.node_name
         self._snapshots = Informer(client, ClaimSnapshot, resync_seconds=_RESYNC_SECONDS)
         self._restores = Informer(client, ClaimRestore)
+        self._groups = Informer(client, SnapshotGroup)
+        self.expendable = ExpendableCheckpoints(
+            client, store, self._groups, self._snapshots, captures.is_short
+        )
+        self._group_jobs = GroupJobs(context, store, users, captures, jobs, self._groups, self.expendable)
         #: The jobs, by their object's uid and phase. A finished job stays until its object shows the result.
         self._tasks: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._changed = asyncio.Event()
@@ -50,7 +69,7 @@ class VolumeSnapshotManager:
 
     async def run(self) -> NoReturn:
         """Run until cancelled."""
-        informers: tuple[Informer[Any], ...] = (self._snapshots, self._restores)
+        informers: tuple[Informer[Any], ...] = (self._snapshots, self._restores, self._groups)
         async with asyncio.TaskGroup() as group:
             for informer in informers:
                 informer.add_handler(lambda _old, _new: self._changed.set())
@@ -59,6 +78,7 @@ class VolumeSnapshotManager:
             for informer in informers:
                 await informer.synced.wait()
             group.create_task(self._collect_garbage(), name="garbage of snapshots")
+            group.create_task(self.expendable.run(), name="expendable checkpoints")
             while True:
                 self._changed.clear()
                 self._start_and_cancel(group)
@@ -66,12 +86,7 @@ class VolumeSnapshotManager:
                 await self._changed.wait()
 
     def _start_and_cancel(self, group: asyncio.TaskGroup) -> None:
-        requests: list[snapshots.SnapshotOrRestore] = [*_current(self._snapshots), *_current(self._restores)]
-        wanted = {
-            job_of(request): request
-            for request in requests
-            if snapshots.acting_node(request) == self._node_name and not self._is_shutting_down
-        }
+        wanted = {} if self._is_shutting_down else self._wanted_jobs()
         for key in self._tasks.keys() - wanted.keys():
             task = self._tasks[key]
             if task.done():
@@ -80,8 +95,24 @@ class VolumeSnapshotManager:
                 # A task is cancelled only once, because a second time would interrupt the thaw.
                 task.cancel()
         for key in wanted.keys() - self._tasks.keys():
-            self._tasks[key] = group.create_task(self._jobs.run(wanted[key]), name=f"snapshot job {key[0]}")
+            self._tasks[key] = group.create_task(wanted[key](), name=f"snapshot job {key[0]}")
             self._tasks[key].add_done_callback(lambda _: self._changed.set())
+
+    def _wanted_jobs(self) -> dict[tuple[str, str], Callable[[], Coroutine[Any, Any, None]]]:
+        """Return what starts each job that waits for this node, by its key."""
+        wanted: dict[tuple[str, str], Callable[[], Coroutine[Any, Any, None]]] = {}
+        requests: list[snapshots.SnapshotOrRestore] = [*_current(self._snapshots), *_current(self._restores)]
+        for request in requests:
+            is_taken_by_group = request.status.phase == snapshots.TAKING and snapshot_groups.is_member(
+                request
+            )
+            if snapshots.acting_node(request) == self._node_name and not is_taken_by_group:
+                wanted[job_of(request)] = partial(self._jobs.run, request)
+        for group in self._groups.items():
+            is_current = not snapshots.predates_cluster_restore(group, self._groups.revision)
+            if is_current and snapshot_groups.volumes_on(group, self._node_name):
+                wanted[group.metadata.uid, snapshots.TAKING] = partial(self._group_jobs.run, group)
+        return wanted
 
     async def _collect_garbage(self) -> NoReturn:
         while True:

@@ -131,8 +131,12 @@ class VolumeSnapshotStore:
         if (self.root / name).exists():
             remove_tree(self.root / name)
 
-    def _folder(self, name: str) -> Path:
+    def make_root(self) -> None:
+        """Create `root`, which a node with only replicated volumes lacks."""
         self.root.mkdir(parents=True, exist_ok=True, mode=0o711)
+
+    def _folder(self, name: str) -> Path:
+        self.make_root()
         self._own.mkdir(exist_ok=True, mode=0o700)
         (self._own / name).mkdir(exist_ok=True)
         return self._own / name

@@ -1,18 +1,20 @@
-"""Columns of ClaimSnapshots and ClaimRestores. Pure."""
+"""Columns of ClaimSnapshots, ClaimRestores and SnapshotGroups. Pure."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
-from h9s.api.volumes import snapshots
+from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.presentation.columns.column import AGE, NAME, NONE, Column, joined
+from h9s.presentation.snapshot_groups import archive_size, notes_on, state_of
 
 
 def size_of(snapshot: ClaimSnapshot) -> str:
     """Return the size of the archive, rounded up to MiB: `12Mi`."""
     size = snapshot.status.size_bytes
-    return f"{-(-size // 2**20)}Mi" if size else NONE
+    return archive_size(size) if size else NONE
 
 
 def _source(restore: ClaimRestore) -> str:
@@ -38,6 +40,15 @@ COLUMNS: dict[type[Any], tuple[Column, ...]] = {
         Column("Nodes", lambda snapshot: joined(snapshots.nodes_of(snapshot))),
         AGE,
         _MESSAGE,
+    ),
+    SnapshotGroup: (
+        NAME,
+        Column("Claims", lambda group: joined(each.claim_name for each in snapshot_groups.remaining(group))),
+        Column("Status", state_of),
+        Column("Size", lambda group: archive_size(snapshot_groups.size_of(group))),
+        Column("Stack", lambda group: group.spec.checkpoint.stack or NONE),
+        AGE,
+        Column("Message", lambda group: "; ".join(notes_on(group)) or NONE, wide=True),
     ),
     ClaimRestore: (
         NAME,

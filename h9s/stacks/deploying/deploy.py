@@ -3,11 +3,12 @@
 1. Read the stack and its history, and refuse to lose a variable.
 2. Convert the project, and let the cluster check the result in a dry run. A dry run or a plan ends here.
 3. Build images, and check again with them. Load them onto the nodes.
-4. Fill new claims with their files.
-5. Commit the objects and the new revision together.
-6. Clean up.
+4. Make sure that the new pods can start, and rehearse them (`stacks/updating`).
+5. Fill new claims with their files, and prepare the checkpoint.
+6. Commit the objects and the new revision together.
+7. Clean up.
 
-Until step 5 nothing that runs is changed, with one exception: `unnamed_volumes` stops the pods of an older
+Until step 6 nothing that runs is changed, with one exception: `unnamed_volumes` stops the pods of an older
 release to copy their data. New claims and loaded images can stay behind after a failure.
 """
 
@@ -55,6 +56,8 @@ from h9s.stacks.history.revisions import pods_for_rollback
 from h9s.stacks.images import built_images, remove_unused_images
 from h9s.stacks.members import WORKLOAD_KINDS, advising_own_namespace, service_of
 from h9s.stacks.proxies import read_surroundings
+from h9s.stacks.updating.steps import UpdateSteps, try_out_update, update_steps
+from h9s.stacks.updating.update import Update
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -88,6 +91,7 @@ async def _deploy_once(client: Client, request: DeployRequest, caller: Caller) -
     images = await attempt.images_before_building()
     attempt, checked = await _check(attempt, images)
     if request.dry_run:
+        await try_out_update(client, attempt.update(checked), caller.reporter)
         return attempt.result(checked, checked.plan)
     if request.builds and caller.builder is not None:
         built = await caller.builder.build(request.builds)
@@ -95,7 +99,7 @@ async def _deploy_once(client: Client, request: DeployRequest, caller: Caller) -
         attempt = await _begin(client, request, caller)
         images = service_images.with_shared_builds(request, built)
         attempt, checked = await _check(attempt, images)
-    return attempt.result(checked, await attempt.carry_out(checked))
+    return await attempt.carry_out(checked)
 
 
 async def _check(attempt: _Attempt, images: Mapping[str, str]) -> tuple[_Attempt, _Checked]:
@@ -222,40 +226,27 @@ class _Attempt:
         await check_plan(self.client, self.existing, wanted.objects, plan, reporter)
         return _Checked(wanted, plan, revision)
 
-    async def carry_out(self, checked: _Checked) -> DeployPlan:
-        """Load images, fill claims, commit, and clean up. Return the plan that was committed."""
-        request, builder = self.request, self.caller.builder
-        conversion = checked.wanted.converted.conversion
+    async def carry_out(self, checked: _Checked) -> DeployResult:
+        """Take the steps from loading images to cleaning up."""
+        request, builder, reporter = self.request, self.caller.builder, self.caller.reporter
         unnamed = UnnamedVolumes(
             self.client,
             request.stack,
             self.volumes.claims,
             self.existing.workloads,
             request.transfer_timeout,
-            self.caller.reporter,
+            reporter,
         )
         carries = await unnamed.to_carry(checked.wanted.objects, may_lose=request.unmount_volumes)
-        # This deploy changes objects of these kinds before it commits, so `if_store_revision` ignores them.
-        own_kinds = (PersistentVolumeClaim, Namespace, *(WORKLOAD_KINDS if carries else ()))
-
-        async def commit(plan: DeployPlan) -> DeployPlan:
-            await self._require_unchanged(
-                [step for step in plan.steps if not isinstance(step.message, own_kinds)]
-            )
-            return await self.writer.commit(plan, checked.revision)
-
+        update = self.update(checked)
         try:
             if builder is not None:
                 await builder.load()
-            for each in carries:
-                await unnamed.carry(each)
-            has_folders = bool(self.volumes.to_push(conversion))
-            if has_folders:
-                async with self.caller.push_limit:
-                    await self.volumes.push(conversion, checked.plan.ties.nodes)
-            needs_new_plan = bool(request.builds or carries or has_folders)
-            first = await self._plan_again(checked.wanted) if needs_new_plan else checked.plan
-            done = await self._until_no_race(checked.wanted, first, commit)
+            async with update_steps(self.client, update, reporter, timeout=request.update_timeout) as steps:
+                await steps.check()
+                for each in carries:
+                    await unnamed.carry(each)
+                done = await self._fill_and_commit(checked, steps, has_carried=bool(carries))
         except H9sError:
             if builder is not None and request.builds:
                 await self._remove_unused_images(self.writer.before.history)
@@ -263,10 +254,50 @@ class _Attempt:
 
         for each in carries:
             await unnamed.release(each)
-        await self.volumes.mark_replaced(conversion)
+        await self.volumes.mark_replaced(checked.wanted.converted.conversion)
         if done.has_changes or request.prune:
             await self._remove_unused_images(self._history_after(checked))
-        return done
+        return replace(self.result(checked, done), restore=steps.restore)
+
+    def update(self, checked: _Checked) -> Update:
+        """Return what the deploy does to the stack's services."""
+        return Update(
+            self.request.stack,
+            self.existing.members,
+            self.existing.own_pods,
+            checked.plan.stored_steps(),
+            checked.wanted.converted.conversion.update_policy,
+            self.request.action,
+            self.preparation.author.name,
+            self.request.git,
+        )
+
+    async def _fill_and_commit(
+        self, checked: _Checked, steps: UpdateSteps, *, has_carried: bool
+    ) -> DeployPlan:
+        """Take steps 5 and 6, and return the plan that was committed."""
+        request, revision = self.request, checked.revision
+        conversion = checked.wanted.converted.conversion
+        has_folders = bool(self.volumes.to_push(conversion))
+        if has_folders:
+            async with self.caller.push_limit:
+                await self.volumes.push(conversion, checked.plan.ties.nodes)
+        number = revision.history.revisions[-1].number if isinstance(revision, PendingRevision) else 0
+        await steps.prepare_data(number, request.rollback.data if request.rollback else None)
+        if steps.checkpoint is not None and isinstance(revision, PendingRevision):
+            revision.history.revisions[-1].checkpoint = steps.checkpoint.metadata.name
+        # This deploy changes objects of these kinds before it commits, so `if_store_revision` ignores them.
+        own_kinds = (PersistentVolumeClaim, Namespace, *(WORKLOAD_KINDS if has_carried else ()))
+
+        async def commit(plan: DeployPlan) -> DeployPlan:
+            await self._require_unchanged(
+                [step for step in plan.steps if not isinstance(step.message, own_kinds)]
+            )
+            return await self.writer.commit(plan, revision, await steps.operations())
+
+        needs_new_plan = bool(request.builds or has_carried or has_folders)
+        first = await self._plan_again(checked.wanted) if needs_new_plan else checked.plan
+        return await self._until_no_race(checked.wanted, first, commit)
 
     def result(self, checked: _Checked, plan: DeployPlan) -> DeployResult:
         """Return what the caller learns of a plan that was tried out or committed."""

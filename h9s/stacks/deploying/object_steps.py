@@ -29,7 +29,7 @@ from h9s.api.network.services import is_headless
 from h9s.api.stacks.entry_points import ENTRY_POINTS
 from h9s.api.stacks.held_routes import released
 from h9s.api.stacks.stack_history import RESTART_MARKS, without_restart_marks
-from h9s.api.stacks.stack_labels import HEALTH_CHECK, NEW_IMAGE, ROLLBACK, ROLLED_BACK
+from h9s.api.stacks.stack_labels import HEALTH_CHECK, NEW_IMAGE, ROLLBACK, is_rolled_back
 from h9s.api.stacks.stopped_services import started
 from h9s.api.workloads.pod_templates import same_template
 from h9s.stacks.members import Workload
@@ -96,10 +96,9 @@ def _without_leftovers(
     if not mark_of(manifest):
         # A rollback takes the mark back, although `stack pull` has set it and not a deploy.
         live.spec.template.metadata.annotations.pop(NEW_IMAGE, None)
-    is_rolled_back = live.metadata.annotations.get(ROLLBACK, "").startswith(ROLLED_BACK)
-    if is_rolled_back:
+    if is_rolled_back(current.metadata):
         del live.metadata.annotations[ROLLBACK]
-    if is_rolled_back or was_changed:
+    if is_rolled_back(current.metadata) or was_changed:
         _clear_template(live.spec.template, manifest.spec.template)
     if was_changed and _update_settings(live) != _update_settings(manifest):
         for name in _update_settings(live):
@@ -143,7 +142,7 @@ def _needs_replacing(current: ApiObject, wanted: ApiObject) -> bool:
     """Return whether no update can do it: a Job does not run again, and a Service keeps its address."""
     if isinstance(current, Job) and isinstance(wanted, Job):
         has_failed = conditions.is_true(current.status.conditions, "Failed")
-        return has_failed or _image_of(current) != _image_of(wanted)
+        return has_failed or is_rolled_back(current.metadata) or _image_of(current) != _image_of(wanted)
     if isinstance(current, Service) and isinstance(wanted, Service):
         return is_headless(current) != is_headless(wanted)
     return False

@@ -52,6 +52,7 @@ def next_history(
         services=services,
         orphans=sorted(revisions.services_of(after, ()).keys() - services.keys()),
         options=conversion.record.options,
+        update_policy=conversion.update_policy,
         copies=[folder.claim for folder in conversion.folders if folder.is_copy],
     )
     revision.MergeFrom(header)
@@ -63,6 +64,8 @@ def next_history(
         if last.options != revision.options:
             other_changes.append("options")
         changes += other_changes
+        if header.restored_checkpoint:
+            changes.append(f"data: checkpoint {header.restored_checkpoint}")
         revision.repeats_previous = not other_changes and _parts(last) == _parts(revision)
         has_other_origin = (last.git.sync, last.git.folder) != (header.git.sync, header.git.folder)
         if not (changes or plan.has_changes or before.gap or has_other_origin):

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
 from h9s._pb.docker_view_pb2 import StackOptions
+from h9s._pb.snapshot_groups_pb2 import GroupRestore
 from h9s._pb.stack_history_pb2 import GitOrigin, RevisionContent, StackHistory, StackRevision
 from h9s.api.managed_fields.steps import Step
 from h9s.api.stacks.stack_history import DEPLOY, REDEPLOY, ROLL_BACK
@@ -16,6 +17,7 @@ from h9s.compose import Build, Conversion, Folder, Project
 from h9s.compose.files import Source
 from h9s.errors import RefusedError
 from h9s.stacks.members import Stack
+from h9s.stacks.updating.data_rollback import DataRollback
 
 R = TypeVar("R")
 
@@ -27,6 +29,8 @@ class Rollback:
     revision: StackRevision
     #: The names that its Secrets had, so that the pods become exactly what they were.
     secret_names: Mapping[str, str]
+    #: Set if the data goes back too.
+    data: DataRollback | None = None
 
 
 @dataclass(frozen=True)
@@ -71,6 +75,12 @@ class DeployRequest:
     expects_proxy: bool = False
     #: How long a pod that takes a folder's files may need to start, in seconds. 0 means no limit.
     transfer_timeout: float = 180.0
+    #: How long the steps before the commit may wait for images and volumes, in seconds. 0 means no limit.
+    update_timeout: float = 0.0
+    #: Rehearse the update, even if its files do not ask for that.
+    rehearse: bool = False
+    #: Stop after the rehearsal, and change nothing.
+    rehearse_only: bool = False
 
     #: Where the files come from, for the history: a commit, or the name of a folder.
     git: GitOrigin | None = None
@@ -164,6 +174,8 @@ class DeployResult:
     has_new_revision: bool
     #: Whether any of the stack's objects is written or deleted.
     has_changes: bool
+    #: For a rollback with data: the restore that the cluster carries out now.
+    restore: GroupRestore | None = None
 
     @property
     def revision(self) -> StackRevision | None:

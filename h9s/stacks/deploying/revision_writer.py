@@ -115,9 +115,12 @@ class RevisionWriter:
             return plan, NoRevision.NOT_STORED
         return plan, revision
 
-    async def commit(self, plan: DeployPlan, revision: PendingRevision | NoRevision) -> DeployPlan:
-        """Commit the plan and the revision from `try_out`. Return the plan with the cluster's answer."""
-        operations = list(plan.operations())
+    async def commit(
+        self, plan: DeployPlan, revision: PendingRevision | NoRevision, first: Sequence[api_pb2.Operation]
+    ) -> DeployPlan:
+        """Commit the operations `first`, the plan, and the revision from `try_out`. Return the plan with the
+        cluster's answer."""
+        operations = [*first, *plan.operations()]
         if isinstance(revision, PendingRevision):
             operations += await self._history_operations(revision)
         stored = await commit_operations(self._client, operations, self._caller.reporter, dry_run=False)
@@ -151,6 +154,8 @@ class RevisionWriter:
             folder=request.folder,
             restored=request.rollback.revision.number if request.rollback else 0,
         )
+        if request.rollback is not None and request.rollback.data is not None:
+            header.restored_checkpoint = request.rollback.data.checkpoint.metadata.name
         history = await self._caller.compute_objects(
             partial(next_history, self.before, wanted, plan, header, request.stack.namespace)
         )

@@ -21,9 +21,10 @@ from h9s.stacks.deploying.copies import require_own_revision
 from h9s.stacks.deploying.request import Compute, DeployRequest, Redeploy, Rollback, compute_here
 from h9s.stacks.history.autoscaling import drop_autoscaling
 from h9s.stacks.history.outcome import read_judged
-from h9s.stacks.history.revisions import rollback_target
+from h9s.stacks.history.revisions import checkpoint_after, data_rollback_target, rollback_target
 from h9s.stacks.history.storage import History, read_content, read_history
 from h9s.stacks.members import WORKLOAD_KINDS, Stack, list_labelled, service_of, stack_of, was_deployed
+from h9s.stacks.updating.data_rollback import DataRollback, plan_data_rollback
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
@@ -39,12 +40,18 @@ async def request_for_content(
 
 
 async def rollback_request(
-    client: Client, stack: Stack, number: int | None = None, compute: Compute = compute_here
+    client: Client,
+    stack: Stack,
+    number: int | None = None,
+    compute: Compute = compute_here,
+    *,
+    with_data: bool = False,
 ) -> DeployRequest:
     """Return the request that brings back a revision with its files, variables, options and images.
 
     Without a number, `rollback_target` chooses it. Services that it did not have are removed, and their
-    volumes are kept. Raises RefusedError.
+    volumes are kept. With `with_data`, the volumes get the content that this revision has left in them. Raises
+    RefusedError.
     """
     history = await read_history(client, stack)
     revision = history.revision(number)
@@ -52,15 +59,26 @@ async def rollback_request(
     if number is None:
         record, members = await read_judged(client, stack, history.record)
         gap = await drop_autoscaling(client, stack.namespace, differences(record, members))
-        target = rollback_target(record, gap)
+        target = data_rollback_target(record, gap) if with_data else rollback_target(record, gap)
         if target is None:
             raise RefusedError(
                 f"stack {stack.name} has no earlier revision that was up: `howbectl stack history"
                 f" {stack.arguments}` lists the revisions, and --to chooses one"
             )
         revision = target
+    data = await _data_rollback(client, history, revision) if with_data else None
     request, content = await _request_for_revision(client, history, revision, compute)
-    return replace(request, prune=True, rollback=Rollback(revision, dict(content.secret_names)))
+    return replace(request, prune=True, rollback=Rollback(revision, dict(content.secret_names), data))
+
+
+async def _data_rollback(client: Client, history: History, revision: StackRevision) -> DataRollback:
+    stack = history.stack
+    if name := checkpoint_after(history.record, revision):
+        return await plan_data_rollback(client, stack, name)
+    raise RefusedError(
+        f"no checkpoint has the data of revision {revision.number}: `howbectl stack checkpoints"
+        f" {stack.arguments}` lists the checkpoints, and --to chooses a revision"
+    )
 
 
 async def redeploy_request(

@@ -23,12 +23,22 @@ if TYPE_CHECKING:
     from h9s.client.client import Client
 
 
+async def last_revision(client: Client, stack: Stack) -> StackRevision:
+    """Return the revision whose policy a pull follows. It is empty if the user can read none."""
+    try:
+        return (await storage.read_history(client, stack)).latest or StackRevision()
+    except (ForbiddenError, InvalidError):
+        # `pull_operations` warns of that.
+        return StackRevision()
+
+
 async def pull_operations(
-    client: Client, stack: Stack, pulled: Sequence[Workload], warn: Callable[[str], None]
+    client: Client, stack: Stack, pulled: Sequence[Workload], checkpoint: str, warn: Callable[[str], None]
 ) -> list[api_pb2.Operation]:
     """Return the operations that add the revision, for the transaction that writes the `pulled` workloads.
 
-    There are none if the stack has no history, or if the user cannot write it.
+    `checkpoint` is the name of the pull's checkpoint, or "". There are no operations if the stack has no
+    history, or if the user cannot write it.
     """
     try:
         history = await storage.read_history(client, stack)
@@ -37,6 +47,7 @@ async def pull_operations(
         record, members = await read_judged(client, stack, history.record)
         author = (await client.review_self()).name
         record = _with_pull(record, members, pulled, author, client.clock.wall())
+        record.revisions[-1].checkpoint = checkpoint
         operations = storage.write_operations(
             history, record, (), await storage.list_content_secrets(client, stack)
         )
@@ -64,6 +75,7 @@ def _with_pull(
         services=last.services,
         orphans=last.orphans,
         options=last.options,
+        update_policy=last.update_policy,
         content_secrets=last.content_secrets,
         folder=last.folder,
         copies=last.copies,

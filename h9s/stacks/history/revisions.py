@@ -15,6 +15,7 @@ from h9s.api.stacks.stack_history import (
     COMPARED_KINDS,
     KEPT_REVISIONS,
     NOT_UP,
+    ROLL_BACK,
     UP,
     Change,
     Difference,
@@ -151,15 +152,56 @@ def rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRe
     if not history.revisions:
         return None
     latest = history.revisions[-1]
-    if gap and latest.outcome == UP:
-        return latest
-    if latest.outcome != NOT_UP and any(each.change is not Change.SCALED for each in gap):
+    if _takes_back_only(gap, latest):
         return latest
     original = _original_of_latest(history)
     for revision in reversed(history.revisions):
         if revision.number < original and revision.outcome != NOT_UP:
             return revision
     return None
+
+
+def _takes_back_only(gap: Sequence[Difference], latest: StackRevision) -> bool:
+    """Apply rule 2."""
+    if latest.outcome == NOT_UP or not gap:
+        return False
+    return latest.outcome == UP or any(each.change is not Change.SCALED for each in gap)
+
+
+def data_rollback_target(history: StackHistory, gap: Sequence[Difference]) -> StackRevision | None:
+    """Return the revision that a rollback with data returns to unless the user names one.
+
+    After a rollback that has left the data as it was, or whose restore has failed, that is the same revision
+    once more. Otherwise it is the one of `rollback_target`.
+    """
+    latest = history.revisions[-1]
+    has_its_data = bool(latest.restored_checkpoint) and latest.outcome != NOT_UP
+    if latest.action == ROLL_BACK and not has_its_data:
+        return next((each for each in history.revisions if each.number == latest.restored), None)
+    return rollback_target(history, gap)
+
+
+def checkpoint_after(history: StackHistory, revision: StackRevision) -> str:
+    """Return the checkpoint with the data as a revision has left it, or "" if there is none.
+
+    That is the checkpoint of the first later update that has changed an image. If that update has none, later
+    ones do not count, because another version has written to the data in between.
+    """
+    for later in history.revisions:
+        if later.number <= revision.number:
+            continue
+        if later.checkpoint:
+            return later.checkpoint
+        if any(
+            _image_of(each) != _image_of(later.services.get(name, each))
+            for name, each in revision.services.items()
+        ):
+            break
+    return ""
+
+
+def _image_of(service: RevisionService) -> tuple[str, str]:
+    return service.image, service.new_image_at
 
 
 def _original_of_latest(history: StackHistory) -> int:

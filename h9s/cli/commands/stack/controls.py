@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
-from functools import cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -108,22 +108,24 @@ def _control(
 ) -> None:
     """Stop, start, restart or pull services. A dry run comes first, so that the user can be asked before
     unnamed volumes are lost."""
+    from h9s.cli.reporter import TerminalReporter
     from h9s.cli.stacks.removal import wait_until_stopped
     from h9s.cli.stacks.waiting import wait_for_services
+    from h9s.client.reporter import ReporterWithoutRepeats
     from h9s.diagnosis.workloads import rolled_back
     from h9s.stacks.controls import Control, control_services
 
     control = Control(action)
-    # The dry run and the real run give the same warnings. The cache prints each of them only once.
-    warn_once = cache(print_warning)
+    # The dry run and the real run give the same warnings.
+    reporter = ReporterWithoutRepeats(TerminalReporter())
 
     async def preview(client: Client) -> tuple[Stack, bool]:
         stack = await existing_stack(session, client, name)
-        outcomes = await control_services(client, stack, control, services, warn_once, dry_run=True)
+        outcomes = await control_services(client, stack, control, services, reporter, dry_run=True)
         return stack, any(each.loses_unnamed_volumes for each in outcomes)
 
     async def work(stack: Stack, client: Client) -> None:
-        outcomes = await control_services(client, stack, control, services, warn_once)
+        outcomes = await control_services(client, stack, control, services, reporter)
         for each in outcomes:
             click.echo(printable(f"{each.service}: {each.result}"))
         # `changed` is the service's workload, if the command has written it.

@@ -9,7 +9,7 @@ import click
 
 from h9s.cli.commands.stack.arguments import existing_stack, stack_argument, waiting_options
 from h9s.cli.completion import complete_stacks
-from h9s.cli.errors import format_error, print_warning
+from h9s.cli.errors import confirm, format_error, print_warning
 from h9s.cli.options import command, pass_session
 from h9s.cli.plans import Question
 from h9s.cli.session import Session
@@ -20,6 +20,7 @@ from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
+    from h9s.stacks.deploying.request import DeployRequest
 
 _deploy_options = combined(
     click.option("--dry-run", is_flag=True, help="Show what would change, without changing anything."),
@@ -42,6 +43,10 @@ _deploy_options = combined(
 @click.option(
     "--unmount-volumes", is_flag=True, help="Allow unmounting volumes that the revision did not have yet."
 )
+@click.option(
+    "--with-data", is_flag=True, help="Also give the volumes the content that the revision left in them."
+)
+@click.option("--yes", is_flag=True, help="With --with-data, do not ask for confirmation.")
 @_deploy_options
 def rollback_command(
     session: Session,
@@ -53,33 +58,46 @@ def rollback_command(
     detach: bool,
     timeout: float,
     quiet: bool,
+    with_data: bool = False,
+    yes: bool = False,
 ) -> None:
     """Return a stack to an earlier revision, and wait until its services are up.
 
     The stack gets the files, variables, options and images of that revision, as a new revision. Services that
-    it did not have are removed. Volumes are kept, and their data does not go back.
+    it did not have are removed. Volumes are kept.
+
+    Data goes back only with --with-data. The command then says which volumes go back to which time, and asks
+    for confirmation. What they have now is kept in new claims, until you delete those.
 
     If the stack was changed by hand since its last revision, the default is to return to that revision.
 
     \b
     howbectl stack rollback shop
     howbectl stack rollback shop --to 4 --plan
+    howbectl stack rollback shop --with-data
     """
+    from h9s.cli.stacks.checkpoints import print_data_rollback
     from h9s.cli.stacks.deploying import Output, run_deploy
     from h9s.stacks.deploying.stored import rollback_request
     from h9s.stacks.syncs import rollback_warnings
 
-    async def work(client: Client) -> int:
-        request = await rollback_request(client, await existing_stack(session, client, name), number)
+    async def prepare(client: Client) -> DeployRequest:
+        stack = await existing_stack(session, client, name)
+        request = await rollback_request(client, stack, number, with_data=with_data)
         assert request.rollback is not None
         if not quiet:
             click.echo(f"Returning to revision {request.rollback.revision.number}.", err=True)
+        if request.rollback.data is not None:
+            print_data_rollback(request.rollback.data, session.now)
         for warning in await rollback_warnings(client, request.stack):
             print_warning(warning)
-        request = replace(request, dry_run=dry_run, unmount_volumes=unmount_volumes)
-        return await run_deploy(client, request, Output(quiet, detach, timeout, Question() if plan else None))
+        return replace(request, dry_run=dry_run, unmount_volumes=unmount_volumes)
 
-    click.get_current_context().exit(session.run(work))
+    request = session.run(prepare)
+    if with_data and not (yes or dry_run or plan or confirm("Roll back the data?")):
+        raise CommandError("nothing was changed")
+    output = Output(quiet, detach, timeout, Question() if plan else None)
+    click.get_current_context().exit(session.run(lambda client: run_deploy(client, request, output)))
 
 
 @command("redeploy")

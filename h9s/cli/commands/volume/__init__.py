@@ -37,7 +37,8 @@ from h9s.syntax.suggestions import suggestion
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-_RESOURCE = "claimsnapshots.h9s.io"
+_RESOURCE, _GROUPS = "claimsnapshots.h9s.io", "snapshotgroups.h9s.io"
+_GROUP = "snapshotgroup/"
 #: How much of a claim's name goes into a snapshot's default name. The rest is room for the timestamp.
 _LONGEST_PREFIX = 200
 
@@ -51,20 +52,42 @@ def volume_command() -> None:
 
 
 @volume_command.command("snapshot")
-@click.argument("claim")
+@click.argument("claim", required=False)
 @click.argument("name", required=False)
 @click.option(
     "--node", default="", shell_complete=complete_nodes, help="Also store the snapshot on this node."
 )
+@click.option("--all", "every", is_flag=True, help="Take all volumes of the namespace at one instant.")
+@click.option("-l", "--selector", default="", help="With --all, take only the claims with these labels.")
 @pass_session
-def take(session: Session, claim: str, name: str | None, node: str) -> None:
+def take(
+    session: Session, claim: str | None, name: str | None, node: str, every: bool, selector: str
+) -> None:
     """Take a snapshot of a volume. Its pods are paused meanwhile.
 
     The default NAME is the name of the claim followed by the current time in UTC. Without --node, the
     snapshot is stored only on the volume's node, and is lost if that machine is lost.
+
+    With --all, there is no CLAIM. The result is a group of snapshots, for `howbectl volume restore --all`.
+
+    \b
+    howbectl volume snapshot notes-data monday
+    howbectl volume snapshot --all -n wiki before-upgrade
     """
+    stamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(session.now))
+    if every:
+        from h9s.cli.commands.volume.groups import take_group
+
+        if name:
+            raise click.UsageError("--all takes no claim: give only the name of the snapshot")
+        session.run(
+            lambda client: take_group(client, session.namespace, claim or f"all-{stamp}", selector, node)
+        )
+        return
+    if not claim or selector:
+        raise click.UsageError("name a claim, or use --all")
     claim = _claim_name(claim)
-    name = name or f"{claim[:_LONGEST_PREFIX]}-{time.strftime('%Y%m%d-%H%M%S', time.gmtime(session.now))}"
+    name = name or f"{claim[:_LONGEST_PREFIX]}-{stamp}"
     request = ClaimSnapshot(
         metadata=meta_pb2.ObjectMeta(name=name, namespace=session.namespace),
         spec=ClaimSnapshotSpec(claim_name=claim, node_name=node),
@@ -80,13 +103,24 @@ def take(session: Session, claim: str, name: str | None, node: str) -> None:
 @click.argument("snapshot")
 @click.argument("claim", required=False)
 @click.option("--node", default="", shell_complete=complete_nodes, help="Move the claim to this node.")
+@click.option("--all", "every", is_flag=True, help="Restore all volumes of a `volume snapshot --all`.")
 @pass_session
-def restore(session: Session, snapshot: str, claim: str | None, node: str) -> None:
+def restore(session: Session, snapshot: str, claim: str | None, node: str, every: bool) -> None:
     """Restore a volume from a snapshot. This replaces its content and restarts its pods.
 
     By default, CLAIM is the claim that the snapshot was taken of. It is created if it does not exist. If the
     volume's machine is lost, use --node: the claim gets a new volume on that node, and its pods are deleted.
+
+    With --all, SNAPSHOT is a group of snapshots. Its volumes go back all together, or none does. What they
+    had is kept in new claims, until you delete those.
     """
+    if every:
+        from h9s.cli.commands.volume.groups import restore_group
+
+        if claim or node:
+            raise click.UsageError("--all restores each volume where it is: leave out CLAIM and --node")
+        session.run(lambda client: restore_group(client, session.namespace, snapshot.removeprefix(_GROUP)))
+        return
     snapshot = snapshot.removeprefix("snapshot/")
 
     async def work(client: Client) -> ClaimRestore:
@@ -272,9 +306,10 @@ def pull(session: Session, claim: str, folder: Path, overwrite: bool, timeout: f
 )
 @click.pass_context
 def list_all(ctx: click.Context, all_namespaces: bool, output: str | None) -> None:
-    """List volumes with their copies, followed by snapshots."""
+    """List volumes with their copies, followed by snapshots and their groups."""
     from h9s.cli.commands.volume import views
 
+    has_groups = False
     if output in (None, "wide"):
         session = ctx.ensure_object(Session)
         seen = session.run(
@@ -282,14 +317,18 @@ def list_all(ctx: click.Context, all_namespaces: bool, output: str | None) -> No
         )
         for plural in sorted({"persistentvolumeclaims", "claimsnapshots"}.intersection(seen.forbidden)):
             print_warning(f"{plural} are left out: you may not list them")
+        has_groups = bool(seen.groups)
         if seen.claims:
             table = views.table(seen, session.now, namespaces=all_namespaces, wide=bool(output))
-            click.echo(table, nl=bool(seen.snapshots))
-            if not seen.snapshots:
+            click.echo(table, nl=bool(seen.snapshots or has_groups))
+            if not (seen.snapshots or has_groups):
                 return
     # `howbectl get` prints the snapshots, or says that there are none.
     options = [*(["-A"] if all_namespaces else []), *(["-o", output] if output else [])]
     _invoke(ctx, get.get_command, [_RESOURCE, *options])
+    if has_groups:
+        click.echo()
+        _invoke(ctx, get.get_command, [_GROUPS, *options])
 
 
 @volume_command.command("describe")
@@ -388,8 +427,23 @@ def discard(session: Session, claim: str, node: str, yes: bool) -> None:
 @click.argument("names", metavar="SNAPSHOT...", nargs=-1, required=True)
 @click.pass_context
 def remove(ctx: click.Context, names: tuple[str, ...]) -> None:
-    """Delete snapshots. A node that is offline frees the space when it returns."""
-    _invoke(ctx, delete.delete_command, [_RESOURCE, *(name.removeprefix("snapshot/") for name in names)])
+    """Delete snapshots, groups of snapshots, or checkpoints. A node that is offline frees the space when it
+    returns.
+
+    If a snapshot and a group have the same name, write snapshotgroup/NAME for the group.
+    """
+    from h9s.cli.commands.volume import views
+
+    session = ctx.ensure_object(Session)
+    seen = session.run(lambda client: views.read_snapshots(client, session.namespace))
+    only_groups = {it.metadata.name for it in seen.groups} - {it.metadata.name for it in seen.snapshots}
+    references = []
+    for name in names:
+        if name.startswith(_GROUP) or name in only_groups:
+            references.append(f"{_GROUPS}/{name.removeprefix(_GROUP)}")
+        else:
+            references.append(f"{_RESOURCE}/{name.removeprefix('snapshot/')}")
+    _invoke(ctx, delete.delete_command, references)
 
 
 def _invoke(ctx: click.Context, command: click.Command, arguments: list[str]) -> None:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from h9s.api.volumes import snapshots
-from h9s.errors import AlreadyExistsError, CommandError, CompactedError, NotFoundError
+from h9s.client.objects.following import follow
+from h9s.errors import AlreadyExistsError, CommandError, NotFoundError
 from h9s.syntax.control_characters import printable
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ async def carry_out(
     except AlreadyExistsError as error:
         raise CommandError(f"snapshot {request.metadata.name!r} exists already") from error
     show(created)
-    ended = await _end_of(client, created, show)
+    ended = await follow(client, created, snapshots.is_over, show)
     metadata = ended.metadata
     if ended.status.phase != snapshots.READY:
         with suppress(NotFoundError):
@@ -35,27 +36,3 @@ async def carry_out(
     if ended.status.phase == snapshots.FAILED:
         raise CommandError(printable(ended.status.message))
     return ended
-
-
-async def _end_of(client: Client, request: snapshots.S, show: Callable[[snapshots.S], None]) -> snapshots.S:
-    from h9s.client.results import EventType
-
-    cls, name, namespace = type(request), request.metadata.name, request.metadata.namespace
-    after = int(request.metadata.resource_version)
-    while not snapshots.is_over(request):
-        try:
-            async with aclosing(client.watch(cls, namespace, name=name, after_revision=after)) as changes:
-                async for batch in changes:
-                    for event in batch.events:
-                        if event.type is EventType.DELETED:
-                            raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile")
-                        if snapshots.is_over(event.object):
-                            return event.object
-                        show(event.object)
-        except CompactedError:
-            # The history no longer reaches back to `after`. Read the present state, and watch from there.
-            listing = await client.list(cls, namespace, field_selector=f"metadata.name={name}")
-            if not listing.items:
-                raise CommandError(f"{cls.__name__.lower()} {name!r} was deleted meanwhile") from None
-            request, after = listing.items[0], listing.revision
-    return request

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from h9s._pb.core_pb2 import Node
 from h9s._pb.replication_pb2 import ReplicatedVolume, VolumeComparison
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolume, PersistentVolumeClaim
 from h9s.api import conditions
@@ -20,6 +21,7 @@ from h9s.api.volumes import replication, storage
 from h9s.api.volumes.last_copies import ready_names
 from h9s.cli.describe.description import Section, format_time
 from h9s.cli.printers.tables import align
+from h9s.client.objects.served_objects import list_if_visible
 from h9s.errors import ForbiddenError
 from h9s.presentation.columns.column import NONE, UNKNOWN, age, cell_text
 from h9s.presentation.columns.registry import columns_of
@@ -45,6 +47,14 @@ class Storage:
     records: Mapping[str, ReplicatedVolume]
     ready: set[str] | None
     forbidden: Sequence[str]
+    groups: Sequence[SnapshotGroup] = ()
+
+
+class Snapshots(NamedTuple):
+    """The snapshots and groups that the user may list."""
+
+    snapshots: Sequence[ClaimSnapshot]
+    groups: Sequence[SnapshotGroup]
 
 
 class _Summary(NamedTuple):
@@ -74,6 +84,15 @@ async def read_storage(client: Client, namespace: str) -> Storage:
         records={each.metadata.name: each for each in await read(ReplicatedVolume)},
         ready=None if "nodes" in forbidden else ready_names(nodes),
         forbidden=forbidden,
+        groups=await list_if_visible(client, SnapshotGroup, namespace),
+    )
+
+
+async def read_snapshots(client: Client, namespace: str) -> Snapshots:
+    """Read the snapshots and groups of a namespace."""
+    return Snapshots(
+        await list_if_visible(client, ClaimSnapshot, namespace),
+        await list_if_visible(client, SnapshotGroup, namespace),
     )
 
 

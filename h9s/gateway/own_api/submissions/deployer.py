@@ -32,6 +32,8 @@ R = TypeVar("R")
 _MAX_OBJECT_BYTES = 2 * 2**20
 #: How long the pod of a push may need to start. A request ends after 60 s, and the user should learn why.
 _TRANSFER_SECONDS = 40.0
+#: How long an update may wait for images and volumes, for the same reason.
+UPDATE_SECONDS = 40.0
 #: How long a plan may take, so that the rest of a dry run is still answered.
 _PLAN_SECONDS = 25.0
 _VERBS = {Action.CREATE: "created", Action.UPDATE: "changed", Action.PRUNE: "deleted"}
@@ -51,7 +53,9 @@ class Deployer:
     async def run(self, request: DeployRequest, *, dry_run: bool) -> DeployResult:
         """Deploy. Raises H9sError."""
         caller = Caller(self.reporter, self.compute_files, self.budget.run, push_limit=self._pushes)
-        request = replace(request, dry_run=dry_run, transfer_timeout=_TRANSFER_SECONDS)
+        request = replace(
+            request, dry_run=dry_run, transfer_timeout=_TRANSFER_SECONDS, update_timeout=UPDATE_SECONDS
+        )
         result = await deploy(self.client, request, caller)
         with files.using(request.source):
             for folder, fact in result.changed_folders:

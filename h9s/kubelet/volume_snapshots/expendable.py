@@ -1,0 +1,102 @@
+"""Removes the checkpoints of updates that are up when the disk runs low, the oldest first.
+
+They go before staging copies, images and pods. A checkpoint is of no use without one of its archives, so the
+node deletes the whole SnapshotGroup, and the other nodes then remove their archives too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import NoReturn
+
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
+from h9s._pb.snapshots_pb2 import ClaimSnapshot
+from h9s.api.objects import controller_of, key_of
+from h9s.api.volumes import snapshot_groups
+from h9s.client.client import Client
+from h9s.client.informer import Collection
+from h9s.concurrency.periods import until_next
+from h9s.concurrency.threads import in_thread
+from h9s.errors import H9sError, NotFoundError
+from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+
+logger = logging.getLogger(__name__)
+
+_CHECK_SECONDS = 10.0
+
+
+class ExpendableCheckpoints:
+    """The archives on one node that may go. `is_short` returns whether its disk runs low."""
+
+    def __init__(
+        self,
+        client: Client,
+        store: VolumeSnapshotStore,
+        groups: Collection[SnapshotGroup],
+        snapshots: Collection[ClaimSnapshot],
+        is_short: Callable[[], Awaitable[bool]],
+    ) -> None:
+        self._client, self._store, self._is_short = client, store, is_short
+        self._groups, self._snapshots = groups, snapshots
+        #: The groups whose archives were removed, and whose objects have yet to be deleted. The disk is freed
+        #: first, because an apiserver on it may need the room for the deletion.
+        self._gutted: list[SnapshotGroup] = []
+
+    async def run(self) -> NoReturn:
+        """Watch the disk, and delete the groups whose archives were removed, until cancelled."""
+        while True:
+            try:
+                await self.give_way()
+                await self._delete_gutted()
+            except (H9sError, OSError) as error:
+                logger.warning("a checkpoint cannot be removed yet: %s", error)
+            await asyncio.sleep(until_next(_CHECK_SECONDS, now=self._client.clock.wall()))
+
+    async def give_way(self) -> bool:
+        """Remove checkpoints while the disk is short, and return whether any went. Raises OSError."""
+        has_removed = False
+        while self._candidates() and await self._is_short() and await self.remove_oldest():
+            has_removed = True
+        return has_removed
+
+    async def remove_oldest(self) -> bool:
+        """Remove the archives of one checkpoint, and return whether there was one. Raises OSError."""
+        for group in self._candidates():
+            if await in_thread(_remove, self._archives_of(group)):
+                logger.warning("removed checkpoint %s/%s, because the disk has no room", *key_of(group))
+                self._gutted.append(group)
+                return True
+        return False
+
+    def _candidates(self) -> list[SnapshotGroup]:
+        expendable = filter(snapshot_groups.is_expendable, self._groups.items())
+        return sorted(expendable, key=lambda each: each.status.taken_time.seconds)
+
+    def _archives_of(self, group: SnapshotGroup) -> list[Path]:
+        paths = []
+        for snapshot in self._snapshots.items():
+            owner = controller_of(snapshot)
+            is_own = snapshot.metadata.namespace == group.metadata.namespace
+            if is_own and owner is not None and owner.uid == group.metadata.uid:
+                paths.append(self._store.archive(snapshot.metadata.uid))
+        return paths
+
+    async def _delete_gutted(self) -> None:
+        while self._gutted:
+            metadata = self._gutted[0].metadata
+            try:
+                await self._client.delete(SnapshotGroup, metadata.name, metadata.namespace, uid=metadata.uid)
+            except NotFoundError:
+                logger.debug("checkpoint %s/%s is gone already", metadata.namespace, metadata.name)
+            del self._gutted[0]
+
+
+def _remove(archives: list[Path]) -> bool:
+    """Remove those of the archives that this node has, and return whether there were any."""
+    present = [each for each in archives if each.exists()]
+    for archive in present:
+        archive.unlink(missing_ok=True)
+    return bool(present)

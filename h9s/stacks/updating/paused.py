@@ -1,0 +1,62 @@
+"""The SnapshotGroup or GroupRestore of an update, which is paused until the update is committed."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, TypeVar
+
+from h9s._pb import api_pb2
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
+from h9s.client import operations
+from h9s.client.objects.served_objects import list_if_visible
+from h9s.concurrency.time_limit import time_limit
+from h9s.errors import H9sError, RefusedError
+from h9s.stacks.members import Stack
+
+if TYPE_CHECKING:
+    from h9s.client.client import Client
+
+logger = logging.getLogger(__name__)
+
+P = TypeVar("P", SnapshotGroup, GroupRestore)
+
+_CLEAN_UP_SECONDS = 5.0
+
+
+async def list_of_stack(client: Client, cls: type[P], stack: Stack) -> list[P]:
+    """Return the stack's groups or restores that the user can see, the oldest first."""
+    found = await list_if_visible(client, cls, stack.namespace, stack.selector)
+    present = [each for each in found if not each.metadata.HasField("deletion_timestamp")]
+    return sorted(present, key=lambda each: each.metadata.creation_timestamp.seconds)
+
+
+@asynccontextmanager
+async def deleted_unless_resumed(client: Client, created: P) -> AsyncIterator[None]:
+    """Delete the object after the block if it is still paused. If that fails, or if this program is killed,
+    the controller deletes it a little later."""
+    try:
+        yield
+    finally:
+        metadata = created.metadata
+        try:
+            async with time_limit(_CLEAN_UP_SECONDS):
+                current, _ = await client.look_up(type(created), metadata.name, metadata.namespace)
+                # A commit that has timed out may still arrive, and then makes this deletion fail.
+                if current is not None and current.metadata.uid == metadata.uid and current.spec.paused:
+                    await client.commit([operations.delete_unchanged(current)])
+        except (H9sError, TimeoutError) as error:
+            logger.info("%s is left to the controller: %r", metadata.name, error)
+
+
+async def resume_operation(client: Client, paused: P) -> api_pb2.Operation:
+    """Return the operation that ends the pause. Raises RefusedError if the object is gone."""
+    metadata = paused.metadata
+    current, _ = await client.look_up(type(paused), metadata.name, metadata.namespace)
+    if current is None or current.metadata.uid != metadata.uid:
+        raise RefusedError(f"nothing was changed, because {metadata.name} was deleted meanwhile: try again")
+    current.spec.paused = False
+    # Its status may change at any time, and does not matter here.
+    current.metadata.resource_version = ""
+    return operations.update(current, uid=metadata.uid)
