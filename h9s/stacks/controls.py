@@ -258,7 +258,8 @@ def _watched_again(outcome: Outcome, before: Workload) -> Outcome:
         return outcome
     changed = copy.deepcopy(changed)
     changed.metadata.annotations[ROLLBACK] = ON_FAILURE
-    # A rollback with data also takes back services without `failure_action`, which have no time to be watched.
+    # A rollback with data also takes back services without `failure_action`, which have no time to be
+    # watched.
     if not (isinstance(changed, Deployment) and changed.spec.min_ready_seconds):
         del changed.metadata.annotations[ROLLBACK]
     changed.metadata.annotations.pop(ROLLBACK_LOG, None)

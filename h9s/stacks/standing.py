@@ -187,7 +187,8 @@ def _rollback_advice(stack: Stack, standing: Standing, snapshot: Snapshot) -> st
     if restorable and data_standing.crashes_on_newer_data(record, gap, _of_stack(Pod, stack, snapshot)):
         revision, group = restorable
         return (
-            f"the version that was rolled back to may not read data that the newer one has changed: `{command}"
+            "the version that was rolled back to may not read data that the newer one has changed:"
+            f" `{command}"
             f" --with-data` also returns the data to {time_of(group)}, as revision {revision.number} left it"
         )
     target = rollback_target(record, gap) if standing.latest.outcome == NOT_UP else None

@@ -30,7 +30,8 @@ A node writes:
 
 - its own Node, Events, and the status of pods bound to it, which it may also delete;
 - volumes of its own that are being deleted;
-- the states of its own volumes in a SnapshotGroup, and it deletes checkpoints that may go when a disk is full;
+- the states of its own volumes in a SnapshotGroup, and it deletes checkpoints that may go when a disk is
+  full;
 - the status of Ingresses and of its StandbyImageSet, and that of a ClaimSnapshot or ClaimRestore while it has
   to act on it;
 - its own part of the status of a LoadedImage, ReplicatedVolume or Maintenance (`admission.node_restriction`);

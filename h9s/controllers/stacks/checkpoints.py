@@ -178,8 +178,8 @@ def _obstacle(group: SnapshotGroup, state: CheckpointState) -> str:
 
 
 def _take_back(group: SnapshotGroup, failure: Failure, state: CheckpointState) -> Iterable[api_pb2.Operation]:
-    """Yield the writes that give the update's Deployments their earlier templates, and stop what it has added.
-    The hold of the restore keeps the earlier version from starting before its data is back."""
+    """Yield the writes that give the update's Deployments their earlier templates, and stop what it has
+    added. The hold of the restore keeps the earlier version from starting before its data is back."""
     previous = group.status.checkpoint.previous_replica_sets
     for deployment in state.stack.deployments:
         if deployment.metadata.name in previous:

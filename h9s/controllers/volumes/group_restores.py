@@ -52,7 +52,8 @@ class GroupRestoreState:
 
     restore: GroupRestore
     group: SnapshotGroup | None
-    #: Those of the group's claims that exist, and the restore's own ClaimRestores, by the names of the claims.
+    #: Those of the group's claims that exist, and the restore's own ClaimRestores, by the names of the
+    #: claims.
     claims: Mapping[str, PersistentVolumeClaim]
     members: Mapping[str, RestoreState]
     now: Timestamp

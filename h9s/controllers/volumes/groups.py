@@ -47,7 +47,8 @@ class GroupState:
     """A group and all that it depends on, at one revision of the store."""
 
     group: SnapshotGroup
-    #: By the name of each claim: its surroundings, and the ClaimSnapshot of its member's name if there is one.
+    #: By the name of each claim: its surroundings, and the ClaimSnapshot of its member's name if there is
+    #: one.
     around: Mapping[str, Surroundings]
     members: Mapping[str, ClaimSnapshot]
     now: Timestamp

@@ -50,7 +50,7 @@ class ExpendableCheckpoints:
         while True:
             try:
                 await self.give_way()
-                await self._delete_gutted()
+                await self.delete_gutted()
             except (H9sError, OSError) as error:
                 logger.warning("a checkpoint cannot be removed yet: %s", error)
             await asyncio.sleep(until_next(_CHECK_SECONDS, now=self._client.clock.wall()))
@@ -84,7 +84,8 @@ class ExpendableCheckpoints:
                 paths.append(self._store.archive(snapshot.metadata.uid))
         return paths
 
-    async def _delete_gutted(self) -> None:
+    async def delete_gutted(self) -> None:
+        """Delete the groups whose archives were removed. Raises H9sError."""
         while self._gutted:
             metadata = self._gutted[0].metadata
             try:

@@ -50,8 +50,8 @@ async def rollback_request(
     """Return the request that brings back a revision with its files, variables, options and images.
 
     Without a number, `rollback_target` chooses it. Services that it did not have are removed, and their
-    volumes are kept. With `with_data`, the volumes get the content that this revision has left in them. Raises
-    RefusedError.
+    volumes are kept. With `with_data`, the volumes get the content that this revision has left in them.
+    Raises RefusedError.
     """
     history = await read_history(client, stack)
     revision = history.revision(number)

@@ -24,7 +24,7 @@ def evidence(
     if group is not None:
         yield from _about(stack, group)
     elif latest.checkpoint:
-        yield f"checkpoint {latest.checkpoint}, from before revision {latest.number}, has expired or was deleted"
+        yield f"the checkpoint from before revision {latest.number} has expired or was deleted"
     for restore in restores:
         if snapshot_groups.holds_update(restore) and restore.status.phase == snapshots.FAILED:
             yield f"checkpoint {restore.spec.group_name} could not be restored: {restore.status.message}"
@@ -48,8 +48,8 @@ def _about(stack: Stack, group: SnapshotGroup) -> Iterator[str]:
 def restorable_revision(
     record: StackHistory, gap: Sequence[Difference], groups: Sequence[SnapshotGroup]
 ) -> tuple[StackRevision, SnapshotGroup] | None:
-    """Return the revision that `stack rollback --with-data` would return to, and the checkpoint with its data.
-    Return None if there is none, or if the cluster restores it by itself."""
+    """Return the revision that `stack rollback --with-data` would return to, and the checkpoint with its
+    data. Return None if there is none, or if the cluster restores it by itself."""
     target = data_rollback_target(record, gap)
     group = snapshot_groups.find_checkpoint(groups, checkpoint_after(record, target)) if target else None
     if target is None or group is None or not snapshot_groups.is_taken(group):

@@ -54,8 +54,8 @@ async def prepare_checkpoint(
     """Return the paused group, or None if the update gets none. Raises UpdateRefusedError.
 
     `cleanup` deletes the group unless it has been resumed by then. `revision` is the one that the update
-    makes, or 0. `failed` is the checkpoint of an earlier update, which has therefore not begun, and begins with
-    this one. A `timeout` of 0 means no limit.
+    makes, or 0. `failed` is the checkpoint of an earlier update, which has therefore not begun, and begins
+    with this one. A `timeout` of 0 means no limit.
     """
     policy = _policy_for(update)
     if policy.no_checkpoint:

@@ -17,8 +17,8 @@ from h9s.stacks.updating import refusals
 from h9s.stacks.updating.checkpoint import prepare_checkpoint
 from h9s.stacks.updating.data_rollback import DataRollback, prepare_restore
 from h9s.stacks.updating.images import check_images, pull_images
-from h9s.stacks.updating.placement import require_startable
 from h9s.stacks.updating.paused import list_of_stack, resume_operation
+from h9s.stacks.updating.placement import require_startable
 from h9s.stacks.updating.update import Update
 
 if TYPE_CHECKING:

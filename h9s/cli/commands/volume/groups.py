@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 
 
 async def take_group(client: Client, namespace: str, name: str, selector: str, node: str) -> None:
-    """Take the namespace's volumes at one instant, and say what was taken. Raises CommandError unless all that
-    can have snapshots were taken."""
+    """Take the namespace's volumes at one instant, and say what was taken. Raises CommandError unless all
+    that can have snapshots were taken."""
     wanted = SnapshotGroup()
     wanted.metadata.namespace, wanted.metadata.name, wanted.spec.node_name = namespace, name, node
     for claim in (await client.list(PersistentVolumeClaim, namespace, label_selector=selector)).items:
@@ -67,7 +67,8 @@ def _why_left_out(claim: PersistentVolumeClaim) -> str:
 
 
 async def restore_group(client: Client, namespace: str, name: str) -> None:
-    """Give the claims of a group their content back, all together. Raises CommandError if none has changed."""
+    """Give the claims of a group their content back, all together. Raises CommandError if none has
+    changed."""
     group = await get_object(client, SnapshotGroup, name, namespace)
     claims = {
         each.metadata.name: each for each in (await client.list(PersistentVolumeClaim, namespace)).items

@@ -95,6 +95,8 @@ class Node:
         )
         assert howbelet.storage is not None
         self.captures, self.pushes = howbelet.storage.captures, howbelet.storage.jobs.pushes
+        assert howbelet._snapshots is not None
+        self.jobs, self.expendable = howbelet.storage.jobs, howbelet._snapshots.expendable
         self.plane.start(self.name, howbelet.run(await self.runtime.prepare()))
         return howbelet
 
