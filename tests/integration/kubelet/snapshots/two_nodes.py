@@ -79,7 +79,12 @@ class Node:
         service = transfer.SnapshotsServer(self.client, self.store, node_name=self.name, is_secure=True)
         server = await serve(
             PodsServer(
-                howbelet.desired, self.runtime, clock=SystemClock(), is_secure=True, pushes=self.pushes
+                howbelet.desired,
+                self.runtime,
+                clock=SystemClock(),
+                is_secure=True,
+                pushes=self.pushes,
+                image_id=howbelet.image_id,
             ),
             MetricsServer(howbelet.usage, howbelet.usage_history, is_secure=True),
             address=f"127.0.0.1:{self.settings.port}",
