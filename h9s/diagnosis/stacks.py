@@ -9,10 +9,14 @@ from typing import TypeAlias
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
+from h9s._pb.image_pulls_pb2 import ImagePull
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s.api import conditions
+from h9s.api.images import image_pins, image_pulls
 from h9s.api.kinds import ApiObject
 from h9s.api.stacks.stack_labels import MODE, SERVICE_LABEL, STACK_LABEL, ended_pods
 from h9s.api.stacks.stopped_services import is_stopped
+from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.api.workloads import pods
 from h9s.diagnosis import rollouts
 from h9s.diagnosis.pods import delay_of, stale_ready_count
@@ -139,6 +143,9 @@ def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
         runs, failure = False, problem.cause
     elif problem := of_held_rollout(workload):
         runs = False
+        if failure and not _is_held_by_failure(workload, snapshot):
+            # The update was just tried again, and the Deployment's condition is about the attempt before.
+            failure, problem = "", None
     elif runs and _runs_nowhere(workload):
         # As in Swarm, the deploy does not wait for a machine that matches.
         problem = diagnose(workload, snapshot)
@@ -151,6 +158,23 @@ def service_state(workload: Workload, snapshot: Snapshot) -> ServiceState:
     return ServiceState(
         _service_of(workload), replicas_of(workload, snapshot), runs, bool(failure), problem, restarts
     )
+
+
+def _is_held_by_failure(workload: Workload, snapshot: Snapshot) -> bool:
+    """Return whether a pull, a checkpoint or a restore of the workload's stack has failed, or may have."""
+    namespace, name = workload.metadata.namespace, workload.metadata.labels.get(STACK_LABEL, "")
+    if not snapshot.may_read(*(Query(cls, namespace) for cls in (ImagePull, SnapshotGroup, GroupRestore))):
+        return True
+    holders: list[SnapshotGroup | GroupRestore] = [
+        *snapshot.find(SnapshotGroup, namespace),
+        *snapshot.find(GroupRestore, namespace),
+    ]
+    for each in holders:
+        is_own = each.metadata.labels.get(STACK_LABEL) == name
+        if is_own and snapshot_groups.holds_update(each) and each.status.phase == snapshots.FAILED:
+            return True
+    pulls = snapshot.find(ImagePull, namespace)
+    return any(image_pulls.standing_of(each)[0] == image_pins.FAILED for each in pulls)
 
 
 def _service_of(obj: ApiObject) -> str:

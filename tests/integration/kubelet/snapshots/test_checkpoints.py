@@ -169,7 +169,7 @@ async def test_a_required_checkpoint_that_fails_late_brings_the_old_version_back
         patch.setattr(Captures, "take", fail(RefusedError("the disk has failed")))
         said = await shop.refusal(shop.deploy_line())
 
-    assert "The update needs a checkpoint, which has failed" in said
+    assert "the update needs a checkpoint, which has failed" in said
     await shop.until(lambda: shop.running() == ["app:1"])
     assert shop.schema("db") == "1"
 
