@@ -57,6 +57,7 @@ nav:
       - stacks/deploy.md
       - stacks/updates.md
       - stacks/history.md
+      - stacks/checkpoints.md
       - stacks/variables.md
       - stacks/logs-and-commands.md
       - stacks/data.md

@@ -22,7 +22,7 @@ from h9s.api.network.services import load_balancer_address
 from h9s.api.network.virtual_ips import EXCLUDED_LABEL
 from h9s.api.objects import controller_of
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL
-from h9s.api.volumes import host_folders, snapshots, storage
+from h9s.api.volumes import host_folders, snapshot_groups, snapshots, storage
 from h9s.api.volumes.last_copies import ready_names
 from h9s.api.volumes.untied_host_folders import has_one_pod
 from h9s.api.workloads import pods
@@ -109,7 +109,9 @@ class Machines:
                     image, Verdict("idle", ONLY_COPY, f"({image.spec.image}) has its only copy there", advice)
                 )
         for snapshot in cluster.cache.of(snapshots_pb2.ClaimSnapshot).items():
-            if only_there(snapshots.nodes_of(snapshot)):
+            # A checkpoint has the label of its stack. It is on the node of its volume, which has a finding.
+            is_checkpoint = snapshot_groups.is_member(snapshot) and STACK_LABEL in snapshot.metadata.labels
+            if only_there(snapshots.nodes_of(snapshot)) and not is_checkpoint:
                 yield finding(snapshot, Verdict("idle", ONLY_COPY, "has its only copy there"))
         for pod in (pod for name in sorted(lost) for pod in cluster.pods_by_node.get(name)):
             if paths := _written_host_paths(pod):

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TypeVar, cast
 
 from h9s._pb import core_pb2, network_pb2, services_pb2, snapshots_pb2, volumes_pb2
+from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s.api.defaults import set_defaults
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.network import cluster_network
@@ -64,6 +65,8 @@ class MovedState:
                 claim.metadata.annotations[storage.SELECTED_NODE] = self._node
                 self._set(stored, claim)
         for stored, _ in (*self._each(snapshots_pb2.ClaimSnapshot), *self._each(snapshots_pb2.ClaimRestore)):
+            self._delete(stored.key)
+        for stored, _ in (*self._each(SnapshotGroup), *self._each(GroupRestore)):
             self._delete(stored.key)
         if new_network:
             self._forget_addresses()
