@@ -259,7 +259,7 @@ def test_only_a_node_that_pulls_may_read_the_accounts_secret_and_write_its_repor
             with pytest.raises(ForbiddenError):
                 await client.update_status(changed)
 
-        await world.change(service(), lambda it: it.spec.template.CopyFrom(update.members[0].spec.template))
+        await world.change(service(), lambda it: it.spec.template.CopyFrom(service().spec.template))
         world.registry.state = "on"
         await world.rest()
         await pull(world, update)
