@@ -85,7 +85,7 @@ def registry() -> Iterator[Registry]:
     for image in engine.images.list():
         if any(each.startswith(made.address) for each in (*image.tags, *image.attrs["RepoDigests"])):
             with suppress(docker.errors.APIError):
-                engine.images.remove(image.id, force=True)
+                image.remove(force=True)
     engine.close()
 
 
