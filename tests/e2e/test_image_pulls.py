@@ -151,13 +151,14 @@ async def test_set_image_leaves_the_old_pod_running_until_the_image_exists(shop:
     assert await shop.version() == 2
 
 
-async def test_a_slow_download_shows_its_progress_and_outlasts_the_command(shop: Shop) -> None:
+async def test_a_slow_download_shows_its_progress_while_the_old_pods_run(shop: Shop) -> None:
     before = await shop.pods()
     await shop.publish("2", 2, ballast=random.Random(0).randbytes(4 << 20))
     shop.registry.switch("stalled")
-    assert_refused(await shop.deploy("2", "--timeout=3s"), "pulling", "the download goes on")
-    await shop.until_printed("of 4.2MB", "get", "imagepulls")
-    assert await shop.pods() == before
-    shop.registry.switch("on")
-    await shop.up("2")
+    async with asyncio.TaskGroup() as group:
+        deploying = group.create_task(shop.deploy("2"))
+        await shop.until_printed("of 4.2MB", "get", "imagepulls")
+        assert await shop.pods() == before
+        shop.registry.switch("on")
+    assert deploying.result().code == 0, deploying.result().err
     assert await shop.version() == 2

@@ -89,6 +89,7 @@ def test_the_old_pod_runs_while_the_registry_is_down_and_the_rollout_goes_on_whe
             rollouts.progress(stored(world))
         state = await Reader(world.admin).ask(service_state, stored(world))
         assert state.has_failed
+        assert state.problem is not None
         assert "connection refused" in state.problem.cause
         # A plan is not held, and does not take the pull for a fault.
         assert not (await world.admin.plan([operations.update(stored(world))])).change.findings
@@ -180,6 +181,7 @@ def test_a_rollout_says_what_it_waits_for(play):
         assert awaited in rollouts.progress(stored(world)).message
         state = await Reader(world.admin).ask(service_state, stored(world))
         assert (state.is_up, state.has_failed) == (False, False)
+        assert state.problem is not None
         assert awaited in state.problem.cause
 
 
