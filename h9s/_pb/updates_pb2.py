@@ -27,7 +27,7 @@ from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 from h9s._pb import stack_history_pb2 as h9s_dot_v1_dot_stack__history__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14h9s/v1/updates.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\x1a\x1ah9s/v1/stack_history.proto\"\x85\x01\n\x0bStackUpdate\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12%\n\x04spec\x18\x02 \x01(\x0b\x32\x17.h9s.v1.StackUpdateSpec\x12)\n\x06status\x18\x03 \x01(\x0b\x32\x19.h9s.v1.StackUpdateStatus\"y\n\x0fStackUpdateSpec\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x02 \x01(\t\x12\x1e\n\x03git\x18\x03 \x01(\x0b\x32\x11.h9s.v1.GitOrigin\x12&\n\x07refusal\x18\x04 \x01(\x0b\x32\x15.h9s.v1.UpdateRefusal\"t\n\rUpdateRefusal\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x0f\n\x07service\x18\x02 \x01(\t\x12\r\n\x05\x63\x61use\x18\x03 \x01(\t\x12\x0b\n\x03log\x18\x04 \x01(\t\x12(\n\x04time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"\x13\n\x11StackUpdateStatusb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14h9s/v1/updates.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\x1a\x1ah9s/v1/stack_history.proto\"\x85\x01\n\x0bStackUpdate\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12%\n\x04spec\x18\x02 \x01(\x0b\x32\x17.h9s.v1.StackUpdateSpec\x12)\n\x06status\x18\x03 \x01(\x0b\x32\x19.h9s.v1.StackUpdateStatus\"\x9f\x01\n\x0fStackUpdateSpec\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0e\n\x06\x61uthor\x18\x02 \x01(\t\x12\x1e\n\x03git\x18\x03 \x01(\x0b\x32\x11.h9s.v1.GitOrigin\x12&\n\x07refusal\x18\x04 \x01(\x0b\x32\x15.h9s.v1.UpdateRefusal\x12$\n\trehearsal\x18\x05 \x01(\x0b\x32\x11.h9s.v1.Rehearsal\"Q\n\tRehearsal\x12\n\n\x02id\x18\x01 \x01(\t\x12&\n\x06\x63laims\x18\x02 \x03(\x0b\x32\x16.h9s.v1.RehearsedClaim\x12\x10\n\x08renewals\x18\x03 \x01(\x05\"0\n\x0eRehearsedClaim\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x61ny_size\x18\x02 \x01(\x08\"t\n\rUpdateRefusal\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x0f\n\x07service\x18\x02 \x01(\t\x12\r\n\x05\x63\x61use\x18\x03 \x01(\t\x12\x0b\n\x03log\x18\x04 \x01(\t\x12(\n\x04time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\"?\n\x11StackUpdateStatus\x12*\n\trehearsal\x18\x01 \x01(\x0b\x32\x17.h9s.v1.RehearsalStatus\"g\n\x0fRehearsalStatus\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05phase\x18\x02 \x01(\t\x12\x0f\n\x07message\x18\x03 \x01(\t\x12\x12\n\nclaim_name\x18\x04 \x01(\t\x12\x14\n\x0cis_too_large\x18\x05 \x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,10 +36,16 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_STACKUPDATE']._serialized_start=113
   _globals['_STACKUPDATE']._serialized_end=246
-  _globals['_STACKUPDATESPEC']._serialized_start=248
-  _globals['_STACKUPDATESPEC']._serialized_end=369
-  _globals['_UPDATEREFUSAL']._serialized_start=371
-  _globals['_UPDATEREFUSAL']._serialized_end=487
-  _globals['_STACKUPDATESTATUS']._serialized_start=489
-  _globals['_STACKUPDATESTATUS']._serialized_end=508
+  _globals['_STACKUPDATESPEC']._serialized_start=249
+  _globals['_STACKUPDATESPEC']._serialized_end=408
+  _globals['_REHEARSAL']._serialized_start=410
+  _globals['_REHEARSAL']._serialized_end=491
+  _globals['_REHEARSEDCLAIM']._serialized_start=493
+  _globals['_REHEARSEDCLAIM']._serialized_end=541
+  _globals['_UPDATEREFUSAL']._serialized_start=543
+  _globals['_UPDATEREFUSAL']._serialized_end=659
+  _globals['_STACKUPDATESTATUS']._serialized_start=661
+  _globals['_STACKUPDATESTATUS']._serialized_end=724
+  _globals['_REHEARSALSTATUS']._serialized_start=726
+  _globals['_REHEARSALSTATUS']._serialized_end=829
 # @@protoc_insertion_point(module_scope)

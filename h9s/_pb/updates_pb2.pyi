@@ -3,9 +3,11 @@
 isort:skip_file
 h9s's own: what happens before a stack is updated. Needs feature level 16."""
 
+from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
+from google.protobuf.internal import containers as _containers
 from h9s._pb import meta_pb2 as _meta_pb2
 from h9s._pb import stack_history_pb2 as _stack_history_pb2
 import builtins as _builtins
@@ -61,6 +63,7 @@ class StackUpdateSpec(_message.Message):
     AUTHOR_FIELD_NUMBER: _builtins.int
     GIT_FIELD_NUMBER: _builtins.int
     REFUSAL_FIELD_NUMBER: _builtins.int
+    REHEARSAL_FIELD_NUMBER: _builtins.int
     action: _builtins.str
     """Deploy, Redeploy, Rollback or Pull."""
     author: _builtins.str
@@ -70,6 +73,10 @@ class StackUpdateSpec(_message.Message):
 
     @_builtins.property
     def refusal(self) -> Global___UpdateRefusal: ...
+    @_builtins.property
+    def rehearsal(self) -> Global___Rehearsal:
+        """Set while an update is rehearsed. The fields above may still be those of an earlier update that was refused."""
+
     def __init__(
         self,
         *,
@@ -77,14 +84,68 @@ class StackUpdateSpec(_message.Message):
         author: _builtins.str = ...,
         git: _stack_history_pb2.GitOrigin | None = ...,
         refusal: Global___UpdateRefusal | None = ...,
+        rehearsal: Global___Rehearsal | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "refusal", b"refusal"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "refusal", b"refusal", "rehearsal", b"rehearsal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "git", b"git", "refusal", b"refusal"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "git", b"git", "refusal", b"refusal", "rehearsal", b"rehearsal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackUpdateSpec: _TypeAlias = StackUpdateSpec  # noqa: Y015
+
+@_typing.final
+class Rehearsal(_message.Message):
+    """A request for an isolated namespace with copies of claims. Only `renewals` can be changed."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    CLAIMS_FIELD_NUMBER: _builtins.int
+    RENEWALS_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """Six hexadecimal digits. The namespace is called ORIGINAL--rehearsal-ID."""
+    renewals: _builtins.int
+    """The cluster ends the rehearsal if this number has not changed for a minute."""
+    @_builtins.property
+    def claims(self) -> _containers.RepeatedCompositeFieldContainer[Global___RehearsedClaim]: ...
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        claims: _abc.Iterable[Global___RehearsedClaim] | None = ...,
+        renewals: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims", "id", b"id", "renewals", b"renewals"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Rehearsal: _TypeAlias = Rehearsal  # noqa: Y015
+
+@_typing.final
+class RehearsedClaim(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    ANY_SIZE_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    any_size: _builtins.bool
+    """Copy it even if it is large. Otherwise a large volume fails the rehearsal."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        any_size: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_size", b"any_size", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RehearsedClaim: _TypeAlias = RehearsedClaim  # noqa: Y015
 
 @_typing.final
 class UpdateRefusal(_message.Message):
@@ -127,13 +188,53 @@ Global___UpdateRefusal: _TypeAlias = UpdateRefusal  # noqa: Y015
 class StackUpdateStatus(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    REHEARSAL_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def rehearsal(self) -> Global___RehearsalStatus: ...
     def __init__(
         self,
+        *,
+        rehearsal: Global___RehearsalStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["rehearsal", b"rehearsal"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["rehearsal", b"rehearsal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StackUpdateStatus: _TypeAlias = StackUpdateStatus  # noqa: Y015
+
+@_typing.final
+class RehearsalStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    PHASE_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    CLAIM_NAME_FIELD_NUMBER: _builtins.int
+    IS_TOO_LARGE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """The rehearsal that this is about."""
+    phase: _builtins.str
+    """Copying, Ready or Failed. This is not the verdict: Failed means that the cluster cannot hold the rehearsal."""
+    message: _builtins.str
+    """Why it has failed."""
+    claim_name: _builtins.str
+    """The claim that could not be copied, if that is the cause, and whether that is because of its size."""
+    is_too_large: _builtins.bool
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        phase: _builtins.str = ...,
+        message: _builtins.str = ...,
+        claim_name: _builtins.str = ...,
+        is_too_large: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim_name", b"claim_name", "id", b"id", "is_too_large", b"is_too_large", "message", b"message", "phase", b"phase"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RehearsalStatus: _TypeAlias = RehearsalStatus  # noqa: Y015

@@ -22,9 +22,12 @@ from typing import cast
 from google.protobuf import json_format
 
 from h9s._pb.cluster_backups_pb2 import ClusterBackup
+from h9s._pb.core_pb2 import Namespace
+from h9s._pb.volumes_pb2 import PersistentVolume
 from h9s.api.backups import backups
 from h9s.api.kinds import ALL_KINDS_LEVEL, ApiObject, M, kind_of
 from h9s.api.objects import decode, object_key, parse_key
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.apiserver.secret_encryption import SecretEncryption, load_keys
 from h9s.apiserver.settings import Settings
 from h9s.client.client import Client
@@ -34,7 +37,8 @@ from h9s.files.state_snapshot import MAGIC, StateSnapshotReader, encode_frame
 from h9s.restic.process import in_memory
 from h9s.restic.repository import Repository, Snapshot
 from h9s.store import state_snapshot
-from h9s.store.keyspace import KeyspaceView
+from h9s.store.keyspace import KeyspaceEditor, KeyspaceView
+from h9s.store.snapshot import StateSnapshot
 
 DESCRIPTION, ARCHIVE = "backup.json", "cluster.tar.gz"
 OBJECTS, CA, CA_KEY = "cluster.backup", "ca.crt", "ca.key"
@@ -55,7 +59,7 @@ class SavedState:
         UnsupportedError."""
         self.files = files
         reader = StateSnapshotReader(io.BytesIO(files.get(OBJECTS, b"")), name=OBJECTS)
-        self.snapshot, self.summary = state_snapshot.decode(reader), reader.summary
+        self.snapshot, self.summary = _without_rehearsals(state_snapshot.decode(reader)), reader.summary
         with in_memory(files.get(SECRET_KEYS, b"")) as path:
             self.secret_keys = load_keys(Path(path)) if SECRET_KEYS in files else ()
         self._stored = KeyspaceView(self.snapshot.groups, revision=self.snapshot.revision)
@@ -87,6 +91,26 @@ class SavedState:
                 entry = tarfile.TarInfo(name)
                 entry.size, entry.mode, entry.mtime = len(content), 0o600, backup.status.start_time.seconds
                 archive.addfile(entry, io.BytesIO(content))
+
+
+def _without_rehearsals(snapshot: StateSnapshot) -> StateSnapshot:
+    """Return the state without the namespaces of rehearsals, their objects and their volumes. So no backup
+    takes their data, and no restore brings them back."""
+    view = KeyspaceView(snapshot.groups, revision=snapshot.revision)
+    names = (parse_key(each.key)[2] for each in view.scan(kind_of(Namespace).key_prefix))
+    if not any(map(is_rehearsal, names)):
+        return snapshot
+    editor, count = KeyspaceEditor(snapshot.groups), snapshot.objects
+    for each in view.scan("/"):
+        kind, namespace, name = parse_key(each.key)
+        if kind.message is Namespace:
+            namespace = name
+        elif kind.message is PersistentVolume:
+            namespace = PersistentVolume.FromString(each.value).spec.claim_ref.namespace
+        if is_rehearsal(namespace):
+            editor.delete(each.key)
+            count -= 1
+    return snapshot._replace(groups=editor.finish(), objects=count)
 
 
 async def take_state(client: Client, apiserver_config: Path) -> SavedState:

@@ -45,6 +45,7 @@ from h9s.controllers.service_account import ServiceAccountController
 from h9s.controllers.stacks.checkpoints import CheckpointController
 from h9s.controllers.stacks.depends_on import DependsOnController
 from h9s.controllers.stacks.held_routes import HeldRouteController
+from h9s.controllers.stacks.rehearsals import RehearsalController
 from h9s.controllers.stacks.rollback import RollbackController
 from h9s.controllers.state_metrics.exporter import StateExporter
 from h9s.controllers.stateful_set.controller import StatefulSetController
@@ -134,6 +135,7 @@ def _controllers(cluster: Cluster, settings: Settings) -> Sequence[Controller[An
         RollbackController(cluster),
         CheckpointController(cluster),
         HeldRouteController(cluster),
+        RehearsalController(cluster),
         MoveController(cluster),
         RebalanceController(cluster),
         GarbageCollector(cluster),

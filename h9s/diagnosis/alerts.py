@@ -12,6 +12,7 @@ from h9s._pb.config_pb2 import Secret
 from h9s._pb.core_pb2 import Node, Pod
 from h9s._pb.maintenance_pb2 import Maintenance
 from h9s._pb.networking_pb2 import Ingress
+from h9s._pb.updates_pb2 import StackUpdate
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.volumes import replication
@@ -21,6 +22,7 @@ from h9s.diagnosis.maintenance import of_maintenance
 from h9s.diagnosis.network import of_secret
 from h9s.diagnosis.nodes import FAULTS, of_node
 from h9s.diagnosis.pods import of_pod, stale_ready_count, trouble_of
+from h9s.diagnosis.refused_updates import failed_rehearsal
 from h9s.diagnosis.rules import state_of
 from h9s.diagnosis.snapshot import Snapshot, UnreadError
 from h9s.diagnosis.syncs import origin_of
@@ -30,8 +32,8 @@ from h9s.diagnosis.workloads import Replicated, counts_of, of_job, pods_of, read
 
 
 def problem_of(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
-    """Return the problem, if any, of a node, a claim, a Secret, an Ingress, a Maintenance, or a workload that
-    no other one controls.
+    """Return the problem, if any, of a node, a claim, a Secret, an Ingress, a Maintenance, a StackUpdate, or
+    a workload that no other one controls.
 
     Raises only UnreadError.
     """
@@ -78,6 +80,8 @@ def _judge(obj: ApiObject, snapshot: Snapshot) -> Verdict | None:
             return found
         case DaemonSet() if (verdict := state_of(obj, snapshot)).state is State.NO_NODES:
             return verdict
+        case StackUpdate():
+            return failed_rehearsal(obj)
         case Job():
             return _of_job(obj, snapshot)
         case CronJob():

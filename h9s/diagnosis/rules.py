@@ -11,6 +11,7 @@ from h9s._pb.extensions_pb2 import CustomObject
 from h9s.api.custom_resources.custom_kinds import content_of
 from h9s.api.kinds import ApiObject, find_kind
 from h9s.api.objects import controller_of
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.diagnosis import limits, network, volumes, workloads
 from h9s.diagnosis.deletion import of_deleted
 from h9s.diagnosis.full_volumes import with_full_claims
@@ -18,6 +19,7 @@ from h9s.diagnosis.host_folders import folder_problem, missing_folder, partial_p
 from h9s.diagnosis.maintenance import of_maintenance
 from h9s.diagnosis.nodes import of_node
 from h9s.diagnosis.pods import of_pod
+from h9s.diagnosis.refused_updates import of_update
 from h9s.diagnosis.snapshot import Query, Snapshot, UnreadError, identity_of
 from h9s.diagnosis.syncs import of_sync, with_origin
 from h9s.diagnosis.verdict import STATELESS, Verdict, is_deleted, look_closer, quoted
@@ -43,6 +45,7 @@ _RULES: dict[str, Callable[[Any, Snapshot], Verdict]] = {
     "ClusterBackup": volumes.of_backup,
     "BackupRestore": volumes.of_restore,
     "Sync": of_sync,
+    "StackUpdate": of_update,
     "Maintenance": of_maintenance,
     "HorizontalPodAutoscaler": limits.of_autoscaler,
     "PodDisruptionBudget": limits.of_budget,
@@ -82,7 +85,7 @@ def _diagnose(obj: ApiObject, snapshot: Snapshot) -> Verdict:
 
 def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> list[ApiObject]:
     """Return all objects of these kinds in a namespace, or in the cluster if that is "". Secrets are listed
-    only if they have a certificate."""
+    only if they have a certificate, and the objects of a rehearsal only if its namespace is named."""
     queries = [
         Query(kind.message, namespace, f"type={network.TLS_TYPE}" if kind.kind == "Secret" else "")
         for kind in map(find_kind, kinds)
@@ -90,7 +93,8 @@ def listed_objects(namespace: str, snapshot: Snapshot, kinds: Sequence[str]) -> 
     ]
     # The result is not needed. This call has all the lists read together, instead of one after the other.
     snapshot.sees(*queries)
-    return [obj for each in queries for obj in snapshot.find(each.cls, namespace, fields=each.fields)]
+    found = [obj for each in queries for obj in snapshot.find(each.cls, namespace, fields=each.fields)]
+    return found if namespace else [obj for obj in found if not is_rehearsal(obj.metadata.namespace)]
 
 
 def top_level(objects: Sequence[ApiObject]) -> list[ApiObject]:

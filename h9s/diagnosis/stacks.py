@@ -20,6 +20,7 @@ from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.api.workloads import pods
 from h9s.diagnosis import rollouts
 from h9s.diagnosis.pods import delay_of, stale_ready_count
+from h9s.diagnosis.refused_updates import refusal_of
 from h9s.diagnosis.rules import diagnose, listed_objects
 from h9s.diagnosis.snapshot import Query, Snapshot
 from h9s.diagnosis.syncs import origin_of
@@ -46,8 +47,8 @@ class ServiceState:
 
 
 def of_stack(stack: Subject, snapshot: Snapshot) -> Verdict:
-    """Judge a stack by the worst object with its label. Raises NotFoundError."""
-    verdict = snapshot.remembered(stack, lambda: _of_members(stack, snapshot))
+    """Judge a stack by the worst object with its label, and by its last update. Raises NotFoundError."""
+    verdict = snapshot.remembered(stack, lambda: _with_refusal(_of_members(stack, snapshot), stack, snapshot))
     # No object has the stack's label, and no list was forbidden.
     if verdict.state is State.UNKNOWN and not verdict.unseen:
         raise NotFoundError(f"there is no stack {stack.name} in namespace {stack.namespace}")
@@ -62,6 +63,16 @@ def of_service(workload: Workload, snapshot: Snapshot) -> Verdict:
     # A one-off service is a Job. If it runs a server, it never completes, and would always look busy.
     is_serving = verdict.level == "busy" and is_up(workload, snapshot)
     return rolled_back(workload) or (verdict._replace(level="ok") if is_serving else verdict)
+
+
+def _with_refusal(verdict: Verdict, stack: Subject, snapshot: Snapshot) -> Verdict:
+    """Add that the last update was refused. A problem of what runs is more urgent, so it stays the cause."""
+    refusal = refusal_of(stack, snapshot)
+    if refusal is None:
+        return verdict
+    if verdict.is_unwell:
+        return verdict._replace(evidence=(*verdict.evidence, refusal.cause))
+    return refusal._replace(evidence=verdict.evidence)
 
 
 def _of_members(stack: Subject, snapshot: Snapshot) -> Verdict:

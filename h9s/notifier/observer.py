@@ -40,6 +40,7 @@ _KINDS = (
     "BackupTarget",
     "Maintenance",
     "Sync",
+    "StackUpdate",
 )
 #: How long one replica may take to list the certificates that it knows, in seconds.
 _REPLICA_SECONDS = 1.0

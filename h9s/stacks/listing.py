@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from h9s._pb.config_pb2 import ConfigMap
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.api.stacks.stack_history import HISTORY_LABEL
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.concurrency.bounded import gather_bounded
@@ -25,7 +26,7 @@ async def list_stacks(client: Client, namespace: str, *, revision: int = 0) -> l
         for kind in (*WORKLOAD_KINDS, PersistentVolumeClaim)
     )
     places = {(each.metadata.namespace, stack_of(each)) for listing in listings for each in listing.items}
-    return [Stack(name, space) for space, name in sorted(places) if name]
+    return [Stack(name, space) for space, name in sorted(places) if name and not is_rehearsal(space)]
 
 
 async def list_histories(

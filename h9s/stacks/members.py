@@ -17,6 +17,7 @@ from h9s._pb.services_pb2 import Service
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.ownership import DEFAULT_MANAGER, was_applied
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, for_container
 from h9s.api.stacks.stack_volumes import IS_COPY, UNNAMED
 from h9s.api.volumes import host_folders
@@ -111,9 +112,12 @@ def was_deployed(message: ApiObject) -> bool:
 async def list_labelled(
     client: Client, kinds: Sequence[type[ApiObject]], namespace: str, selector: str
 ) -> list[ApiObject]:
-    """Return the objects of several kinds that are not being deleted. An empty namespace means all."""
+    """Return the objects of several kinds that are not being deleted. An empty namespace means all, except
+    those of rehearsals."""
     listings = await gather_bounded(client.list(kind, namespace, label_selector=selector) for kind in kinds)
-    found = (each for listing in listings for each in listing.items)
+    found = [each for listing in listings for each in listing.items]
+    if not namespace:
+        found = [each for each in found if not is_rehearsal(each.metadata.namespace)]
     return [each for each in found if not each.metadata.HasField("deletion_timestamp")]
 
 

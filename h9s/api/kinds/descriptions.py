@@ -466,7 +466,8 @@ BUILT_IN = (
     _kind(sync_pb2.Sync, "h9s.io/v1", "syncs", namespaced=False, rules="syncs", name_format="label",
           feature_level=_SYNC_LEVEL, is_owner=False,
           description="A Git repository whose Compose files and manifests the cluster deploys."),
-    _kind(updates_pb2.StackUpdate, "h9s.io/v1", "stackupdates", feature_level=UPDATES_LEVEL, access="edit",
+    _kind(updates_pb2.StackUpdate, "h9s.io/v1", "stackupdates", rules="stack_updates",
+          feature_level=UPDATES_LEVEL, access="edit",
           columns={"Action": "spec.action", "Author": "spec.author", "Refused": "spec.refusal.cause"},
           description="The last update of a stack, while it is rehearsed and after it was refused."),
 )

@@ -25,6 +25,7 @@ from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.objects import controller_of, decode, encode
 from h9s.api.scheduling.quotas import count_resource, counted_custom_kinds, counted_kinds
+from h9s.api.stacks.rehearsals import is_rehearsal, original_of
 from h9s.api.volumes import storage
 from h9s.api.workloads import resize
 from h9s.apiserver import errors
@@ -35,6 +36,7 @@ from h9s.apiserver.admission import (
     priority,
     published_services,
     quotas,
+    rehearsals,
     replicated_volumes,
     service_accounts,
     transport,
@@ -124,8 +126,13 @@ class Admission:
 
     def _set_default_class(self, claim: volumes_pb2.PersistentVolumeClaim) -> None:
         """Give a claim without a class and without a volume the default class, in place. Its controller would
-        set it too, but then the quota of the class could not refuse the claim."""
-        if storage.class_of(claim) is None and not claim.spec.volume_name:
+        set it too, but then the quota of the class could not refuse the claim.
+
+        The volumes of a rehearsal are thrown away, so they are always local ones.
+        """
+        if is_rehearsal(claim.metadata.namespace):
+            claim.spec.storage_class_name = storage.LOCAL_PATH_CLASS
+        elif storage.class_of(claim) is None and not claim.spec.volume_name:
             stored = self._keys.scan_unguarded(_CLASS, "")
             if default := storage.default_class(_decode_once(_CLASS, value) for _, value in stored):
                 claim.spec.storage_class_name = default.metadata.name
@@ -176,6 +183,7 @@ class Admission:
         if isinstance(new, ReplicatedVolume):
             replicated_volumes.check_spec(new, old, self._keys, index)
         published_services.require_possible(new, old, self._keys)
+        rehearsals.require_unpublished(new)
         if not isinstance(new, _LIMITED):
             return
         if isinstance(old, core_pb2.Pod) and not _is_resize(new, old):
@@ -220,7 +228,8 @@ class Admission:
         changed = cast("ApiObject", before if after is None else after)
         if not kind_of(changed).namespaced:
             return
-        namespace = changed.metadata.namespace
+        # What a rehearsal uses is charged to its original.
+        namespace = original_of(changed.metadata.namespace)
         # The write and the read of the Namespace keep a transaction from missing a new rule, as the module's
         # docstring explains.
         if isinstance(after, _RULES) and (before is None or before.spec != after.spec):  # type: ignore[union-attr]
@@ -273,16 +282,23 @@ class Admission:
         self._charged_quotas.append(key)
 
     def _recount(self, quota: config_pb2.ResourceQuota) -> None:
-        total = quotas.count(quota, self._counted_objects(quota))
+        namespaces = self._charged_namespaces(quota.metadata.namespace)
+        total = quotas.count(quota, self._counted_objects(quota, namespaces))
         for kind in counted_custom_kinds(quota.spec.hard, self._custom_kinds()):
-            found = self._keys.scan_unguarded(kind, quota.metadata.namespace)
+            found = (each for name in namespaces for each in self._keys.scan_unguarded(kind, name))
             total[count_resource(kind)] = Fraction(sum(1 for _ in found))
         quotas.set_status(quota, total)
 
-    def _counted_objects(self, quota: config_pb2.ResourceQuota) -> Iterator[ApiObject]:
+    def _charged_namespaces(self, original: str) -> list[str]:
+        """Return the namespace and those of its rehearsals."""
+        names = (key.rpartition("/")[2] for key, _ in self._keys.scan_unguarded(NAMESPACE, ""))
+        return [original, *(name for name in names if name != original and original_of(name) == original)]
+
+    def _counted_objects(self, quota: config_pb2.ResourceQuota, namespaces: list[str]) -> Iterator[ApiObject]:
         for kind in counted_kinds(quota.spec.hard):
-            for _, value in self._keys.scan_unguarded(kind, quota.metadata.namespace):
-                yield decode(kind, value, 0)
+            for namespace in namespaces:
+                for _, value in self._keys.scan_unguarded(kind, namespace):
+                    yield decode(kind, value, 0)
 
     def finish(self) -> None:
         """Clear the status of the quotas whose spec the transaction itself creates or changes, so that their
@@ -308,7 +324,7 @@ class Admission:
 
     def _limit_ranges(self, namespace: str, index: int) -> list[config_pb2.LimitRange]:
         ranges = []
-        for key, value in sorted(self._keys.scan_unguarded(limit_ranges.LIMIT_RANGE, namespace)):
+        for key, value in sorted(self._keys.scan_unguarded(limit_ranges.LIMIT_RANGE, original_of(namespace))):
             self._keys.read(key, index)
             ranges.append(_decode_once(limit_ranges.LIMIT_RANGE, value))
         return ranges

@@ -17,6 +17,7 @@ from h9s.api.access.confinement import is_confined
 from h9s.api.kinds import ApiObject, kind_of
 from h9s.api.manifests.unsupported_fields import IgnoredField
 from h9s.api.scheduling.priorities import NEVER, PREEMPT_LOWER, SYSTEM_CLASSES, default_class
+from h9s.api.stacks import rehearsals
 from h9s.api.workloads.pod_templates import template_of
 from h9s.apiserver.commit.object_metadata import NAMESPACE
 from h9s.apiserver.commit.read_write_set import ReadWriteSet
@@ -98,6 +99,10 @@ def _values(spec: core_pb2.PodSpec) -> tuple[str, int, str]:
 
 def _grant(spec: core_pb2.PodSpec, namespace: str, keys: ReadWriteSet) -> _Granted:
     """Return the priority that a new pod with this spec gets in the namespace."""
+    if rehearsals.is_rehearsal(namespace):
+        # The name stays, so that the original's quotas for this class count the pod.
+        name = spec.priority_class_name or _default_class(keys).metadata.name
+        return _Granted(name, rehearsals.PRIORITY, NEVER, {})
     name, unmet, named_class = spec.priority_class_name, {}, None
     if name in SYSTEM_CLASSES and _is_confined(namespace, keys):
         unmet["priorityClassName"] = "a confined namespace cannot use the system's classes"

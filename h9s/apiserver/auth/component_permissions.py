@@ -80,6 +80,11 @@ def permissions_of(caller: Identity) -> Permissions | None:
     return _PERMISSIONS.get(caller.name.rpartition(".")[2].removeprefix("howbe-"))
 
 
+def is_controller_manager(caller: Identity) -> bool:
+    """Return whether the caller is a controller manager."""
+    return permissions_of(caller) is _PERMISSIONS["controller-manager"]
+
+
 def is_notifier(caller: Identity) -> bool:
     """Return whether the caller is the notifier of a server."""
     return caller.role == ROLE_COMPONENT and permissions_of(caller) is _PERMISSIONS[NOTIFIER]

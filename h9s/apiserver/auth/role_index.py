@@ -14,8 +14,9 @@ from typing import TypeAlias
 from h9s._pb import rbac_pb2
 from h9s.api.kinds import RBAC_GROUP, Kind, kind_of
 from h9s.api.objects import parse_key
+from h9s.api.stacks.rehearsals import original_of
 from h9s.apiserver.applied_state import AppliedState
-from h9s.apiserver.auth.attributes import quoted
+from h9s.apiserver.auth.attributes import OWN_GROUP, quoted
 from h9s.apiserver.auth.rules import Grants, Rule
 from h9s.apiserver.auth.user_info import with_implied_groups
 from h9s.errors import UnavailableError
@@ -40,6 +41,16 @@ _Subject: TypeAlias = tuple[str, str]
 _RoleRef: TypeAlias = tuple[str, str]
 
 _versions = itertools.count()
+
+#: Whoever may create Deployments gets this rule too. So a role that can deploy a stack can also take the
+#: steps of its update, even if it was written before these kinds existed.
+_FOR_UPDATES = Rule.of(
+    rbac_pb2.PolicyRule(
+        verbs=("get", "list", "watch", "create", "update", "patch", "delete"),
+        api_groups=(OWN_GROUP,),
+        resources=("imagepulls", "snapshotgroups", "stackupdates"),
+    )
+)
 
 
 class _Collection:
@@ -180,6 +191,8 @@ class RoleIndex:
         Raises UnavailableError for a moment when thousands of roles or bindings are new to this replica.
         """
         view = self._store.view()
+        # A rehearsal has no roles of its own.
+        namespace = original_of(namespace)
         if namespace and not view.group(f"{ROLE_BINDING.key_prefix}{namespace}/"):
             # Without RoleBindings, the user has the same rights here as in the whole cluster. Nothing is
             # cached for such a namespace, because callers can name any number of them, of any length.
@@ -221,6 +234,9 @@ class RoleIndex:
                     missing.append(missing_role(kind, name))
                 else:
                     rules += found
+        deploys = any(rule.matches("create", "apps", "deployments", "") and not rule.names for rule in rules)
+        if deploys and not any(rule.includes(_FOR_UPDATES) for rule in rules):
+            rules.append(_FOR_UPDATES)
         return Grants(rules, missing)
 
 

@@ -20,6 +20,7 @@ from h9s._pb.admission_policies_pb2 import TypeChecking, ValidatingAdmissionPoli
 from h9s.api.custom_resources.custom_kinds import CustomKinds
 from h9s.api.kinds import ApiObject, Kind, kind_of
 from h9s.api.objects import encode
+from h9s.api.stacks.rehearsals import original_of
 from h9s.apiserver import errors
 from h9s.apiserver.admission.dynamic.dispatcher import AdmissionSnapshot, DynamicAdmission
 from h9s.apiserver.admission.dynamic.request import AdmissionRequest, operation_of, options_of
@@ -166,9 +167,9 @@ class AdmissionCalls:
         namespace, name = shown[0].namespace, shown[0].name
         verb, subresource = operation_of(operation, self._caller, new, old)
         # The Namespace's labels decide which webhooks match. So it is guarded, and is part of the answer's
-        # key.
+        # key. For a rehearsal, the original decides.
         stored_namespace = (
-            self._keys.read_object(NAMESPACE, "", namespace, index).value if namespace else None
+            self._keys.read_object(NAMESPACE, "", original_of(namespace), index).value if namespace else None
         )
         return (phase, index, stored_namespace, *values), AdmissionRequest(
             kind=change.kind,

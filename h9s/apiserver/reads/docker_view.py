@@ -27,6 +27,7 @@ from h9s.api.access.confinement import is_confined
 from h9s.api.kinds import ApiObject, M, kind_of
 from h9s.api.objects import decode
 from h9s.api.stacks import docker_view
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, for_container
 from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK
 from h9s.api.workloads import pods
@@ -54,8 +55,9 @@ class DockerViewReader:
         self._parts: dict[str, tuple[list[Mapping[str, KeyValue]], DockerViewPart]] = {}
 
     def shown_namespaces(self, view: View) -> list[str]:
-        """Return the names of the namespaces that are not confined."""
-        return [each.metadata.name for each in self._namespaces.at(view) if not is_confined(each.metadata)]
+        """Return the names of the namespaces that are not confined, without those of rehearsals."""
+        names = (each.metadata.name for each in self._namespaces.at(view) if not is_confined(each.metadata))
+        return [name for name in names if not is_rehearsal(name)]
 
     async def read(self, view: View) -> list[DockerViewPart]:
         """Return all parts. Do not change them."""

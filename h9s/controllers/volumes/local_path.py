@@ -13,6 +13,7 @@ from typing import NamedTuple
 from h9s._pb import core_pb2, meta_pb2, volumes_pb2
 from h9s.api import conditions
 from h9s.api.objects import object_reference
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.api.volumes import storage
 from h9s.placement import volume_matching
 
@@ -111,6 +112,8 @@ def new_volume(
             volume_mode=claim.spec.volume_mode or "Filesystem",
         ),
     )
+    if is_rehearsal(claim.metadata.namespace):
+        volume.spec.persistent_volume_reclaim_policy = "Delete"
     term = volume.spec.node_affinity.required.node_selector_terms.add()
     term.match_expressions.add(key=storage.HOSTNAME_LABEL, operator="In", values=[hostname])
     return volume

@@ -20,6 +20,7 @@ from h9s._pb.saved_logs_pb2 import (
     SavedLogHeader,
 )
 from h9s.api.labels import Selector
+from h9s.api.stacks import rehearsals
 from h9s.api.workloads import pods, saved_logs
 from h9s.clock import Clock
 from h9s.concurrency.time_limit import time_limit
@@ -79,7 +80,7 @@ class LogSaver:
 
         def write() -> None:
             try:
-                self._folder.add(pod.metadata.namespace, header, text, now=now)
+                self._folder.add(rehearsals.original_of(pod.metadata.namespace), header, text, now=now)
             except OSError as error:
                 _warn_of_loss(pod, run, error)
 
@@ -128,7 +129,7 @@ class LogSaver:
         """
 
         def search() -> bytes | None:
-            namespace, wanted = pod.metadata.namespace, (pod.metadata.uid, container)
+            namespace, wanted = rehearsals.original_of(pod.metadata.namespace), (pod.metadata.uid, container)
             logs = (each.log for each in self._folder.headers(namespace))
             runs = sorted(
                 (each.attempt, each.id) for each in logs if (each.pod_uid, each.container) == wanted
@@ -205,9 +206,15 @@ def _header(pod: core_pb2.Pod, run: ObservedContainer, now: float) -> SavedLogHe
         exit_code=EXIT_KILLED if is_running else run.exit_code,
         was_stopped=is_running or run.was_stopped,
     )
+    labels = dict(metadata.labels)
+    if rehearsals.is_rehearsal(metadata.namespace):
+        # The original keeps this log, where no search for the real service may find it.
+        log.pod = rehearsals.saved_pod_name(metadata.namespace, metadata.name)
+        del log.owners[:]
+        labels = {rehearsals.LABEL: rehearsals.id_of(metadata.namespace)}
     return SavedLogHeader(
         log=log,
-        pod_labels=metadata.labels,
+        pod_labels=labels,
         pod_created=metadata.creation_timestamp,
         pod_revision=int(metadata.resource_version or 0),
     )

@@ -64,6 +64,8 @@ class Resolver:
         found = self.zone.lookup(name, kind)
         if name not in self.zone and (reply := self._answer_bare(query, client, found)):
             return reply
+        if (rehearsal := self.shared.rehearsal_of(client)) is not None:
+            return self._answer_rehearsal(query, client, found, rehearsal)
         if found.outcome is Outcome.NOT_IN_ZONE:
             known = self._upstream_of(client).known(_question(query, name, kind))
             return None if known is None else self._after_upstream(query, client, known)
@@ -114,6 +116,23 @@ class Resolver:
             return self._for_one_client(query, self._lookup_all(targets, question.rdtype))
         # Another pod may get another answer for this name, so the zone's answer must not be cached either.
         return self._for_one_client(query, found) if namespace else None
+
+    def _answer_rehearsal(self, query: Message, client: str, found: LookupResult, namespace: str) -> Message:
+        """Return the response for a pod of a rehearsal. It learns only the names of its own namespace, and
+        nothing is forwarded for it.
+
+        `namespace` is "" if the client may also be another pod. It then gets the names of the zone, and has
+        to ask again for any other.
+        """
+        question = query.question[0]
+        if not self.is_ready or (not namespace and found.outcome is Outcome.NOT_IN_ZONE):
+            return reply_to(query, dns.rcode.SERVFAIL)
+        origin = services_domain(self.zone.domain)
+        if not namespace or question.name.is_subdomain(dns.name.from_text(namespace, origin)):
+            return self._for_one_client(query, found)
+        if targets := self.shared.find(_text(question.name), client, dotted_aliases=True):
+            return self._for_one_client(query, self._lookup_all(targets, question.rdtype))
+        return reply_to(query, dns.rcode.NXDOMAIN)
 
     def _after_upstream(self, query: Message, client: str, answer: Answer) -> Message:
         """Return the response for an upstream answer. If that is an error, the name may still be that of a

@@ -76,7 +76,8 @@ class DnsServer:
 
     def answer_datagram(self, wire: bytes, reply: Callable[[bytes], None], client: str = "") -> None:
         """Answer a UDP query from the address `client`, now or later. Only the socket calls this."""
-        if (cached := self._packet_cache.get(wire)) is not None:
+        cached = self._packet_cache.get(wire)
+        if cached is not None and self._resolver.shared.rehearsal_of(client) is None:
             reply(cached)
             return
         try:

@@ -21,6 +21,7 @@ from h9s._pb.services_pb2 import Service
 from h9s.api.access.confinement import is_confined
 from h9s.api.backups import backups
 from h9s.api.stacks import stack_labels
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.api.stacks.shared_networks import allowed_networks, effective_labels
 from h9s.api.stacks.stack_names import OWN_NETWORK, SHARED_NETWORK, object_name
 from h9s.client.informer import Key, key_of
@@ -68,6 +69,8 @@ class SharedNames:
         self._latest: dict[_Member, set[_Network]] = {}
         #: The pods on this machine, which are the possible askers.
         self._local: dict[Key, PodInfo] = {}
+        #: Those of them that belong to rehearsals.
+        self._rehearsed: dict[Key, PodInfo] = {}
         #: Whether each namespace is confined.
         self._confined: dict[str, bool] = {}
         #: The shared networks that a namespace may join; None if it may join all.
@@ -91,8 +94,11 @@ class SharedNames:
     def pod_changed(self, old: Pod | None, new: Pod | None) -> None:
         if old is not None:
             self._local.pop(key_of(old), None)
+            self._rehearsed.pop(key_of(old), None)
         if new is not None and new.spec.node_name in self._nodes and (info := pod_info(new)):
             self._local[info.key] = info
+            if is_rehearsal(info.namespace):
+                self._rehearsed[info.key] = info
         if old is not None and new is not None and old.metadata.labels == new.metadata.labels:
             return
         for pod, value in ((old, None), (new, new)):
@@ -119,6 +125,17 @@ class SharedNames:
     def knows(self, name: str) -> bool:
         """Return whether a stack's service has this name."""
         return any(map(_is_of_stack, self._by_name.get(name, {}).values()))
+
+    def rehearsal_of(self, client: str) -> str | None:
+        """Return the namespace of the rehearsal whose pod has this address, or None if the client is no such
+        pod. Return "" if it may be one whose address is not in the API yet."""
+        if not self._rehearsed:
+            return None
+        for pod in self._rehearsed.values():
+            if client and pod.address == client:
+                return pod.namespace
+        askers = self._askers(client, "") if client else []
+        return "" if any(is_rehearsal(pod.namespace) and not pod.address for pod in askers) else None
 
     def find(self, name: str, client: str, namespace: str = "", *, dotted_aliases: bool = False) -> list[str]:
         """Return what NAME, `tasks.NAME` or NAME.NETWORK means for the pod with the address `client`.
@@ -187,8 +204,10 @@ class SharedNames:
         """Return whether an asker in another namespace may resolve the service's names.
 
         Services of confined namespaces and of restored copies are hidden. A copy does not see its original
-        either.
+        either. A rehearsal neither sees others nor is seen.
         """
+        if is_rehearsal(member.namespace) or is_rehearsal(asker.namespace):
+            return False
         is_original = member.stack == asker.stack and self._is_copy(asker)
         # A namespace that is not known counts as confined.
         return not (self._confined.get(member.namespace, True) or self._is_copy(member) or is_original)

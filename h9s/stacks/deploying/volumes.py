@@ -112,6 +112,20 @@ class StackVolumes:
             with files.or_empty_file(folder.path) if folder.is_file else nullcontext(folder.path) as path:
                 await self._transfer(folder.claim, placement).push(path, folder.holes)
 
+    async def push_to_rehearsal(
+        self, conversion: Conversion, namespace: str, objects: Sequence[ApiObject]
+    ) -> None:
+        """Fill a rehearsal's new claims as `push` fills the real ones. `objects` are the rehearsal's."""
+        claims = {each.metadata.name: each for each in objects if isinstance(each, PersistentVolumeClaim)}
+        for folder in self.to_push(conversion):
+            if folder.claim in claims:
+                placement = self._placement(folder.claim, objects, claims)
+                transfer = Transfer(
+                    self.client, namespace, folder.claim, self.timeout, self.reporter, placement
+                )
+                with files.or_empty_file(folder.path) if folder.is_file else nullcontext(folder.path) as path:
+                    await transfer.push(path, folder.holes)
+
     async def _create_claim(self, manifest: PersistentVolumeClaim, *, is_pending: bool) -> None:
         claim = self._applied(manifest)
         if is_pending:

@@ -10,6 +10,7 @@ from typing import Any
 from h9s._pb import coordination_pb2, core_pb2, services_pb2
 from h9s.api.kinds import ADMISSION_GROUP, ApiObject, Kind, kind_of
 from h9s.api.objects import object_key
+from h9s.api.stacks.rehearsals import original_of
 from h9s.apiserver.admission.dynamic.matching import AdmissionRules, may_match
 from h9s.apiserver.admission.dynamic.reinvocation import Invocations
 from h9s.apiserver.admission.dynamic.request import CONNECT, AdmissionRequest
@@ -139,7 +140,7 @@ class DynamicAdmission:
     def _with_namespace(self, request: AdmissionRequest) -> AdmissionRequest:
         if request.namespace_object is not None or not request.kind.namespaced:
             return request
-        found = self._store.view().get(object_key(_NAMESPACE, "", request.namespace))
+        found = self._store.view().get(object_key(_NAMESPACE, "", original_of(request.namespace)))
         return replace(request, namespace_object=found and core_pb2.Namespace.FromString(found.value))
 
 

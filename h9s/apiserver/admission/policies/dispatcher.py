@@ -15,6 +15,7 @@ import orjson
 from h9s._pb import admission_policies_pb2 as pb
 from h9s.api.details import Details, Fault
 from h9s.api.kinds import Kind
+from h9s.api.stacks.rehearsals import original_of
 from h9s.apiserver.admission.dynamic.matching import AdmissionRules
 from h9s.apiserver.admission.dynamic.reinvocation import Invocations
 from h9s.apiserver.admission.dynamic.request import AdmissionRequest
@@ -171,7 +172,7 @@ class Policies:
             kind = kind_of_params(wanted, self._definitions.custom_kinds())
             if kind is None:
                 raise InvalidError(f"the cluster has no paramKind {wanted.kind} in {wanted.api_version}")
-            for obj in await find_params(view, kind, binding.spec.param_ref, request.namespace):
+            for obj in await find_params(view, kind, binding.spec.param_ref, original_of(request.namespace)):
                 yield _Params(
                     obj.metadata.name, await self._reviews.object_json(kind, obj, wanted.api_version)
                 )

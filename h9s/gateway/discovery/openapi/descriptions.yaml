@@ -579,6 +579,11 @@ fields:
     sessionAffinity: None, or ClientIP to keep a client with one pod.
     sessionAffinityConfig: How long a client stays with its pod.
     type: ClusterIP (the default), NodePort, LoadBalancer or ExternalName.
+  StackUpdateSpec:
+    refusal: Why the last update was not carried out.
+    rehearsal: A request for an isolated namespace with copies of claims. It ends unless it is renewed every minute.
+  StackUpdateStatus:
+    rehearsal: Whether that namespace is ready. The program that updates the stack makes the verdict.
   StatefulSetSpec:
     <<: *workload
     ordinals: The number of the first pod; 0 by default.
