@@ -56,6 +56,7 @@ nav:
   - Compose stacks:
       - stacks/deploy.md
       - stacks/updates.md
+      - stacks/rehearsals.md
       - stacks/history.md
       - stacks/checkpoints.md
       - stacks/variables.md

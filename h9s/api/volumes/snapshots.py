@@ -14,6 +14,7 @@ from typing import NamedTuple, TypeAlias, TypeVar
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.revisions import REVISION_GAP
+from h9s.api.stacks.rehearsals import original_of
 from h9s.errors import RefusedError
 
 PENDING, FAILED = "", "Failed"
@@ -183,6 +184,12 @@ def snapshot_name_of(restore: ClaimRestore) -> str:
     A claim is copied by way of a snapshot that the restore owns.
     """
     return restore.spec.snapshot_name or f"copy-{restore.metadata.uid}"
+
+
+def snapshot_namespace_of(restore: ClaimRestore) -> str:
+    """Return the namespace of the snapshot that is restored. A rehearsal reads those of its original."""
+    namespace = restore.metadata.namespace
+    return original_of(namespace) if restore.spec.snapshot_name else namespace
 
 
 def new_volume_name(restore: ClaimRestore) -> str:

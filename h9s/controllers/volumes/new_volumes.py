@@ -12,6 +12,7 @@ from h9s._pb.replication_pb2 import ReplicatedVolume
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimRestoreStatus, ClaimSnapshot
 from h9s.api import conditions
 from h9s.api.kinds import ApiObject
+from h9s.api.stacks.rehearsals import is_rehearsal
 from h9s.api.volumes import host_folders, replication, snapshots, storage
 from h9s.client import operations
 from h9s.controllers.decision import Decision
@@ -82,6 +83,8 @@ def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
     if old is not None:
         claim = copy.deepcopy(old)
         moved_class = restore.spec.storage_class_name or storage.moved_class(old)
+    elif snapshot is not None and is_rehearsal(restore.metadata.namespace):
+        claim, moved_class = _claim_for_rehearsal(restore, snapshot), ""
     elif state.mode == snapshots.FROM_BACKUP:
         claim, moved_class = copy.deepcopy(restore.status.backup.claim), restore.spec.storage_class_name
     else:
@@ -109,6 +112,16 @@ def claim_to_bind(state: RestoreState) -> volumes_pb2.PersistentVolumeClaim:
     return claim
 
 
+def _claim_for_rehearsal(restore: ClaimRestore, snapshot: ClaimSnapshot) -> volumes_pb2.PersistentVolumeClaim:
+    """Return the claim of a copy that is thrown away, so that a local volume will do for it."""
+    claim = volumes_pb2.PersistentVolumeClaim()
+    claim.metadata.namespace, claim.metadata.name = restore.metadata.namespace, restore.spec.claim_name
+    claim.spec.access_modes.append("ReadWriteOnce")
+    claim.spec.resources.CopyFrom(snapshot.status.claim_spec.resources)
+    claim.spec.storage_class_name = storage.LOCAL_PATH_CLASS
+    return claim
+
+
 def size_for(state: RestoreState, content_bytes: int) -> int:
     """Return the size of the new volume if it is to be replicated, else 0. It is never less than the old
     one's."""
@@ -121,7 +134,7 @@ def size_for(state: RestoreState, content_bytes: int) -> int:
         is_replicated = storage_class.provisioner == replication.PROVISIONER
     else:
         is_replicated = was_replicated
-    if not is_replicated:
+    if not is_replicated or is_rehearsal(claim.metadata.namespace):
         return 0
     old_size = 0 if around.record is None else around.record.spec.size_bytes
     # The claim may request more than its volume could ever get, and that must not keep its data from coming

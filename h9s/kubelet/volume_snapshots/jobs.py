@@ -319,7 +319,7 @@ class Jobs:
     async def _intact_archive(self, restore: ClaimRestore, work: Path) -> Path:
         """Return the first intact archive: this node's own, or another's."""
         name = snapshots.snapshot_name_of(restore)
-        snapshot = await self._client.get(ClaimSnapshot, name, restore.metadata.namespace)
+        snapshot = await self._client.get(ClaimSnapshot, name, snapshots.snapshot_namespace_of(restore))
         if snapshot.metadata.uid != restore.status.snapshot_uid:
             raise NotFoundError(f"snapshot {name!r} was deleted in the meantime")
         problems = []

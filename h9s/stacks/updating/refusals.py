@@ -74,6 +74,9 @@ async def record_refusal(client: Client, update: Update, refusal: UpdateRefusal,
             await client.create(refused)
         else:
             refused.metadata.CopyFrom(current.metadata)
+            if current.spec.HasField("rehearsal"):
+                # Somebody else's rehearsal goes on.
+                refused.spec.rehearsal.CopyFrom(current.spec.rehearsal)
             await client.update(refused)
 
     try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -16,19 +16,22 @@ from h9s.cli.commands.stack import checkpoints, controls, deploy, revisions, sto
 from h9s.cli.commands.stack.arguments import existing_stack, in_listed_namespaces, stack_argument
 from h9s.cli.commands.stack.exec import exec_command
 from h9s.cli.commands.stack.logs import logs_command
+from h9s.cli.errors import print_warning
 from h9s.cli.options import group, pass_session
 from h9s.cli.printers.objects import print_document
 from h9s.cli.printers.tables import align
 from h9s.cli.session import Session
-from h9s.diagnosis.verdict import one_line
+from h9s.diagnosis.verdict import Subject, one_line
 from h9s.programs.command_line import combined
 from h9s.stacks.members import (
     WORKLOAD_KINDS,
+    Stack,
     Workload,
     list_labelled,
     no_such_stack,
     read_members,
     service_of,
+    stack_of,
     was_deployed,
 )
 from h9s.syntax.control_characters import printable
@@ -78,6 +81,17 @@ for _command in (
     stack_command.add_command(_command)
 
 
+async def _warn_of_refusals(client: Client, stacks: Iterable[Stack]) -> None:
+    """Warn of each stack whose last update was refused. Its services alone do not show that."""
+    from h9s.diagnosis.reading import Reader
+    from h9s.diagnosis.refused_updates import refusal_of
+
+    subjects = sorted(Subject("Stack", each.namespace, each.name) for each in stacks)
+    for subject, refusal in zip(subjects, await Reader(client).ask_each(refusal_of, subjects), strict=True):
+        if refusal is not None:
+            print_warning(f"stack {subject.name}: {one_line(refusal.cause)}")
+
+
 @stack_command.command("ls")
 @_table_options
 @pass_session
@@ -92,6 +106,9 @@ def _list(session: Session, quiet: bool, output: str) -> None:
         found = await list_labelled(client, WORKLOAD_KINDS, namespace, STACK_LABEL)
         workloads = [each for each in found if isinstance(each, Workload) and was_deployed(each)]
         are_up = await Reader(client).ask_each(is_up, workloads)
+        await _warn_of_refusals(
+            client, {Stack(stack_of(each), each.metadata.namespace) for each in workloads if stack_of(each)}
+        )
         return tables.stack_rows(workloads, are_up, await last_revisions(client, namespace), session.now)
 
     rows = session.run(lambda client: in_listed_namespaces(session, partial(read, client)))
@@ -134,6 +151,7 @@ def _ps(session: Session, name: str, quiet: bool, output: str) -> None:
             raise await no_such_stack(client, stack)
         verdicts = await Reader(client).diagnose(pods)
         _print_rows(tables.pod_rows(pods, verdicts, session.now), quiet=quiet, output=output)
+        await _warn_of_refusals(client, [stack])
         steps = {
             service_of(pod): each.next_step
             for pod, each in zip(pods, verdicts, strict=True)

@@ -239,3 +239,27 @@ async def test_a_confined_pod_gets_names_only_on_the_networks_that_are_listed(wo
     world.shared.namespace_changed(None, Namespace(metadata=metadata))
     assert await world.find("db") == found
     assert await world.find("inner") == "inner.site"
+
+
+async def test_a_rehearsal_learns_only_its_own_names_and_nobody_learns_them(world):
+    space = "shop--rehearsal-00abcd"
+    world.deploy("shop", space, app=ON, store="networks: {t2_proxy: {aliases: [store.lan]}}")
+    asker = f"app.{space}"
+    assert await world.find("store", asker) == f"store.{space}"
+    assert await world.find("store.lan", asker) == f"store.{space}"
+    for name in ("example.com", "web.site", "web"):
+        # Another pod asks first, so that the caches have the answer.
+        assert await world.find(name)
+        assert await world.find(name, asker) == ""
+    assert await world.find("store") == ""
+
+
+async def test_nothing_is_forwarded_for_what_may_be_a_new_pod_of_a_rehearsal(world):
+    space = "shop--rehearsal-00abcd"
+    world.deploy("shop", space, app="")
+    known = world.pods[f"app.{space}"]
+    new = copy.deepcopy(known)
+    new.status.pod_ip = ""
+    world.shared.pod_changed(known, new)
+    assert (await world.ask("example.com", "10.244.0.250")).rcode() == dns.rcode.SERVFAIL
+    assert await world.find("example.com") == "outside"
