@@ -34,7 +34,7 @@ def _claim_errors(claim: RehearsedClaim, path: str) -> FieldErrors:
 
 @rules.status
 def status_errors(update: StackUpdate) -> FieldErrors:
-    return check.enum("status.rehearsal.phase", update.status.rehearsal.phase, rehearsals.PHASES)
+    return check.enum("status.rehearsal.phase", update.status.rehearsal.phase, ("", *rehearsals.PHASES))
 
 
 @rules.update

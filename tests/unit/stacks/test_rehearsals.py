@@ -75,7 +75,7 @@ class TestObjects:
     def test_nothing_is_published_or_shared(self):
         update = update_of(
             "networks: {proxy: {external: true}}",
-            web="ports: ['80:80', '127.0.0.1:81:81'], networks: [proxy], x-h9s-host: shop.example.com,"
+            web="ports: ['80:80', '127.0.0.1:81:81'], networks: [proxy], x-h9s-host: 'shop.example.com:80',"
             " deploy: {update_config: {failure_action: rollback}}",
             many="deploy: {replicas: 3}",
             everywhere="deploy: {mode: global}",
@@ -97,7 +97,7 @@ class TestObjects:
         assert not web.spec.template.spec.scheduling_gates
 
     def test_a_new_job_runs_and_a_skipped_service_is_not_waited_for(self):
-        waits = "depends_on: {migrate: {condition: service_completed_successfully}, mail: {condition: service_started}}"
+        waits = MIGRATED.removesuffix("}") + ", mail: {condition: service_started}}"
         update = update_of("x-h9s-update: {rehearsal: {skip: [mail]}}", migrate="", mail="", web=waits)
         workloads = rehearsed(update)
         assert {name: type(each) for name, each in workloads.items()} == {"migrate": Job, "web": Deployment}
@@ -202,6 +202,7 @@ def pod_in(state, crashes=0):
     if crashes:
         status.last_state.terminated.exit_code = 3
     if state == "pulling":
+        status.ClearField("state")
         made.status.phase, status.state.waiting.reason = "Pending", "ImagePullBackOff"
     elif state == "evicted":
         made.status.phase, made.status.reason = "Failed", "Evicted"

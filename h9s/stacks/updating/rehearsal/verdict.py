@@ -172,7 +172,7 @@ class Judge:
 
     def _count_time(self, observed: Sequence[ObservedService], now: float) -> None:
         passed, self._last_time = now - self._last_time, now
-        tasks = (each for each in observed if each.service.is_task and not is_one_off(each.workload))
+        tasks = (each for each in observed if each.service.is_task and not is_one_off(each.service.workload))
         if any(each.runs for each in tasks):
             self._task_seconds += passed
         else:
@@ -235,7 +235,7 @@ class Judge:
 
 
 def _may_be_server(observed: ObservedService) -> bool:
-    return is_one_off(observed.workload) and observed.runs
+    return is_one_off(observed.service.workload) and observed.runs
 
 
 def _cause_among(unwell: Sequence[ObservedService]) -> ObservedService:
