@@ -59,7 +59,7 @@ class SavedState:
         UnsupportedError."""
         self.files = files
         reader = StateSnapshotReader(io.BytesIO(files.get(OBJECTS, b"")), name=OBJECTS)
-        self.snapshot, self.summary = _without_rehearsals(state_snapshot.decode(reader)), reader.summary
+        self.snapshot, self.summary = without_rehearsals(state_snapshot.decode(reader)), reader.summary
         with in_memory(files.get(SECRET_KEYS, b"")) as path:
             self.secret_keys = load_keys(Path(path)) if SECRET_KEYS in files else ()
         self._stored = KeyspaceView(self.snapshot.groups, revision=self.snapshot.revision)
@@ -93,7 +93,7 @@ class SavedState:
                 archive.addfile(entry, io.BytesIO(content))
 
 
-def _without_rehearsals(snapshot: StateSnapshot) -> StateSnapshot:
+def without_rehearsals(snapshot: StateSnapshot) -> StateSnapshot:
     """Return the state without the namespaces of rehearsals, their objects and their volumes. So no backup
     takes their data, and no restore brings them back."""
     view = KeyspaceView(snapshot.groups, revision=snapshot.revision)

@@ -110,6 +110,10 @@ async def test_an_editor_finds_a_bad_migration_on_a_copy_and_then_deploys_a_good
     assert await project.shell("db", "cat /data/schema") == "1\n2\n"
     assert "refused" not in (await howbectl.run("why", f"stack/{name}", "-n", name)).out
 
+    done = await deploy(project, "echo 2 >> /data/schema", "--rehearse-only", *alice)
+    assert done.code == 0, done.err
+    assert "migrate" not in done.err
+
     await howbectl.ok("apply", "-f", "-", stdin=CONFINED.format(name=name, pods=2))
     done = await deploy(project, "true", "--rehearse-only", *alice)
     assert done.code == 1
@@ -121,21 +125,26 @@ async def test_a_rehearsal_reaches_only_itself_and_only_it_gets_new_folders(proj
     howbectl, name = project.howbectl, project.name
     assert (await deploy(project, "echo 1 > /data/schema")).code == 0
     real = (await howbectl.json("get", "service", "db", "-n", name))["spec"]["clusterIP"]
-    api = (await howbectl.json("get", "service", "kubernetes", "-n", "default"))["spec"]["clusterIP"]
-    await project.shell("web", f"nc -z -w 2 {real} 80; nc -z -w 2 {api} 443")
+    # The address of the cluster's DNS is one of the pod's own machine.
+    machine = (await project.shell("web", "awk '/nameserver/ {print $2}' /etc/resolv.conf")).strip()
+    listener = await asyncio.start_server(lambda _reader, writer: writer.close(), machine, 0)
+    port = listener.sockets[0].getsockname()[1]
+    await project.shell("web", f"nc -w 2 {real} 80 -e true; nc -w 2 {machine} {port} -e true")
     (project.folder / "seed").mkdir()
     (project.folder / "seed" / "file").write_text("seed")
     checks = f"""
         set -x
         wget -qO- http://db/schema
+        nc -w 2 db 80 -e true
         grep seed /seed/file
         env | grep PASSWORD=hunter2
         test ! -e /var/run/secrets/kubernetes.io
-        if nc -z -w 2 {real} 80; then exit 1; fi
-        if nc -z -w 2 {api} 443; then exit 1; fi
+        if nc -w 2 {real} 80 -e true; then exit 1; fi
+        if nc -w 2 {machine} {port} -e true; then exit 1; fi
         if nslookup db.{name}.svc.cluster.local; then exit 1; fi
     """
-    done = await deploy(project, checks, "--rehearse-only", more_volumes=", ./seed:/seed")
+    async with listener:
+        done = await deploy(project, checks, "--rehearse-only", more_volumes=", ./seed:/seed")
     assert done.code == 0, done.err
     assert "has passed" in done.err
     assert "seed" not in await howbectl.ok("get", "pvc", "-n", name)

@@ -18,6 +18,7 @@ from h9s.cli.plans import Question
 from h9s.cli.printers.objects import print_reports
 from h9s.cli.reporter import TerminalReporter
 from h9s.cli.stacks.builder import DockerBuilder
+from h9s.cli.stacks.rehearsals import showing_last_lines
 from h9s.compose import LOST
 from h9s.errors import H9sError
 from h9s.stacks.deploying.deploy import deploy
@@ -64,7 +65,10 @@ async def run_deploy(client: Client, request: DeployRequest, output: Output) -> 
 
     if output.question is not None:
         return await output.question.answer(client, planned_steps)
-    result = await run(request)
+    with showing_last_lines():
+        result = await run(request)
+    if request.rehearse_only:
+        return 0
     if not output.quiet:
         _print_result(request, result)
     if result.orphans:

@@ -322,7 +322,9 @@ def state_of(restore: ClaimRestore, cluster: Cluster) -> RestoreState:
     """Return what a restore from a snapshot depends on, from the cache."""
     return RestoreState(
         restore,
-        cluster.cache.of(ClaimSnapshot).get(restore.metadata.namespace, snapshots.snapshot_name_of(restore)),
+        cluster.cache.of(ClaimSnapshot).get(
+            snapshots.snapshot_namespace_of(restore), snapshots.snapshot_name_of(restore)
+        ),
         Surroundings.of(restore, cluster),
         {each.metadata.name: each for each in cluster.storage_classes.items()},
         {each.metadata.name: each for each in cluster.replicated_volumes.items()},

@@ -14,6 +14,7 @@ release to copy their data. New claims and loaded images can stay behind after a
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -24,6 +25,7 @@ from h9s._pb.docker_view_pb2 import FindProxiesResponse
 from h9s._pb.stack_history_pb2 import StackHistory
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.details import Details, Fault
+from h9s.api.kinds import ApiObject
 from h9s.api.managed_fields.steps import Action, Step
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.client.objects.unchanged import require_unchanged
@@ -243,7 +245,9 @@ class _Attempt:
             if builder is not None:
                 await builder.load()
             async with update_steps(self.client, update, reporter, timeout=request.update_timeout) as steps:
-                await steps.check()
+                await self._check_update(checked, update, steps)
+                if request.rehearse_only:
+                    return self.result(checked, checked.plan)
                 for each in carries:
                     await unnamed.carry(each)
                 done = await self._fill_and_commit(checked, steps, has_carried=bool(carries))
@@ -261,16 +265,30 @@ class _Attempt:
 
     def update(self, checked: _Checked) -> Update:
         """Return what the deploy does to the stack's services."""
+        policy = copy.deepcopy(checked.wanted.converted.conversion.update_policy)
+        policy.rehearse = policy.rehearse or self.request.makes_rehearsals_the_rule
         return Update(
             self.request.stack,
             self.existing.members,
             self.existing.own_pods,
             checked.plan.stored_steps(),
-            checked.wanted.converted.conversion.update_policy,
+            policy,
             self.request.action,
             self.preparation.author.name,
             self.request.git,
         )
+
+    async def _check_update(self, checked: _Checked, update: Update, steps: UpdateSteps) -> None:
+        """Take step 4."""
+        request, conversion = self.request, checked.wanted.converted.conversion
+
+        async def fill(namespace: str, objects: Sequence[ApiObject]) -> None:
+            if self.volumes.to_push(conversion):
+                async with self.caller.push_limit:
+                    await self.volumes.push_to_rehearsal(conversion, namespace, objects)
+
+        is_asked_for = request.rehearse_only or (request.rehearse and bool(update.renewed))
+        await steps.check(always_rehearse=is_asked_for, fill=fill)
 
     async def _fill_and_commit(
         self, checked: _Checked, steps: UpdateSteps, *, has_carried: bool

@@ -63,6 +63,8 @@ def next_history(
         other_changes = revisions.content_changes(before.content, converted.content)
         if last.options != revision.options:
             other_changes.append("options")
+        if not other_changes and last.update_policy.rehearse != revision.update_policy.rehearse:
+            other_changes.append("options")
         changes += other_changes
         if header.restored_checkpoint:
             changes.append(f"data: checkpoint {header.restored_checkpoint}")

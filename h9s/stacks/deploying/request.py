@@ -102,6 +102,14 @@ class DeployRequest:
         return stored.revision if stored else None
 
     @property
+    def makes_rehearsals_the_rule(self) -> bool:
+        """Whether the new revision asks for rehearsals, whatever its files say. A sync's option does that,
+        and a rollback or a redeploy keeps it."""
+        if self.basis is not None:
+            return self.basis.update_policy.rehearse
+        return self.rehearse and self.git is not None
+
+    @property
     def has_unseen_files(self) -> bool:
         """Whether the files come from the cluster, where others can have changed them."""
         return self.basis is not None or self.amends_stored_files

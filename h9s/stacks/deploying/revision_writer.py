@@ -154,6 +154,8 @@ class RevisionWriter:
             folder=request.folder,
             restored=request.rollback.revision.number if request.rollback else 0,
         )
+        if request.makes_rehearsals_the_rule:
+            header.update_policy.rehearse = True
         if request.rollback is not None and request.rollback.data is not None:
             header.restored_checkpoint = request.rollback.data.checkpoint.metadata.name
         history = await self._caller.compute_objects(

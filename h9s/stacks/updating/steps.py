@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from h9s._pb import api_pb2
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
+from h9s.api.stacks.stack_history import ROLL_BACK
 from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.client import operations
 from h9s.client.reporter import Reporter
@@ -19,6 +20,7 @@ from h9s.stacks.updating.data_rollback import DataRollback, prepare_restore
 from h9s.stacks.updating.images import check_images, pull_images
 from h9s.stacks.updating.paused import list_of_stack, resume_operation
 from h9s.stacks.updating.placement import require_startable
+from h9s.stacks.updating.rehearsal import Fill, rehearse
 from h9s.stacks.updating.update import Update
 
 if TYPE_CHECKING:
@@ -39,8 +41,12 @@ class UpdateSteps:
         self.checkpoint: SnapshotGroup | None = None
         self.restore: GroupRestore | None = None
 
-    async def check(self) -> None:
-        """Find out all that can be known before anything stops. Raises UpdateRefusedError."""
+    async def check(self, *, always_rehearse: bool = False, fill: Fill | None = None) -> None:
+        """Find out all that can be known before anything stops. Raises UpdateRefusedError.
+
+        If the stack's policy asks for rehearsals, an update with new pods gets one. A rollback does not,
+        because it must be quick, and its data may be about to go back too.
+        """
         client, update, reporter = self._client, self._update, self._reporter
         # This refuses an update while the stack's data is being restored.
         await self._failed_holders()
@@ -48,6 +54,12 @@ class UpdateSteps:
             await require_startable(client, update, reporter)
             if await pull_images(client, update, reporter, timeout=self._seconds_left()):
                 self._gives_other_image = True
+        if always_rehearse or (update.policy.rehearse and update.renewed and update.action != ROLL_BACK):
+            began = client.clock.monotonic()
+            await rehearse(client, update, reporter, fill=fill)
+            if self._deadline is not None:
+                # A rehearsal has its own time limits.
+                self._deadline += client.clock.monotonic() - began
 
     async def prepare_data(self, revision: int, rollback: DataRollback | None = None) -> None:
         """Prepare the checkpoint for the revision of this number, or the restore of a rollback with data.

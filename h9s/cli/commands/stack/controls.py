@@ -93,7 +93,10 @@ def pull_command(session: Session, /, **options: Any) -> None:
     service stays stopped, and gets the newest image when it starts. Jobs do not run again. You need the
     permission to create pods.
     """
-    _control(session, "Pull", **options)
+    from h9s.cli.stacks.rehearsals import showing_last_lines
+
+    with showing_last_lines():
+        _control(session, "Pull", **options)
 
 
 def _control(

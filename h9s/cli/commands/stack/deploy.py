@@ -117,6 +117,12 @@ if TYPE_CHECKING:
 @click.option(
     "--plan", is_flag=True, help="Show what would happen, as `howbectl plan` does. Nothing is built."
 )
+@click.option(
+    "--rehearse",
+    is_flag=True,
+    help="First start the new revision on copies of the data. Deploy only if it comes up.",
+)
+@click.option("--rehearse-only", is_flag=True, help="Rehearse as with --rehearse, and change nothing.")
 @if_revision_option
 @waiting_options
 @click.option("-q", "--quiet", is_flag=True, help="Print only warnings and errors.")
@@ -144,6 +150,8 @@ def deploy_command(
     share_networks: tuple[str, ...] = (),
     harmless_middlewares: str | None = None,
     keep_variables: bool = False,
+    rehearse: bool = False,
+    rehearse_only: bool = False,
 ) -> None:
     """Create or update a stack, and wait until its services are up.
 
@@ -176,6 +184,8 @@ def deploy_command(
         raise UsageError("--print asks no cluster: leave out --plan, --if-revision and --pull")
     if only_print and keep_variables:
         raise UsageError("--print asks no cluster: leave out --keep-variables")
+    if (rehearse or rehearse_only) and (only_print or plan or dry_run):
+        raise UsageError("a rehearsal starts pods: leave out --print, --plan and --dry-run")
     require_stack_name(name)
     read = project_reader(name, files, profiles, env_files)
     project = _read_with_stored_variables(session, read, name) if keep_variables else read({})
@@ -199,6 +209,8 @@ def deploy_command(
         prune=prune,
         unmount_volumes=unmount_volumes,
         pull=pull,
+        rehearse=rehearse,
+        rehearse_only=rehearse_only,
         if_store_revision=if_revision,
         folder=printable(Path(project.directory).name.encode(errors="replace").decode()),
     )

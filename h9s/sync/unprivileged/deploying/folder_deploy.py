@@ -14,6 +14,7 @@ from h9s.api.stacks import syncs
 from h9s.client.client import Client
 from h9s.errors import RefusedError
 from h9s.stacks.synced_objects import entry_of
+from h9s.stacks.updating.refusals import UpdateRefusedError
 from h9s.sync.unprivileged.deploying import conflicts, takeover, variables
 from h9s.sync.unprivileged.deploying.changes import describe_changes
 from h9s.sync.unprivileged.deploying.due_folder import DueFolder
@@ -109,7 +110,12 @@ async def _deploy_stack(client: Client, state: RunState, due: DueFolder, content
     record = due.record
     # A rollback that was made since the run chose this folder must not be overwritten.
     expected_revision = due.stack_revision if content.is_stack_of(record) else None
-    deployed = await content.deploy(client, prune=state.prunes, if_revision=expected_revision)
+    try:
+        deployed = await content.deploy(client, prune=state.prunes, if_revision=expected_revision)
+    except UpdateRefusedError as error:
+        # The same files would be refused again, so only a request or a commit that changes them tries again.
+        record.awaits_request = error.is_final
+        raise
 
     set_owned(record, deployed.objects, content.entry)
     if deployed.revision:
