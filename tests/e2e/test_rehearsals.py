@@ -173,3 +173,38 @@ async def test_a_first_rehearsal_whose_caller_is_gone_is_cleaned_up(project, doc
         assert await project.howbectl.ok("get", "stackupdates", "-n", project.name, "-o", "name") == ""
     await wait_until_cleaned_up(project)
     assert await project.howbectl.ok("get", "all,pvc,stackupdates", "-n", project.name, "-o", "name") == ""
+
+
+async def test_a_database_that_refuses_the_files_of_its_host_folder_is_named(project, tmp_path):
+    folder = tmp_path / "files"
+    folder.mkdir()
+    (folder / "version").write_text("16\n")
+
+    async def deploy_version(version):
+        script = f"cat /data/version /unnamed/*; touch /data/{version}; grep -q {version} /data/version"
+        file = tmp_path / "compose.yaml"
+        file.write_text(f"""
+            x-h9s-update: {{rehearse: {version != 16}}}
+            x-common: &common {{image: "{BUSYBOX}", pull_policy: never, stop_grace_period: 0s}}
+            services:
+              app:
+                <<: *common
+                environment: {{DB_HOST: db}}
+                entrypoint: [sh, -ec, 'timeout 2 wget -qO- http://db/version; sleep 9999']
+                depends_on: {{db: {{condition: service_healthy}}}}
+              db:
+                <<: *common
+                entrypoint: [sh, -c, '{script} && httpd -f -h /data']
+                healthcheck: {{test: 'wget -qO- http://127.0.0.1/version', interval: 1s}}
+                volumes: ['{folder}:/data', /unnamed]
+        """)
+        return await project.howbectl.run("stack", "deploy", "-c", str(file), "--timeout=40s", project.name)
+
+    done = await deploy_version(16)
+    assert done.code == 0, done.err
+    await project.shell("db", "echo kept-without-a-name > /unnamed/file")
+    done = await deploy_version(17)
+    assert "service db: in the rehearsal, it ended 3 times, and last exited with code 1" in done.err
+    assert "| 16\n    | kept-without-a-name" in done.err
+    await wait_until_cleaned_up(project)
+    assert sorted(each.name for each in folder.iterdir()) == ["16", "version"]
