@@ -30,6 +30,7 @@ from benchmarks.services import ServicesSettings, run_services
 from benchmarks.startup import StartupSettings, run_startup
 from benchmarks.store import StoreSettings, run_store
 from benchmarks.sync import SyncSettings, run_sync
+from benchmarks.updates import STORAGE, UpdatesSettings, run_updates
 from benchmarks.versions import measure_version
 from benchmarks.volumes import PARTS, VolumesSettings, run_volumes
 from benchmarks.web import WebSettings, run_web
@@ -53,6 +54,7 @@ S = TypeVar(
     BackupSettings,
     SyncSettings,
     DeploySettings,
+    UpdatesSettings,
 )
 
 NAMES = (
@@ -71,6 +73,7 @@ NAMES = (
     "backup",
     "sync",
     "deploy",
+    "updates",
 )
 #: These measure another version themselves. For the rest, its own benchmark runs.
 _COMPARE_VERSIONS = ("idle", "deploy")
@@ -89,7 +92,8 @@ _COMPARE_VERSIONS = ("idle", "deploy")
 @click.option(
     "--rounds",
     type=click.IntRange(min=1),
-    help="store, failover, startup, machines, services, cli, gateway, web, volumes, sync, deploy: how often.",
+    help="store, failover, startup, machines, services, cli, gateway, web, volumes, sync, deploy, updates: "
+    "how often.",
 )
 @click.option(
     "--objects",
@@ -123,11 +127,23 @@ _COMPARE_VERSIONS = ("idle", "deploy")
     help="volumes: only this part; may be given several times.",
 )
 @click.option(
+    "--storage",
+    multiple=True,
+    type=click.Choice(STORAGE),
+    help="updates: only with this kind of volume.  [default: both]",
+)
+@click.option(
+    "--megabytes",
+    type=click.IntRange(min=1),
+    help="updates: the size of the large database.  [default: 1000]",
+)
+@click.option(
     "--case",
     "cases",
     multiple=True,
     help="May be given several times. backup: what the volume holds.  [default: 1GB, 10GB, 100000files]  "
-    "scale: plain, priorities or spread.  [default: all for 10,000 pods on 1,000 nodes, else plain]",
+    "scale: plain, priorities or spread.  [default: all for 10,000 pods on 1,000 nodes, else plain]  "
+    "updates: pause, checkpoint, failures or rollback.  [default: all]",
 )
 @click.option(
     "--soak",
@@ -153,6 +169,8 @@ def main(
     nodes: tuple[int, ...],
     pods: tuple[int, ...],
     parts: tuple[str, ...],
+    storage: tuple[str, ...],
+    megabytes: int | None,
     cases: tuple[str, ...],
     soak: float,
     data_dir: Path | None,
@@ -167,6 +185,8 @@ def main(
     backup, as root: backups and restores beside plain restic; with reflinks if --data-dir is on XFS or Btrfs.
     sync: a commit that changes one of 100 stacks in Git, and polls without news; needs git and sshd.
     deploy: `howbectl stack deploy -d` for a new, an unchanged and a changed stack.
+    updates, as root: the pause of an update beside Docker Compose, and what checkpoints, failed updates and
+    rollbacks with data cost; with replicated volumes in guests.
 
     In a laboratory of hosts, as root: idle: what h9s and Docker take of one of three idle servers.
     machines: how soon four machines are a cluster, and its pauses at power cuts and in an upgrade.
@@ -192,6 +212,8 @@ def main(
             "recorded_nodes": max(nodes, default=None),
             "recorded_pods": max(pods, default=None),
             "parts": parts or None,
+            "storage": storage or None,
+            "megabytes": megabytes,
             "cases": cases or None,
             "soak_minutes": soak,
         }
@@ -210,7 +232,7 @@ def main(
         raise
     shutil.rmtree(folder)
     # These measure their peer whenever that is there.
-    peer |= benchmark == "backup" and any(result.peer is not None for result in results)
+    peer |= benchmark in ("backup", "updates") and any(result.peer is not None for result in results)
     peer |= benchmark == "gateway" and results[0].peer is not None
     if commit:
         results = [*results, *beside(commit, results, theirs)]
@@ -276,6 +298,9 @@ def _choose(
         case "deploy":
             deploy = _changed(DeploySettings(), requested)
             return deploy, run_deploy(folder, deploy)
+        case "updates":
+            updates = _changed(UpdatesSettings(), requested)
+            return updates, run_updates(folder, updates)
         case _:
             idle = _changed(IdleSettings(), requested)
             return idle, run_idle(idle, peer=peer)

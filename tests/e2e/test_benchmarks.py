@@ -121,6 +121,25 @@ async def test_services_are_measured_in_a_laboratory(tmp_path: Path):
     assert results["1,000 services with 10,000 endpoints: first sync"]["aim"] == "≤ 2 s"
 
 
+@pytest.mark.docker
+@pytest.mark.lab
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("storage", ["local", pytest.param("replicated", marks=pytest.mark.slow)])
+async def test_updates_are_measured_beside_compose(storage: str, tmp_path: Path):
+    options = (f"--storage={storage}", "--rounds=1", "--megabytes=10")
+    document = await bench("updates", *options, data_dir=tmp_path, timeout=scaled(840))
+    results = {each["name"].removeprefix(f"{storage}: "): each for each in document["results"]}
+    assert results["new application: pause with a checkpoint"]["peer"] > 0
+    assert results["new database: pause without a checkpoint"]["aim"] == "≤ Compose + 1 s"
+    assert results["large database: size"]["value"] > 10
+    assert results["large database, new database: pause with a checkpoint"]["value"] > 0
+    for failure in ("a wrong tag", "a failed rehearsal"):
+        assert results[f"{failure}: failed requests"]["value"] == 0
+        assert results[f"{failure}: confirmed requests"]["value"] > 0
+    assert results["large database: rollback with data, until the site answers"]["value"] > 0
+    assert list(tmp_path.iterdir()) == []
+
+
 async def test_scale_is_measured_with_simulated_nodes(tmp_path: Path):
     document = await bench("scale", "--nodes=5", "--pods=20", "--seconds=1", data_dir=tmp_path)
     results = {result["name"]: result for result in document["results"]}

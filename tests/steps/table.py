@@ -322,8 +322,8 @@ AREAS = (
             Tests(
                 "lab",
                 without=(
-                    "lab/churn lab/guide lab/installation lab/machines lab/volumes lab/test_image_pins.py"
-                    " lab/test_patroni.py"
+                    "lab/churn lab/guide lab/installation lab/machines lab/updates lab/volumes"
+                    " lab/test_image_pins.py lab/test_patroni.py"
                 ),
             ),
         ),
@@ -374,7 +374,12 @@ AREAS = (
         "upgrade", "upgrades from released versions", (_machines("upgrade takeover ingress_changes"),), _HOSTS
     ),
     _POWER_CUT,
-    Step("benchmarks", "the benchmarks run and report", (Tests("e2e/test_benchmarks.py"),), _DOCKER),
+    Step(
+        "benchmarks",
+        "the benchmarks run and report",
+        (Tests("e2e/test_benchmarks.py"),),
+        (*_DOCKER, "registry", "compose"),
+    ),
 )
 
 #: This area takes longer than the usual limit of a step, however fast the machine is.
@@ -442,8 +447,14 @@ SLOW_AREAS = (
         _GUESTS,
     ),
     Step(
+        "updates",
+        "broken and good commits to a stack with PostgreSQL, each with a power cut",
+        (Tests("lab/updates"),),
+        (*_GUESTS, "registry"),
+    ),
+    Step(
         "guide",
-        "the guide from a Compose file to three machines, with HTTPS, a backup and a drill",
+        "the guide from a Compose file to three machines, with HTTPS, a backup, a drill and a bad update",
         (Tests("lab/guide"),),
         _GUESTS,
     ),
@@ -502,7 +513,7 @@ SLOW_AREAS = (
     ),
     Step(
         "long-benchmarks",
-        "the benchmarks of backups, machines, volumes, syncs and deploys run and report",
+        "the benchmarks of backups, machines, volumes, syncs, deploys and updates run and report",
         (Tests("e2e/test_benchmarks.py"),),
         _GUESTS,
     ),

@@ -50,24 +50,32 @@ class Commit(NamedTuple):
 
 
 class CommitRecorder:
-    """Inserts rows into a table of its own, one at a time, from the network of the machine `client`."""
+    """Inserts rows into a table of its own, one at a time, from the network of the machine `client`, or
+    else from this machine's."""
 
     def __init__(
-        self, client: Machine, address: tuple[str, int], open_session: Callable[[socket.socket], Session]
+        self,
+        client: Machine | None,
+        address: tuple[str, int],
+        open_session: Callable[[socket.socket], Session],
     ) -> None:
         self.commits: list[Commit] = []
+        #: How many attempts have failed.
+        self.failures = 0
         #: Why the latest attempt failed, if one has.
         self.last_failure = ""
         self._failed_at = -math.inf
         self._client, self._address, self._open_session = client, address, open_session
-        self._table = f"commits_{int(_CLOCK.monotonic() * 1e6)}"
+        self.table = f"commits_{int(_CLOCK.monotonic() * 1e6)}"
 
     @contextmanager
-    def recording(self, interval: float, answer_seconds: float = ANSWER_SECONDS) -> Iterator[Self]:
+    def recording(
+        self, interval: float, answer_seconds: float = ANSWER_SECONDS, retry_seconds: float = _RETRY_SECONDS
+    ) -> Iterator[Self]:
         """Write until the block ends, with `interval` seconds between rows. The application need not run."""
         stop = threading.Event()
         with ThreadPoolExecutor(1) as thread:
-            writing = thread.submit(self._write, stop, interval, answer_seconds)
+            writing = thread.submit(self._write, stop, interval, answer_seconds, retry_seconds)
             try:
                 yield self
             finally:
@@ -100,32 +108,40 @@ class CommitRecorder:
         """Return the confirmed rows that the application does not have. Raises OSError, ApplicationError."""
         confirmed = {commit.row for commit in self.commits}
         with self._connect(TIMEOUT, TIMEOUT) as session:
-            return sorted(confirmed - session.rows(self._table))
+            return sorted(confirmed - session.rows(self.table))
 
-    def _write(self, stop: threading.Event, interval: float, answer_seconds: float) -> None:
+    def _write(
+        self, stop: threading.Event, interval: float, answer_seconds: float, retry_seconds: float
+    ) -> None:
         # A row without an answer is not tried again.
         rows = itertools.count()
         while not stop.is_set():
             try:
                 with self._connect(_CONNECT_SECONDS, answer_seconds) as session:
                     if not self.commits:
-                        session.create(self._table)
+                        session.create(self.table)
                     while not stop.is_set():
                         row = next(rows)
-                        session.insert(self._table, row)
+                        session.insert(self.table, row)
                         self.commits.append(Commit(row, _CLOCK.monotonic()))
                         stop.wait(interval)
             except (OSError, H9sError) as error:
                 self.last_failure, self._failed_at = repr(error), _CLOCK.monotonic()
-                stop.wait(_RETRY_SECONDS)
+                self.failures += 1
+                stop.wait(retry_seconds)
 
     @contextmanager
     def _connect(self, connect_seconds: float, answer_seconds: float) -> Iterator[Session]:
-        with run_inside(namespace_of(self._client.pid), socket.socket) as connection:
+        with self._new_socket() as connection:
             connection.settimeout(connect_seconds)
             connection.connect(self._address)
             connection.settimeout(answer_seconds)
             yield self._open_session(connection)
+
+    def _new_socket(self) -> socket.socket:
+        if self._client is None:
+            return socket.socket()
+        return run_inside(namespace_of(self._client.pid), socket.socket)
 
 
 def receive(connection: socket.socket, size: int) -> bytes:

@@ -22,6 +22,12 @@ async def test_an_impossible_backup_is_refused_before_any_is_measured(tmp_path: 
     assert list(tmp_path.iterdir()) == []
 
 
+def test_an_unknown_case_of_updates_is_refused_before_anything_is_measured(tmp_path: Path):
+    with pytest.raises(UsageError, match="pauses is no case of this benchmark: use one of pause, "):
+        main.main(["updates", "--case=pauses", f"--data-dir={tmp_path}"], standalone_mode=False)
+    assert list(tmp_path.iterdir()) == []
+
+
 def test_an_unknown_version_is_refused_before_anything_is_measured(tmp_path: Path):
     with pytest.raises(UsageError, match="no commit nowhere"):
         main.main(["store", "--beside=nowhere", f"--data-dir={tmp_path}"], standalone_mode=False)
