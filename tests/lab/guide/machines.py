@@ -26,9 +26,10 @@ from cluster.lab.bare.lifecycle import start_bare_laboratory, start_guests
 from cluster.lab.bare.system import cached
 from cluster.lab.engines import copy_images, create_engine_data, new_image_cache
 from cluster.lab.lifecycle import LabOptions, remove_abandoned_laboratories, remove_laboratory
+from cluster.shop.images import NEXT_MAJOR, provide_next_postgres
 from cluster.slowness import scaled
 from h9s import pki
-from h9s.machine_parts.images.engine import ensure_images
+from h9s.machine_parts.images.engine import ensure_images, open_engine
 from h9s.machine_parts.images.recipes import Recipe
 from h9s.programs.progress import NoProgress
 from tests.backup_programs import conda_program
@@ -44,6 +45,8 @@ ACCESS_KEY, SECRET_KEY = "laboratory", "sesame"
 #: On each server: the certificate by which h9s knows the authority's own address.
 ACME_CA_FILE = "/root/acme-ca.pem"
 _POSTGRES, _MINIFLUX = "postgres:17", "miniflux/miniflux:2.2.6"
+#: What the reader updates to. It is another image with the same program, because Debian has only one.
+_NEXT_MINIFLUX = "miniflux/miniflux:2.2.7"
 _RECIPES = {
     _POSTGRES: POSTGRES,
     # The program is added afterwards, because Debian 12 has no package of it.
@@ -123,8 +126,8 @@ def _start_bucket(lab: BareLaboratory, folder: Path) -> tuple[Path, str]:
 
 
 def _provide_images() -> Path:
-    """Return the data of an engine that has Debian's PostgreSQL and Miniflux under the guide's names."""
-    program = tools.miniflux()
+    """Return the data of an engine that has PostgreSQL and Miniflux under the guide's names."""
+    program, next_postgres = tools.miniflux(), provide_next_postgres()
 
     def build(folder: Path) -> None:
         ensure_images({own_name(name): recipe for name, recipe in _RECIPES.items()})
@@ -136,9 +139,13 @@ def _provide_images() -> Path:
             with closing(docker.APIClient(address, timeout=int(scaled(300)))) as engine:
                 container = engine.create_container(_MINIFLUX)["Id"]
                 engine.put_archive(container, "/usr/bin", archive.getvalue())
-                repository, tag = _MINIFLUX.split(":")
-                engine.commit(container, repository, tag)
+                for name in (_MINIFLUX, _NEXT_MINIFLUX):
+                    repository, tag = name.split(":")
+                    engine.commit(container, repository, tag, changes=[f"LABEL version={tag}"])
                 engine.remove_container(container)
+                with open_engine(timeout=int(scaled(300))) as source:
+                    engine.load_image(source.api.get_image(next_postgres))
+                engine.tag(next_postgres, "postgres", NEXT_MAJOR)
 
     parts = (*(f"{name} {recipe.digest()}" for name, recipe in _RECIPES.items()), str(program))
-    return cached("guide-images", parts, build) / "guide"
+    return cached("guide-images", (*parts, _NEXT_MINIFLUX, next_postgres), build) / "guide"

@@ -53,8 +53,8 @@ class Reader:
         self.differences: list[str] = []
         #: Each command gets a new shell, which has to read these files again.
         self.sourced: list[str] = []
-        #: The machine that had the database before the drill.
-        self.drilled = ""
+        #: The machines that had the database before the drill, and after it.
+        self.drilled = self.after_drill = ""
 
     def shell(self, script: str, on: str = FIRST) -> str:
         return self.lab.run(on, "sh", "-ec", f"exec 2>&1; cd /root\n{script}", timeout=TIMEOUT)
@@ -72,6 +72,8 @@ class Reader:
             print(output, flush=True)
             if missing := command.missing(output):
                 self.differences.append(f"`{command.text}` does not print {missing}, but:\n{output}")
+        if command.text.startswith("howbectl drill"):
+            self.after_drill = self.primary()
 
     def _run(self, command: Command) -> list[str]:
         """Run it where the page says, and return its output on each machine."""
@@ -99,6 +101,9 @@ class Reader:
         if text.startswith("howbectl drill"):
             # The page explains this exit code, and the test looks at the results.
             return [self.shell(f"{text} || [ $? = 3 ]")]
+        if "--rehearse" in text:
+            # The page rehearses an update that has to be refused.
+            return [self.shell(f"if {text}; then exit 1; fi")]
         if text.startswith(". "):
             self.sourced.append(text)
         output = self.shell("\n".join([*self.sourced, text]))
@@ -138,10 +143,11 @@ def test_the_guide_leads_to_an_application_that_survives_a_drill(machines):
     # The database has left the machine of the drill, and a client outside the cluster gets its rows. curl
     # verifies the certificate, and the only authority that the laptop trusts for it is the laboratory's.
     assert reader.drilled in SERVERS
-    assert reader.primary() != reader.drilled
+    assert reader.after_drill in set(SERVERS) - {reader.drilled}
     password = reader.shell('. ./.env; echo "$ADMIN_PASSWORD"').strip()
     rows = reader.shell(f"curl -fsS -u admin:{password} https://{SITE_NAME}/v1/categories", LAPTOP)
-    assert "Before the drill" in [each["title"] for each in json.loads(rows)]
+    # The rollback has taken back what was stored after the update.
+    assert {each["title"] for each in json.loads(rows)} == {"All", "Before the drill"}
     assert machines.authority.certificates_issued() == 1
 
     # The backup is in the bucket, and has the files of the database.

@@ -14,7 +14,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-from h9s._pb.syncs_pb2 import Sync
+from h9s._pb.sync_pb2 import Sync
 
 from cluster.git_server import GitServer
 from cluster.lab.bare import postgres
