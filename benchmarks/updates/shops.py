@@ -186,7 +186,7 @@ class H9sShop(_Shop):
             begin = _CLOCK.monotonic()
             self._run(f"stack rollback {STACK} --with-data --yes")
             customer.await_commits(_STEADY_WRITES)
-        self._run(f"delete pvc -n {STACK} -l {snapshot_groups.KEPT_BY}")
+        self._run(f"delete pvc -n {STACK} -l {snapshot_groups.KEPT_FOR}")
         self._await_rest()
         return customer.recovery(begin)
 

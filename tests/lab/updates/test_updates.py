@@ -189,7 +189,7 @@ def check_the_checkpoint_is_whole_or_reported(site: Site, earlier: set[str]) -> 
 def read_the_kept_claim(site: Site) -> tuple[set[int], set[int]]:
     """Start a second PostgreSQL on the claim. Return the writer's rows and the customer's orders in it."""
     claims = site.objects(PersistentVolumeClaim, STACK)
-    (kept,) = [each for each in claims if snapshot_groups.KEPT_BY in each.metadata.labels]
+    (kept,) = [each for each in claims if snapshot_groups.KEPT_FOR in each.metadata.labels]
     assert kept.metadata.annotations[snapshot_groups.KEPT_FROM] == CLAIM
     container = {
         "name": "db",
