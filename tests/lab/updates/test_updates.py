@@ -20,7 +20,7 @@ from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.stacks import updates
 from h9s.api.volumes import replication, snapshot_groups
-from h9s.api.volumes.snapshots import READY
+from h9s.api.volumes.snapshots import FAILED, READY
 from tests.lab.machines.support import print_journals
 from tests.lab.updates.site import Site, prepared_site
 from tests.lab.volumes.support import WAIT_LIMIT, eventually
@@ -177,7 +177,7 @@ def check_the_checkpoint_is_whole_or_reported(site: Site, earlier: set[str]) -> 
 
     def finished() -> SnapshotGroup | None:
         new = [each for each in site.objects(SnapshotGroup) if each.metadata.uid not in earlier]
-        return next((each for each in new if is_begun(each) and snapshot_groups.is_over(each)), None)
+        return next((each for each in new if is_begun(each) and each.status.phase in (READY, FAILED)), None)
 
     group = eventually(finished)
     site.note(site.howbectl(f"stack checkpoints {STACK}"))
