@@ -14,8 +14,6 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-from h9s._pb.sync_pb2 import Sync
-
 from cluster.git_server import GitServer
 from cluster.lab.bare import postgres
 from cluster.lab.bare.commits import CommitRecorder
@@ -26,6 +24,7 @@ from cluster.shop.customer import Customer
 from cluster.shop.releases import CLAIM, STACK
 from h9s._pb.core_pb2 import Namespace, Pod
 from h9s._pb.replication_pb2 import ReplicatedVolume
+from h9s._pb.sync_pb2 import Sync
 from h9s._pb.updates_pb2 import StackUpdate
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds.descriptions import ApiObject

@@ -154,6 +154,8 @@ def check_it_is_refused(site: Site, commit: str, step: str, service: str, *cause
 
     eventually(is_refused)
     assert service in site.await_folder("Failed", commit)["message"]
+    # Until its machine has caught up, `why` is mainly about the volume.
+    site.await_whole()
     site.note(said := site.why())
     assert commit[:7] in said
     assert service in said
