@@ -26,7 +26,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from h9s._pb import meta_pb2 as h9s_dot_v1_dot_meta__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ch9s/v1/snapshot_groups.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\"\x8b\x01\n\rSnapshotGroup\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.h9s.v1.SnapshotGroupSpec\x12+\n\x06status\x18\x03 \x01(\x0b\x32\x1b.h9s.v1.SnapshotGroupStatus\"\x9a\x01\n\x11SnapshotGroupSpec\x12\"\n\x06\x63laims\x18\x01 \x03(\x0b\x32\x12.h9s.v1.GroupClaim\x12\x10\n\x08left_out\x18\x02 \x03(\t\x12\x0e\n\x06paused\x18\x03 \x01(\x08\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12,\n\ncheckpoint\x18\x05 \x01(\x0b\x32\x18.h9s.v1.UpdateCheckpoint\"*\n\nGroupClaim\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06policy\x18\x02 \x01(\t\"r\n\x10UpdateCheckpoint\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x05\x12\x10\n\x08services\x18\x03 \x03(\t\x12\x17\n\x0frolls_back_data\x18\x04 \x01(\x08\x12\x12\n\nfirst_name\x18\x05 \x01(\t\"\xe9\x01\n\x13SnapshotGroupStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12.\n\nphase_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12$\n\x07volumes\x18\x04 \x03(\x0b\x32\x13.h9s.v1.GroupVolume\x12.\n\ntaken_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\ncheckpoint\x18\x06 \x01(\x0b\x32\x18.h9s.v1.CheckpointStatus\"\x94\x01\n\x0bGroupVolume\x12\x12\n\nclaim_name\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x15\n\rsnapshot_name\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x12\n\nsize_bytes\x18\x07 \x01(\x03\"\x86\x02\n\x10\x43heckpointStatus\x12\x0f\n\x07outcome\x18\x01 \x01(\t\x12\x30\n\x0coutcome_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07message\x18\x03 \x01(\t\x12P\n\x15previous_replica_sets\x18\x04 \x03(\x0b\x32\x31.h9s.v1.CheckpointStatus.PreviousReplicaSetsEntry\x12\x10\n\x08restores\x18\x05 \x01(\x05\x1a:\n\x18PreviousReplicaSetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x88\x01\n\x0cGroupRestore\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12&\n\x04spec\x18\x02 \x01(\x0b\x32\x18.h9s.v1.GroupRestoreSpec\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x1a.h9s.v1.GroupRestoreStatus\"E\n\x10GroupRestoreSpec\x12\x12\n\ngroup_name\x18\x01 \x01(\t\x12\x0e\n\x06paused\x18\x02 \x01(\x08\x12\r\n\x05stack\x18\x03 \x01(\t\"\x8b\x01\n\x12GroupRestoreStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12.\n\nphase_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12%\n\x06\x63laims\x18\x04 \x03(\x0b\x32\x15.h9s.v1.RestoredClaim\"F\n\rRestoredClaim\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0crestore_name\x18\x02 \x01(\t\x12\x11\n\tkept_name\x18\x03 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ch9s/v1/snapshot_groups.proto\x12\x06h9s.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x11h9s/v1/meta.proto\"\x8b\x01\n\rSnapshotGroup\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12\'\n\x04spec\x18\x02 \x01(\x0b\x32\x19.h9s.v1.SnapshotGroupSpec\x12+\n\x06status\x18\x03 \x01(\x0b\x32\x1b.h9s.v1.SnapshotGroupStatus\"\x9a\x01\n\x11SnapshotGroupSpec\x12\"\n\x06\x63laims\x18\x01 \x03(\x0b\x32\x12.h9s.v1.GroupClaim\x12\x10\n\x08left_out\x18\x02 \x03(\t\x12\x0e\n\x06paused\x18\x03 \x01(\x08\x12\x11\n\tnode_name\x18\x04 \x01(\t\x12,\n\ncheckpoint\x18\x05 \x01(\x0b\x32\x18.h9s.v1.UpdateCheckpoint\"*\n\nGroupClaim\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06policy\x18\x02 \x01(\t\"\x99\x01\n\x10UpdateCheckpoint\x12\r\n\x05stack\x18\x01 \x01(\t\x12\x10\n\x08revision\x18\x02 \x01(\x05\x12\x10\n\x08services\x18\x03 \x03(\t\x12\x17\n\x0frolls_back_data\x18\x04 \x01(\x08\x12\x12\n\nfirst_name\x18\x05 \x01(\t\x12\x0f\n\x07retries\x18\x06 \x01(\x05\x12\x14\n\x0cirreversible\x18\x07 \x01(\t\"\xe9\x01\n\x13SnapshotGroupStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12.\n\nphase_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12$\n\x07volumes\x18\x04 \x03(\x0b\x32\x13.h9s.v1.GroupVolume\x12.\n\ntaken_time\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12,\n\ncheckpoint\x18\x06 \x01(\x0b\x32\x18.h9s.v1.CheckpointStatus\"\xae\x01\n\x0bGroupVolume\x12\x12\n\nclaim_name\x18\x01 \x01(\t\x12\x13\n\x0bvolume_name\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x15\n\rsnapshot_name\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0f\n\x07message\x18\x06 \x01(\t\x12\x12\n\nsize_bytes\x18\x07 \x01(\x03\x12\x18\n\x10second_node_name\x18\x08 \x01(\t\"\x84\x03\n\x10\x43heckpointStatus\x12\x0f\n\x07outcome\x18\x01 \x01(\t\x12\x30\n\x0coutcome_time\x18\x02 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0f\n\x07message\x18\x03 \x01(\t\x12P\n\x15previous_replica_sets\x18\x04 \x03(\x0b\x32\x31.h9s.v1.CheckpointStatus.PreviousReplicaSetsEntry\x12\x10\n\x08restores\x18\x05 \x01(\x05\x12\x45\n\x0ftemplate_hashes\x18\x06 \x03(\x0b\x32,.h9s.v1.CheckpointStatus.TemplateHashesEntry\x1a:\n\x18PreviousReplicaSetsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x35\n\x13TemplateHashesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x88\x01\n\x0cGroupRestore\x12$\n\x08metadata\x18\x01 \x01(\x0b\x32\x12.h9s.v1.ObjectMeta\x12&\n\x04spec\x18\x02 \x01(\x0b\x32\x18.h9s.v1.GroupRestoreSpec\x12*\n\x06status\x18\x03 \x01(\x0b\x32\x1a.h9s.v1.GroupRestoreStatus\"E\n\x10GroupRestoreSpec\x12\x12\n\ngroup_name\x18\x01 \x01(\t\x12\x0e\n\x06paused\x18\x02 \x01(\x08\x12\r\n\x05stack\x18\x03 \x01(\t\"\x8b\x01\n\x12GroupRestoreStatus\x12\r\n\x05phase\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12.\n\nphase_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12%\n\x06\x63laims\x18\x04 \x03(\x0b\x32\x15.h9s.v1.RestoredClaim\"F\n\rRestoredClaim\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0crestore_name\x18\x02 \x01(\t\x12\x11\n\tkept_name\x18\x03 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,28 +35,32 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_CHECKPOINTSTATUS_PREVIOUSREPLICASETSENTRY']._loaded_options = None
   _globals['_CHECKPOINTSTATUS_PREVIOUSREPLICASETSENTRY']._serialized_options = b'8\001'
+  _globals['_CHECKPOINTSTATUS_TEMPLATEHASHESENTRY']._loaded_options = None
+  _globals['_CHECKPOINTSTATUS_TEMPLATEHASHESENTRY']._serialized_options = b'8\001'
   _globals['_SNAPSHOTGROUP']._serialized_start=93
   _globals['_SNAPSHOTGROUP']._serialized_end=232
   _globals['_SNAPSHOTGROUPSPEC']._serialized_start=235
   _globals['_SNAPSHOTGROUPSPEC']._serialized_end=389
   _globals['_GROUPCLAIM']._serialized_start=391
   _globals['_GROUPCLAIM']._serialized_end=433
-  _globals['_UPDATECHECKPOINT']._serialized_start=435
-  _globals['_UPDATECHECKPOINT']._serialized_end=549
-  _globals['_SNAPSHOTGROUPSTATUS']._serialized_start=552
-  _globals['_SNAPSHOTGROUPSTATUS']._serialized_end=785
-  _globals['_GROUPVOLUME']._serialized_start=788
-  _globals['_GROUPVOLUME']._serialized_end=936
-  _globals['_CHECKPOINTSTATUS']._serialized_start=939
-  _globals['_CHECKPOINTSTATUS']._serialized_end=1201
-  _globals['_CHECKPOINTSTATUS_PREVIOUSREPLICASETSENTRY']._serialized_start=1143
-  _globals['_CHECKPOINTSTATUS_PREVIOUSREPLICASETSENTRY']._serialized_end=1201
-  _globals['_GROUPRESTORE']._serialized_start=1204
-  _globals['_GROUPRESTORE']._serialized_end=1340
-  _globals['_GROUPRESTORESPEC']._serialized_start=1342
-  _globals['_GROUPRESTORESPEC']._serialized_end=1411
-  _globals['_GROUPRESTORESTATUS']._serialized_start=1414
-  _globals['_GROUPRESTORESTATUS']._serialized_end=1553
-  _globals['_RESTOREDCLAIM']._serialized_start=1555
-  _globals['_RESTOREDCLAIM']._serialized_end=1625
+  _globals['_UPDATECHECKPOINT']._serialized_start=436
+  _globals['_UPDATECHECKPOINT']._serialized_end=589
+  _globals['_SNAPSHOTGROUPSTATUS']._serialized_start=592
+  _globals['_SNAPSHOTGROUPSTATUS']._serialized_end=825
+  _globals['_GROUPVOLUME']._serialized_start=828
+  _globals['_GROUPVOLUME']._serialized_end=1002
+  _globals['_CHECKPOINTSTATUS']._serialized_start=1005
+  _globals['_CHECKPOINTSTATUS']._serialized_end=1393
+  _globals['_CHECKPOINTSTATUS_PREVIOUSREPLICASETSENTRY']._serialized_start=1280
+  _globals['_CHECKPOINTSTATUS_PREVIOUSREPLICASETSENTRY']._serialized_end=1338
+  _globals['_CHECKPOINTSTATUS_TEMPLATEHASHESENTRY']._serialized_start=1340
+  _globals['_CHECKPOINTSTATUS_TEMPLATEHASHESENTRY']._serialized_end=1393
+  _globals['_GROUPRESTORE']._serialized_start=1396
+  _globals['_GROUPRESTORE']._serialized_end=1532
+  _globals['_GROUPRESTORESPEC']._serialized_start=1534
+  _globals['_GROUPRESTORESPEC']._serialized_end=1603
+  _globals['_GROUPRESTORESTATUS']._serialized_start=1606
+  _globals['_GROUPRESTORESTATUS']._serialized_end=1745
+  _globals['_RESTOREDCLAIM']._serialized_start=1747
+  _globals['_RESTOREDCLAIM']._serialized_end=1817
 # @@protoc_insertion_point(module_scope)

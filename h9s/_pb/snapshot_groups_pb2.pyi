@@ -126,6 +126,8 @@ class UpdateCheckpoint(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     ROLLS_BACK_DATA_FIELD_NUMBER: _builtins.int
     FIRST_NAME_FIELD_NUMBER: _builtins.int
+    RETRIES_FIELD_NUMBER: _builtins.int
+    IRREVERSIBLE_FIELD_NUMBER: _builtins.int
     stack: _builtins.str
     revision: _builtins.int
     """The revision that the update makes, or 0 if the stack has no history. The data is that of the revision before."""
@@ -133,6 +135,10 @@ class UpdateCheckpoint(_message.Message):
     """If the update fails, the cluster takes it back, and restores the snapshots."""
     first_name: _builtins.str
     """If it takes the place of a checkpoint that has failed: the name under which the stack's history knows that one."""
+    retries: _builtins.int
+    """How often the cluster has taken it again by itself."""
+    irreversible: _builtins.str
+    """Why the cluster could not take the update back by itself, if the updating program knows a reason."""
     @_builtins.property
     def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The services that the update gives new pods."""
@@ -145,10 +151,12 @@ class UpdateCheckpoint(_message.Message):
         services: _abc.Iterable[_builtins.str] | None = ...,
         rolls_back_data: _builtins.bool = ...,
         first_name: _builtins.str = ...,
+        retries: _builtins.int = ...,
+        irreversible: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_name", b"first_name", "revision", b"revision", "rolls_back_data", b"rolls_back_data", "services", b"services", "stack", b"stack"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["first_name", b"first_name", "irreversible", b"irreversible", "retries", b"retries", "revision", b"revision", "rolls_back_data", b"rolls_back_data", "services", b"services", "stack", b"stack"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -211,6 +219,7 @@ class GroupVolume(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     SIZE_BYTES_FIELD_NUMBER: _builtins.int
+    SECOND_NODE_NAME_FIELD_NUMBER: _builtins.int
     claim_name: _builtins.str
     volume_name: _builtins.str
     node_name: _builtins.str
@@ -223,6 +232,8 @@ class GroupVolume(_message.Message):
     """Why it was left out or has failed. For one that is Saved: why it is on only one node, or cannot be read now."""
     size_bytes: _builtins.int
     """Of the snapshot, once it is saved."""
+    second_node_name: _builtins.str
+    """The node that is to keep a second archive."""
     def __init__(
         self,
         *,
@@ -233,10 +244,11 @@ class GroupVolume(_message.Message):
         state: _builtins.str = ...,
         message: _builtins.str = ...,
         size_bytes: _builtins.int = ...,
+        second_node_name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim_name", b"claim_name", "message", b"message", "node_name", b"node_name", "size_bytes", b"size_bytes", "snapshot_name", b"snapshot_name", "state", b"state", "volume_name", b"volume_name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claim_name", b"claim_name", "message", b"message", "node_name", b"node_name", "second_node_name", b"second_node_name", "size_bytes", b"size_bytes", "snapshot_name", b"snapshot_name", "state", b"state", "volume_name", b"volume_name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -268,11 +280,32 @@ class CheckpointStatus(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class TemplateHashesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     OUTCOME_FIELD_NUMBER: _builtins.int
     OUTCOME_TIME_FIELD_NUMBER: _builtins.int
     MESSAGE_FIELD_NUMBER: _builtins.int
     PREVIOUS_REPLICA_SETS_FIELD_NUMBER: _builtins.int
     RESTORES_FIELD_NUMBER: _builtins.int
+    TEMPLATE_HASHES_FIELD_NUMBER: _builtins.int
     outcome: _builtins.str
     """Up, NotUp, RolledBack (with its data) or Unknown; empty while the update is under way."""
     message: _builtins.str
@@ -285,6 +318,10 @@ class CheckpointStatus(_message.Message):
     def previous_replica_sets(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """For each Deployment that the update replaces: the ReplicaSet that ran before, or "" for a new Deployment."""
 
+    @_builtins.property
+    def template_hashes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """For each of the update's services: a hash of the template that it has got."""
+
     def __init__(
         self,
         *,
@@ -293,10 +330,11 @@ class CheckpointStatus(_message.Message):
         message: _builtins.str = ...,
         previous_replica_sets: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         restores: _builtins.int = ...,
+        template_hashes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["outcome_time", b"outcome_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "outcome", b"outcome", "outcome_time", b"outcome_time", "previous_replica_sets", b"previous_replica_sets", "restores", b"restores"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "outcome", b"outcome", "outcome_time", b"outcome_time", "previous_replica_sets", b"previous_replica_sets", "restores", b"restores", "template_hashes", b"template_hashes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

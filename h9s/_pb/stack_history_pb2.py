@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from h9s._pb import docker_view_pb2 as h9s_dot_v1_dot_docker__view__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ah9s/v1/stack_history.proto\x12\x06h9s.v1\x1a\x18h9s/v1/docker_view.proto\"\xb4\x02\n\x0cStackHistory\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12(\n\trevisions\x18\x02 \x03(\x0b\x32\x15.h9s.v1.StackRevision\x12\x32\n\x07objects\x18\x03 \x03(\x0b\x32!.h9s.v1.StackHistory.ObjectsEntry\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12,\n\x04ties\x18\x05 \x03(\x0b\x32\x1e.h9s.v1.StackHistory.TiesEntry\x1a\x46\n\x0cObjectsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.h9s.v1.DeployedObject:\x02\x38\x01\x1a+\n\tTiesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"2\n\x0e\x44\x65ployedObject\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x10\n\x08replicas\x18\x02 \x01(\x05\"\xad\x04\n\rStackRevision\x12\x0e\n\x06number\x18\x01 \x01(\x05\x12\x0c\n\x04time\x18\x02 \x01(\x03\x12\x0e\n\x06\x61uthor\x18\x03 \x01(\t\x12\x1e\n\x03git\x18\x04 \x01(\x0b\x32\x11.h9s.v1.GitOrigin\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\t\x12\x10\n\x08restored\x18\x06 \x01(\x05\x12\x0f\n\x07outcome\x18\x07 \x01(\t\x12\x0f\n\x07\x63hanges\x18\x08 \x03(\t\x12\x0b\n\x03gap\x18\t \x03(\t\x12\x35\n\x08services\x18\n \x03(\x0b\x32#.h9s.v1.StackRevision.ServicesEntry\x12\x0f\n\x07orphans\x18\x0b \x03(\t\x12%\n\x07options\x18\x0c \x01(\x0b\x32\x14.h9s.v1.StackOptions\x12\x17\n\x0f\x63ontent_secrets\x18\r \x03(\t\x12\x0e\n\x06\x66older\x18\x0e \x01(\t\x12\x0e\n\x06\x63opies\x18\x0f \x03(\t\x12\x13\n\x0b\x63opied_from\x18\x10 \x01(\t\x12\x18\n\x10repeats_previous\x18\x11 \x01(\x08\x12+\n\rupdate_policy\x18\x12 \x01(\x0b\x32\x14.h9s.v1.UpdatePolicy\x12\x1b\n\x13restored_checkpoint\x18\x13 \x01(\t\x12\x12\n\ncheckpoint\x18\x14 \x01(\t\x1aH\n\rServicesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12&\n\x05value\x18\x02 \x01(\x0b\x32\x17.h9s.v1.RevisionService:\x02\x38\x01\"\xe4\x01\n\x0cUpdatePolicy\x12\x10\n\x08rehearse\x18\x01 \x01(\x08\x12\x13\n\x0bunrehearsed\x18\x02 \x03(\t\x12\x19\n\x11rehearsal_seconds\x18\x03 \x01(\x05\x12\x15\n\rno_checkpoint\x18\x04 \x01(\x08\x12\x32\n\x07volumes\x18\x05 \x03(\x0b\x32!.h9s.v1.UpdatePolicy.VolumesEntry\x12\x17\n\x0frolls_back_data\x18\x06 \x01(\x08\x1a.\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"9\n\tGitOrigin\x12\x0c\n\x04sync\x18\x01 \x01(\t\x12\x0e\n\x06\x63ommit\x18\x02 \x01(\t\x12\x0e\n\x06\x66older\x18\x03 \x01(\t\"d\n\x0fRevisionService\x12\r\n\x05image\x18\x01 \x01(\t\x12\r\n\x05\x62uilt\x18\x02 \x01(\x08\x12\x14\n\x0cnew_image_at\x18\x03 \x01(\t\x12\x0e\n\x06\x64igest\x18\x04 \x01(\t\x12\r\n\x05plain\x18\x05 \x01(\x08\"\xf9\x05\n\x0fRevisionContent\x12\x11\n\tdirectory\x18\x01 \x01(\t\x12\x0c\n\x04home\x18\x02 \x01(\t\x12\x15\n\rcompose_files\x18\x03 \x03(\t\x12\x10\n\x08profiles\x18\x04 \x03(\t\x12\x14\n\x0cproject_name\x18\x05 \x01(\t\x12\x39\n\tvariables\x18\x06 \x03(\x0b\x32&.h9s.v1.RevisionContent.VariablesEntry\x12\x31\n\x05\x66iles\x18\x07 \x03(\x0b\x32\".h9s.v1.RevisionContent.FilesEntry\x12\x15\n\rempty_folders\x18\x08 \x03(\t\x12\x36\n\x08left_out\x18\t \x03(\x0b\x32$.h9s.v1.RevisionContent.LeftOutEntry\x12>\n\x0csecret_names\x18\n \x03(\x0b\x32(.h9s.v1.RevisionContent.SecretNamesEntry\x12J\n\x12included_variables\x18\x0b \x03(\x0b\x32..h9s.v1.RevisionContent.IncludedVariablesEntry\x1aH\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.h9s.v1.StoredVariable:\x02\x38\x01\x1a@\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.h9s.v1.StoredFile:\x02\x38\x01\x1a\x43\n\x0cLeftOutEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.h9s.v1.LeftOutPath:\x02\x38\x01\x1a\x32\n\x10SecretNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x38\n\x16IncludedVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"2\n\x0eStoredVariable\x12\r\n\x05value\x18\x01 \x01(\x0c\x12\x11\n\tencrypted\x18\x02 \x01(\x08\"g\n\nStoredFile\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\x0c\x12\x0c\n\x04mode\x18\x02 \x01(\r\x12\x16\n\tdecrypted\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x12\x14\n\x0c\x63onfidential\x18\x04 \x01(\x08\x42\x0c\n\n_decrypted\"0\n\x0bLeftOutPath\x12\x0c\n\x04type\x18\x01 \x01(\r\x12\x13\n\x0b\x66ingerprint\x18\x02 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1ah9s/v1/stack_history.proto\x12\x06h9s.v1\x1a\x18h9s/v1/docker_view.proto\"\xb4\x02\n\x0cStackHistory\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12(\n\trevisions\x18\x02 \x03(\x0b\x32\x15.h9s.v1.StackRevision\x12\x32\n\x07objects\x18\x03 \x03(\x0b\x32!.h9s.v1.StackHistory.ObjectsEntry\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12,\n\x04ties\x18\x05 \x03(\x0b\x32\x1e.h9s.v1.StackHistory.TiesEntry\x1a\x46\n\x0cObjectsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.h9s.v1.DeployedObject:\x02\x38\x01\x1a+\n\tTiesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"2\n\x0e\x44\x65ployedObject\x12\x0e\n\x06\x64igest\x18\x01 \x01(\t\x12\x10\n\x08replicas\x18\x02 \x01(\x05\"\xc7\x04\n\rStackRevision\x12\x0e\n\x06number\x18\x01 \x01(\x05\x12\x0c\n\x04time\x18\x02 \x01(\x03\x12\x0e\n\x06\x61uthor\x18\x03 \x01(\t\x12\x1e\n\x03git\x18\x04 \x01(\x0b\x32\x11.h9s.v1.GitOrigin\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\t\x12\x10\n\x08restored\x18\x06 \x01(\x05\x12\x0f\n\x07outcome\x18\x07 \x01(\t\x12\x0f\n\x07\x63hanges\x18\x08 \x03(\t\x12\x0b\n\x03gap\x18\t \x03(\t\x12\x35\n\x08services\x18\n \x03(\x0b\x32#.h9s.v1.StackRevision.ServicesEntry\x12\x0f\n\x07orphans\x18\x0b \x03(\t\x12%\n\x07options\x18\x0c \x01(\x0b\x32\x14.h9s.v1.StackOptions\x12\x17\n\x0f\x63ontent_secrets\x18\r \x03(\t\x12\x0e\n\x06\x66older\x18\x0e \x01(\t\x12\x0e\n\x06\x63opies\x18\x0f \x03(\t\x12\x13\n\x0b\x63opied_from\x18\x10 \x01(\t\x12\x18\n\x10repeats_previous\x18\x11 \x01(\x08\x12+\n\rupdate_policy\x18\x12 \x01(\x0b\x32\x14.h9s.v1.UpdatePolicy\x12\x1b\n\x13restored_checkpoint\x18\x13 \x01(\t\x12\x12\n\ncheckpoint\x18\x14 \x01(\t\x12\x18\n\x10\x66ollows_recovery\x18\x15 \x01(\x08\x1aH\n\rServicesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12&\n\x05value\x18\x02 \x01(\x0b\x32\x17.h9s.v1.RevisionService:\x02\x38\x01\"\xe4\x01\n\x0cUpdatePolicy\x12\x10\n\x08rehearse\x18\x01 \x01(\x08\x12\x13\n\x0bunrehearsed\x18\x02 \x03(\t\x12\x19\n\x11rehearsal_seconds\x18\x03 \x01(\x05\x12\x15\n\rno_checkpoint\x18\x04 \x01(\x08\x12\x32\n\x07volumes\x18\x05 \x03(\x0b\x32!.h9s.v1.UpdatePolicy.VolumesEntry\x12\x17\n\x0frolls_back_data\x18\x06 \x01(\x08\x1a.\n\x0cVolumesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"9\n\tGitOrigin\x12\x0c\n\x04sync\x18\x01 \x01(\t\x12\x0e\n\x06\x63ommit\x18\x02 \x01(\t\x12\x0e\n\x06\x66older\x18\x03 \x01(\t\"d\n\x0fRevisionService\x12\r\n\x05image\x18\x01 \x01(\t\x12\r\n\x05\x62uilt\x18\x02 \x01(\x08\x12\x14\n\x0cnew_image_at\x18\x03 \x01(\t\x12\x0e\n\x06\x64igest\x18\x04 \x01(\t\x12\r\n\x05plain\x18\x05 \x01(\x08\"\xf9\x05\n\x0fRevisionContent\x12\x11\n\tdirectory\x18\x01 \x01(\t\x12\x0c\n\x04home\x18\x02 \x01(\t\x12\x15\n\rcompose_files\x18\x03 \x03(\t\x12\x10\n\x08profiles\x18\x04 \x03(\t\x12\x14\n\x0cproject_name\x18\x05 \x01(\t\x12\x39\n\tvariables\x18\x06 \x03(\x0b\x32&.h9s.v1.RevisionContent.VariablesEntry\x12\x31\n\x05\x66iles\x18\x07 \x03(\x0b\x32\".h9s.v1.RevisionContent.FilesEntry\x12\x15\n\rempty_folders\x18\x08 \x03(\t\x12\x36\n\x08left_out\x18\t \x03(\x0b\x32$.h9s.v1.RevisionContent.LeftOutEntry\x12>\n\x0csecret_names\x18\n \x03(\x0b\x32(.h9s.v1.RevisionContent.SecretNamesEntry\x12J\n\x12included_variables\x18\x0b \x03(\x0b\x32..h9s.v1.RevisionContent.IncludedVariablesEntry\x1aH\n\x0eVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.h9s.v1.StoredVariable:\x02\x38\x01\x1a@\n\nFilesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12!\n\x05value\x18\x02 \x01(\x0b\x32\x12.h9s.v1.StoredFile:\x02\x38\x01\x1a\x43\n\x0cLeftOutEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\"\n\x05value\x18\x02 \x01(\x0b\x32\x13.h9s.v1.LeftOutPath:\x02\x38\x01\x1a\x32\n\x10SecretNamesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a\x38\n\x16IncludedVariablesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c:\x02\x38\x01\"2\n\x0eStoredVariable\x12\r\n\x05value\x18\x01 \x01(\x0c\x12\x11\n\tencrypted\x18\x02 \x01(\x08\"g\n\nStoredFile\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\x0c\x12\x0c\n\x04mode\x18\x02 \x01(\r\x12\x16\n\tdecrypted\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x12\x14\n\x0c\x63onfidential\x18\x04 \x01(\x08\x42\x0c\n\n_decrypted\"0\n\x0bLeftOutPath\x12\x0c\n\x04type\x18\x01 \x01(\r\x12\x13\n\x0b\x66ingerprint\x18\x02 \x01(\tb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -59,33 +59,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DEPLOYEDOBJECT']._serialized_start=375
   _globals['_DEPLOYEDOBJECT']._serialized_end=425
   _globals['_STACKREVISION']._serialized_start=428
-  _globals['_STACKREVISION']._serialized_end=985
-  _globals['_STACKREVISION_SERVICESENTRY']._serialized_start=913
-  _globals['_STACKREVISION_SERVICESENTRY']._serialized_end=985
-  _globals['_UPDATEPOLICY']._serialized_start=988
-  _globals['_UPDATEPOLICY']._serialized_end=1216
-  _globals['_UPDATEPOLICY_VOLUMESENTRY']._serialized_start=1170
-  _globals['_UPDATEPOLICY_VOLUMESENTRY']._serialized_end=1216
-  _globals['_GITORIGIN']._serialized_start=1218
-  _globals['_GITORIGIN']._serialized_end=1275
-  _globals['_REVISIONSERVICE']._serialized_start=1277
-  _globals['_REVISIONSERVICE']._serialized_end=1377
-  _globals['_REVISIONCONTENT']._serialized_start=1380
-  _globals['_REVISIONCONTENT']._serialized_end=2141
-  _globals['_REVISIONCONTENT_VARIABLESENTRY']._serialized_start=1824
-  _globals['_REVISIONCONTENT_VARIABLESENTRY']._serialized_end=1896
-  _globals['_REVISIONCONTENT_FILESENTRY']._serialized_start=1898
-  _globals['_REVISIONCONTENT_FILESENTRY']._serialized_end=1962
-  _globals['_REVISIONCONTENT_LEFTOUTENTRY']._serialized_start=1964
-  _globals['_REVISIONCONTENT_LEFTOUTENTRY']._serialized_end=2031
-  _globals['_REVISIONCONTENT_SECRETNAMESENTRY']._serialized_start=2033
-  _globals['_REVISIONCONTENT_SECRETNAMESENTRY']._serialized_end=2083
-  _globals['_REVISIONCONTENT_INCLUDEDVARIABLESENTRY']._serialized_start=2085
-  _globals['_REVISIONCONTENT_INCLUDEDVARIABLESENTRY']._serialized_end=2141
-  _globals['_STOREDVARIABLE']._serialized_start=2143
-  _globals['_STOREDVARIABLE']._serialized_end=2193
-  _globals['_STOREDFILE']._serialized_start=2195
-  _globals['_STOREDFILE']._serialized_end=2298
-  _globals['_LEFTOUTPATH']._serialized_start=2300
-  _globals['_LEFTOUTPATH']._serialized_end=2348
+  _globals['_STACKREVISION']._serialized_end=1011
+  _globals['_STACKREVISION_SERVICESENTRY']._serialized_start=939
+  _globals['_STACKREVISION_SERVICESENTRY']._serialized_end=1011
+  _globals['_UPDATEPOLICY']._serialized_start=1014
+  _globals['_UPDATEPOLICY']._serialized_end=1242
+  _globals['_UPDATEPOLICY_VOLUMESENTRY']._serialized_start=1196
+  _globals['_UPDATEPOLICY_VOLUMESENTRY']._serialized_end=1242
+  _globals['_GITORIGIN']._serialized_start=1244
+  _globals['_GITORIGIN']._serialized_end=1301
+  _globals['_REVISIONSERVICE']._serialized_start=1303
+  _globals['_REVISIONSERVICE']._serialized_end=1403
+  _globals['_REVISIONCONTENT']._serialized_start=1406
+  _globals['_REVISIONCONTENT']._serialized_end=2167
+  _globals['_REVISIONCONTENT_VARIABLESENTRY']._serialized_start=1850
+  _globals['_REVISIONCONTENT_VARIABLESENTRY']._serialized_end=1922
+  _globals['_REVISIONCONTENT_FILESENTRY']._serialized_start=1924
+  _globals['_REVISIONCONTENT_FILESENTRY']._serialized_end=1988
+  _globals['_REVISIONCONTENT_LEFTOUTENTRY']._serialized_start=1990
+  _globals['_REVISIONCONTENT_LEFTOUTENTRY']._serialized_end=2057
+  _globals['_REVISIONCONTENT_SECRETNAMESENTRY']._serialized_start=2059
+  _globals['_REVISIONCONTENT_SECRETNAMESENTRY']._serialized_end=2109
+  _globals['_REVISIONCONTENT_INCLUDEDVARIABLESENTRY']._serialized_start=2111
+  _globals['_REVISIONCONTENT_INCLUDEDVARIABLESENTRY']._serialized_end=2167
+  _globals['_STOREDVARIABLE']._serialized_start=2169
+  _globals['_STOREDVARIABLE']._serialized_end=2219
+  _globals['_STOREDFILE']._serialized_start=2221
+  _globals['_STOREDFILE']._serialized_end=2324
+  _globals['_LEFTOUTPATH']._serialized_start=2326
+  _globals['_LEFTOUTPATH']._serialized_end=2374
 # @@protoc_insertion_point(module_scope)

@@ -178,6 +178,7 @@ class StackRevision(_message.Message):
     UPDATE_POLICY_FIELD_NUMBER: _builtins.int
     RESTORED_CHECKPOINT_FIELD_NUMBER: _builtins.int
     CHECKPOINT_FIELD_NUMBER: _builtins.int
+    FOLLOWS_RECOVERY_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     """The first revision has the number 1."""
     time: _builtins.int
@@ -200,6 +201,8 @@ class StackRevision(_message.Message):
     """For a rollback that has also brought back data: the checkpoint."""
     checkpoint: _builtins.str
     """The SnapshotGroup with the data as it was before this revision's update."""
+    follows_recovery: _builtins.bool
+    """The cluster had taken back the revision before this one, and the version before that was running well."""
     @_builtins.property
     def git(self) -> Global___GitOrigin:
         """Set if its files come from Git."""
@@ -253,10 +256,11 @@ class StackRevision(_message.Message):
         update_policy: Global___UpdatePolicy | None = ...,
         restored_checkpoint: _builtins.str = ...,
         checkpoint: _builtins.str = ...,
+        follows_recovery: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["git", b"git", "options", b"options", "update_policy", b"update_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "checkpoint", b"checkpoint", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "repeats_previous", b"repeats_previous", "restored", b"restored", "restored_checkpoint", b"restored_checkpoint", "services", b"services", "time", b"time", "update_policy", b"update_policy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "author", b"author", "changes", b"changes", "checkpoint", b"checkpoint", "content_secrets", b"content_secrets", "copied_from", b"copied_from", "copies", b"copies", "folder", b"folder", "follows_recovery", b"follows_recovery", "gap", b"gap", "git", b"git", "number", b"number", "options", b"options", "orphans", b"orphans", "outcome", b"outcome", "repeats_previous", b"repeats_previous", "restored", b"restored", "restored_checkpoint", b"restored_checkpoint", "services", b"services", "time", b"time", "update_policy", b"update_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -3,8 +3,9 @@
 A workload outside the stack counts in these cases:
 
 1. It mounts one of the claims.
-2. It is on a shared network with one of the stack's services. Many stacks join a proxy's network only to be
-   reached, so on such a network it must also name one of those services.
+2. It is on a shared network with one of the stack's services. Many services join a network only so that a
+   proxy reaches them. So for a service that has routes, neither a proxy nor another service with routes
+   counts, nor anything on a proxy's network, unless it names that service.
 3. It names one of the stack's services as SERVICE.NAMESPACE.
 
 Names are looked for in commands and variables. Values that come from Secrets are not seen, and neither are
@@ -15,13 +16,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
 
 from h9s._pb.core_pb2 import Pod, PodSpec
+from h9s._pb.networking_pb2 import Ingress
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of, object_name
 from h9s.api.stacks import stack_names
 from h9s.api.stacks.shared_networks import joined_networks
-from h9s.api.stacks.stack_labels import SERVICE_LABEL, STACK_LABEL, is_proxy
+from h9s.api.stacks.stack_labels import ROUTING_LABEL, SERVICE_LABEL, STACK_LABEL, is_proxy
 from h9s.api.stacks.stack_volumes import is_helper
 from h9s.api.volumes import storage
 from h9s.api.workloads import pods
@@ -33,20 +36,46 @@ def other_users(
 ) -> list[str]:
     """Return the other users of a stack's claims, each with how it uses them.
 
-    `objects` are the cluster's workloads and pods, also the stack's own.
+    `objects` are the cluster's workloads, pods and Ingresses, also the stack's own.
     """
-    own: list[ApiObject] = []
-    others: list[ApiObject] = []
-    for each in filter(_stands_alone, objects):
-        is_own = (each.metadata.namespace, each.metadata.labels.get(STACK_LABEL)) == (namespace, stack)
-        (own if is_own else others).append(each)
-    proxies = [each for each in (*own, *others) if is_proxy(each.metadata)]
-    of_proxies = {name for each in proxies for name in joined_networks(each)}
+    objects = list(objects)
+    workloads = list(filter(_stands_alone, objects))
+    own = [each for each in workloads if _identity(each)[:2] == (namespace, stack)]
+    proxies = [each for each in workloads if is_proxy(each.metadata)]
+    routes = _Routes(
+        {
+            _identity(each)
+            for each in objects
+            if isinstance(each, Ingress) or ROUTING_LABEL in each.metadata.labels
+        },
+        {name for each in proxies for name in joined_networks(each)},
+    )
     found = set()
-    for other in others:
-        if not is_proxy(other.metadata) and (how := _use_by(other, namespace, claims, own, of_proxies)):
+    for other in workloads:
+        if _identity(other)[:2] != (namespace, stack) and (
+            how := _use_by(other, namespace, claims, own, routes)
+        ):
             found.add(f"{_title(other)} {how}")
     return sorted(found)
+
+
+class _Routes(NamedTuple):
+    """What serves visitors."""
+
+    #: The proxies, and the services that have routes, by `_identity`.
+    services: Collection[tuple[str, str, str]]
+    proxy_networks: Collection[str]
+
+    def explain(self, network: str, own: ApiObject, other: ApiObject) -> bool:
+        """Return whether two workloads may be on a network only for the sake of visitors."""
+        is_front = network in self.proxy_networks or _identity(other) in self.services
+        return _identity(own) in self.services and is_front
+
+
+def _identity(obj: ApiObject) -> tuple[str, str, str]:
+    """Return the namespace, the stack and the service of an object."""
+    labels = obj.metadata.labels
+    return obj.metadata.namespace, labels.get(STACK_LABEL, ""), labels.get(SERVICE_LABEL, "")
 
 
 def _stands_alone(obj: ApiObject) -> bool:
@@ -61,17 +90,19 @@ def _use_by(
     namespace: str,
     claims: Collection[str],
     own: Sequence[ApiObject],
-    of_proxies: Collection[str],
+    routes: _Routes,
 ) -> str:
     spec = _spec_of(other)
     is_neighbour = other.metadata.namespace == namespace
     if is_neighbour and (mounted := sorted(set(storage.claim_names(Pod(spec=spec))).intersection(claims))):
         return f"mounts volume {mounted[0]}"
+    if is_proxy(other.metadata):
+        return ""
     texts = "\n".join(_texts(spec))
     for workload in own:
         service = stack_names.object_name(workload.metadata.labels.get(SERVICE_LABEL, ""))
         shared = sorted(joined_networks(workload) & joined_networks(other))
-        if private := [name for name in shared if name not in of_proxies]:
+        if private := [name for name in shared if not routes.explain(name, workload, other)]:
             return f"shares the network {private[0]} with service {service}"
         if _names(texts, f"{service}.{namespace}") or ((shared or is_neighbour) and _names(texts, service)):
             return f"names service {service}"

@@ -19,8 +19,9 @@ The others go on, unless the group needs it (`needs`).
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
+from h9s._pb.core_pb2 import Pod
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, GroupVolume, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
@@ -28,6 +29,7 @@ from h9s.api.objects import controller_of
 from h9s.api.stacks.stack_names import digest
 from h9s.api.volumes import storage
 from h9s.api.volumes.snapshots import FAILED, PENDING, READY, STOPPING, SUCCEEDED, UNPACKING
+from h9s.api.workloads import pods
 from h9s.syntax.names import MAX_SUBDOMAIN, joined
 
 STAGING, STAGED, FREEZING, SAVING = "Staging", "Staged", "Freezing", "Saving"
@@ -175,3 +177,18 @@ def member_name(owner: str, claim: str) -> str:
     """Return the name of the ClaimSnapshot or ClaimRestore that a group or its restore makes for a claim."""
     name = f"{owner}-{claim}"
     return name if len(name) <= MAX_SUBDOMAIN else joined(name, digest(name), limit=MAX_SUBDOMAIN)
+
+
+def why_not_stoppable(users: Iterable[Pod], claims: Collection[str]) -> str:
+    """Return why a restore of these claims would fail at one of the pods, or "". A pod that does not restart
+    its containers would not come back after the stop."""
+    for pod in filter(pods.is_active, users):
+        mounted = sorted(set(storage.claim_names(pod)).intersection(claims))
+        if mounted and pod.spec.restart_policy in ("Never", "OnFailure"):
+            return f"pod {pod.metadata.name} uses volume {mounted[0]}, and would not start again after a stop"
+    return ""
+
+
+def keeps_archive(group: SnapshotGroup, node_name: str) -> bool:
+    """Return whether one of the group's archives is meant to be on the node."""
+    return any(node_name in (each.node_name, each.second_node_name) for each in remaining(group))

@@ -437,7 +437,9 @@ def _node_may_write(
             snapshot_groups.volumes_on(current, caller.name)
         )
     if kind is _GROUP_KIND and verb == api_pb2.Operation.DELETE:
-        return not isinstance(current, SnapshotGroup) or snapshot_groups.is_expendable(current)
+        return not isinstance(current, SnapshotGroup) or (
+            snapshot_groups.is_expendable(current) and snapshot_groups.keeps_archive(current, caller.name)
+        )
     if kind in _SNAPSHOT_KINDS and verb == api_pb2.Operation.UPDATE_STATUS:
         return (
             not isinstance(current, snapshots.SnapshotOrRestore)

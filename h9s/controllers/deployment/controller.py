@@ -9,17 +9,18 @@ from typing import ClassVar
 
 from h9s._pb import apps_pb2, core_pb2
 from h9s._pb.image_pulls_pb2 import ImagePull
+from h9s.api.kinds import ApiObject
 from h9s.api.objects import controller_of
 from h9s.api.workloads import pods
 from h9s.api.workloads.single_pods import is_kept_apart
 from h9s.client import operations
-from h9s.client.informer import Key
-from h9s.controllers.cluster import Cluster
+from h9s.client.informer import Key, key_of
+from h9s.controllers.cluster import Cluster, stack_keys
 from h9s.controllers.controller import Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, earliest
 from h9s.controllers.deployment import image_holds, revisions
 from h9s.controllers.deployment.decide import ObservedDeployment, decide
-from h9s.controllers.deployment.holds import Stops
+from h9s.controllers.deployment.holds import Hold, Stops
 from h9s.controllers.deployment.rollout import is_recreated
 from h9s.controllers.ending_pods import affected_pods, awaited_until, is_ending
 from h9s.controllers.stacks import holds
@@ -51,6 +52,7 @@ class DeploymentController(WorkloadController):
             Watch(self._cluster.pods, self._keys_of_ended_pod),
             Watch(self._cluster.nodes, self._keys_of_lost_node),
             Watch(self._cluster.cache.of(ImagePull), keys_of_old_and_new(image_holds.keys_of_pull)),
+            Watch(self._cluster.cache.of(ImagePull), keys_of_old_and_new(self._keys_of_held_stack)),
             *holds.watches(self._cluster, self._cluster.deployments_by_stack),
         )
 
@@ -66,11 +68,33 @@ class DeploymentController(WorkloadController):
             (pod, until) for pod in existing_pods if (until := self._awaited_until(deployment, pod)) > now
         ]
         awaited = tuple(pod for pod, _ in waits)
-        hold = holds.of_workload(self._cluster, deployment)
+        hold = self._hold_of_stack(deployment)
         decision = self._decide_after_images(ObservedDeployment(deployment, replica_sets, awaited, now, hold))
         if (soonest := min((until for _, until in waits), default=math.inf)) < math.inf:
             decision = replace(decision, requeue_after=earliest(decision.requeue_after, soonest - now))
         return decision
+
+    def _hold_of_stack(self, deployment: apps_pb2.Deployment) -> Hold | None:
+        """Return the hold of a checkpoint or restore. A checkpoint stops no service while any of them waits
+        for its images, because all would be down for that download."""
+        hold = holds.of_workload(self._cluster, deployment)
+        if hold is None or hold.stops is not Stops.REPLACED:
+            return hold
+        for each in self._siblings(deployment):
+            replica_sets = self._cluster.replica_sets_by_controller.get(each.metadata.uid)
+            pull = image_holds.awaited_pull(self._cluster, each, replica_sets)
+            if pull is not None and image_holds.hold_for(pull) is not None:
+                return replace(hold, stops=Stops.NONE)
+        return hold
+
+    def _siblings(self, member: ApiObject) -> list[apps_pb2.Deployment]:
+        """Return the Deployments of the stack that an object belongs to."""
+        return [each for key in stack_keys(member) for each in self._cluster.deployments_by_stack.get(key)]
+
+    def _keys_of_held_stack(self, pull: ImagePull) -> Iterable[Key]:
+        if holds.of_workload(self._cluster, pull) is None:
+            return ()
+        return map(key_of, self._siblings(pull))
 
     def _decide_after_images(self, observed: ObservedDeployment) -> Decision:
         """Decide on the Deployment. A hold for its images takes the place of that for a checkpoint, so that

@@ -52,24 +52,18 @@ class DesiredReplicaSets:
         """Scale the ReplicaSets in proportion to the Deployment's new size, without a rollout."""
         self.sizes = rollout.scaled_sizes(self.limits, self.new, self.old)
 
-    def hold_back(self, hold: Hold) -> bool:
-        """Size the ReplicaSets as the hold says. Return False if it does not concern this Deployment.
+    def hold_back(self, hold: Hold) -> None:
+        """Keep the rollout of the current template from beginning, and scale what ran before it.
 
         A rollout that is held has no new ReplicaSet, not even one that an earlier rollout has left. So the
         one with the highest revision is always the one that ran last.
         """
-        is_pending = revisions.is_pending(self.deployment, self.replica_sets)
-        if is_pending:
-            self.hold, self.new, self.old = hold, None, sorted(self.replica_sets, key=revisions.revision_of)
-        is_replaced_at_once = (
-            is_pending and not self.deployment.spec.paused and rollout.stops_all_at_once(self.deployment)
-        )
-        if hold.stops is Stops.ALL or (hold.stops is Stops.REPLACED and is_replaced_at_once):
-            self.sizes = {rs.metadata.uid: 0 for rs in self.replica_sets}
-            return True
-        if is_pending:
-            self.scale()
-        return is_pending
+        self.hold, self.new, self.old = hold, None, sorted(self.replica_sets, key=revisions.revision_of)
+        self.scale()
+
+    def stop(self) -> None:
+        """Scale all ReplicaSets to 0."""
+        self.sizes = {rs.metadata.uid: 0 for rs in self.replica_sets}
 
     def add(self, created: apps_pb2.ReplicaSet) -> None:
         """Create the ReplicaSet with the current template."""
@@ -217,8 +211,16 @@ def decide(observed: ObservedDeployment) -> Decision:
     if claimed.adopt or claimed.release:
         return Decision((operations.unchanged(deployment), *adopt_and_release(deployment, claimed)))
     desired = DesiredReplicaSets(deployment, list(claimed.held))
-    if observed.hold is not None and desired.hold_back(observed.hold):
-        return desired.decision(now=observed.now)
+    if (hold := observed.hold) is not None:
+        is_pending = revisions.is_pending(deployment, claimed.held)
+        is_replaced_at_once = is_pending and rollout.stops_all_at_once(deployment)
+        must_stop = hold.stops is Stops.ALL or (hold.stops is Stops.REPLACED and is_replaced_at_once)
+        if is_pending:
+            desired.hold_back(hold)
+        if must_stop:
+            desired.stop()
+        if is_pending or must_stop:
+            return desired.decision(now=observed.now)
     if deployment.spec.paused or rollout.is_scaling(desired.limits, claimed.held):
         # Halfway through a Recreate, all ReplicaSets have the size 0, and scaling would start the new one.
         # So scaling waits until the old pods are gone.

@@ -61,6 +61,8 @@ def is_recreated(deployment: apps_pb2.Deployment) -> bool:
 
 def stops_all_at_once(deployment: apps_pb2.Deployment) -> bool:
     """Return whether a rollout begins by stopping all old pods, as with a single pod and no surge."""
+    if deployment.spec.paused:
+        return False
     limits = limits_of(deployment)
     return is_recreated(deployment) or (not limits.max_surge and not limits.min_available)
 

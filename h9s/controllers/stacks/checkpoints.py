@@ -1,12 +1,24 @@
 """Notes in each checkpoint what has become of its update, restores it if its file asks for that, and deletes
 old checkpoints.
 
-1. An update is judged (`update_outcomes`) until it is up, or until the stack's next checkpoint.
-2. Data goes back by itself only if the first judgement is a failure, and at most an hour after the update. So
-   a service that breaks later never rewinds anything. It does not go back if the checkpoint is incomplete, or
-   if anybody else uses the data.
-3. The checkpoint of an update that is up stays for a week, and a stack keeps three of them. Any other stays
-   until it is ten revisions old, because it may be the last state before the damage.
+Only the stack's last checkpoint is judged (`update_outcomes`), and only while its services have the templates
+that the update gave them:
+
+| outcome | next outcome | when |
+|---|---|---|
+| none | Up | The services are up. |
+| none | NotUp | The update has failed. Only this step lets data go back by itself. |
+| none | Unknown | An hour has passed, or the services were changed again. |
+| NotUp, Unknown | Up | The services have come up after all, and no restore was begun. |
+| NotUp | RolledBack | The restore has succeeded. One that fails is tried again. |
+
+So a service that breaks later never rewinds anything. Nor does data go back if `_obstacle` finds a reason.
+
+A checkpoint that holds its update because it has failed is taken again a few times, since the cause may have
+been a machine that is back by now.
+
+The checkpoint of an update that is up stays for a week, and a stack keeps three of them. Any other stays
+until it is ten revisions old, because it may be the last state before the damage.
 """
 
 from __future__ import annotations
@@ -20,6 +32,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2
 from h9s._pb.apps_pb2 import Deployment, ReplicaSet
+from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
 from h9s.api import conditions
 from h9s.api.kinds import ApiObject
@@ -43,8 +56,10 @@ from h9s.controllers.stacks.update_outcomes import Failure, UpdatedStack
 _WATCHED_SECONDS = 3600.0
 #: For how long, and how many, checkpoints of updates that are up are kept for each stack.
 _KEPT_SECONDS, _KEPT_COUNT = 7 * 24 * 3600.0, 3
-#: How often a restore is tried, and the pause after one that has failed, as because a machine was lost.
-_MAX_RESTORES, _RETRY_SECONDS = 3, 30.0
+#: The pauses, in seconds, before a restore or a checkpoint that has failed is tried again. They outlast a
+#: reboot. Each attempt at a checkpoint interrupts a stack that works, so there are fewer.
+_RESTORE_PAUSES = (30, 30, 60, 120, 240, 480, 960)
+_CHECKPOINT_PAUSES = (60, 240, 960)
 _JOB_ENDS = ("Complete", "Failed")
 
 
@@ -77,7 +92,7 @@ def decide(state: CheckpointState) -> Decision:
             return _with_outcome(group, state, UNKNOWN, "the next update began before this one was up")
     if expired := _expired(state):
         return Decision(tuple(operations.delete_unchanged(each) for each in expired))
-    decision = _judge(latest, state) if latest.status.HasField("taken_time") else NOTHING_TO_DO
+    decision = _judge(latest, state) if latest.status.HasField("taken_time") else _retry(latest, state)
     if decision.operations:
         return decision
     until_expiry = [_KEPT_SECONDS - state.age(each.status.checkpoint.outcome_time) for each in _up(state)]
@@ -89,7 +104,7 @@ def _up(state: CheckpointState) -> list[SnapshotGroup]:
 
 
 def _expired(state: CheckpointState) -> list[SnapshotGroup]:
-    """Apply rule 3. A checkpoint that is being restored stays."""
+    """Return the checkpoints whose time is over. One that is being restored stays."""
     surplus = {each.metadata.uid for each in _up(state)[:-_KEPT_COUNT]}
     surplus |= {each.metadata.uid for each in state.checkpoints[:-KEPT_REVISIONS]}
     oldest_revision = state.checkpoints[-1].spec.checkpoint.revision - KEPT_REVISIONS
@@ -104,12 +119,31 @@ def _expired(state: CheckpointState) -> list[SnapshotGroup]:
     return expired
 
 
+def _retry(group: SnapshotGroup, state: CheckpointState) -> Decision:
+    """Put a new checkpoint in the place of one that has failed."""
+    retries = group.spec.checkpoint.retries
+    if group.status.phase != snapshots.FAILED or not 0 <= retries < len(_CHECKPOINT_PAUSES):
+        return NOTHING_TO_DO
+    if (wait := _CHECKPOINT_PAUSES[retries] - state.age(group.status.phase_time)) > 0:
+        return Decision(requeue_after=wait)
+    again = SnapshotGroup(spec=group.spec)
+    checkpoint = again.spec.checkpoint
+    checkpoint.first_name, checkpoint.retries = checkpoint.first_name or group.metadata.name, retries + 1
+    again.metadata.namespace = group.metadata.namespace
+    again.metadata.name = snapshot_groups.member_name(checkpoint.first_name, f"retry-{checkpoint.retries}")
+    again.metadata.labels.update(group.metadata.labels)
+    return Decision((operations.delete_unchanged(group), operations.create(again)))
+
+
 def _judge(group: SnapshotGroup, state: CheckpointState) -> Decision:
     known = group.status.checkpoint
     if known.outcome in (UP, ROLLED_BACK):
         return NOTHING_TO_DO
     if known.restores:
         return _follow_restore(group, state)
+    if update_outcomes.was_changed_since(state.stack, known.template_hashes):
+        cause = "its services were changed again before they were up"
+        return NOTHING_TO_DO if known.outcome else _with_outcome(group, state, UNKNOWN, cause)
     until_up = update_outcomes.seconds_until_up(state.stack, seconds_of(state.now))
     if until_up == 0:
         return _with_outcome(group, state, UP)
@@ -164,8 +198,11 @@ def _obstacle(group: SnapshotGroup, state: CheckpointState) -> str:
     """Return why the data must not go back by itself, or ""."""
     if missing := snapshot_groups.lacks(group):
         return f"the checkpoint lacks volume {missing[0].claim_name}"
-    if any(map(state.stack.is_renewed, state.stack.daemon_sets)):
-        return "the update has replaced a global service, which the cluster cannot take back"
+    if group.spec.checkpoint.irreversible:
+        return group.spec.checkpoint.irreversible
+    staying = [pod for pod in state.stack.pods if not state.stack.is_renewed(pod)]
+    if obstacle := snapshot_groups.why_not_stoppable(staying, [each.name for each in group.spec.claims]):
+        return obstacle
     if any(not snapshots.is_over(each) for each in state.restores.values()):
         return "somebody is restoring it"
     for name, replica_set in group.status.checkpoint.previous_replica_sets.items():
@@ -227,9 +264,9 @@ def _follow_restore(group: SnapshotGroup, state: CheckpointState) -> Decision:
     known, restore = group.status.checkpoint, state.restores.get(_restore_name(group))
     if restore is not None and restore.status.phase == snapshots.SUCCEEDED:
         return _with_outcome(group, state, ROLLED_BACK, known.message)
-    if restore is None or restore.status.phase != snapshots.FAILED or known.restores >= _MAX_RESTORES:
+    if restore is None or restore.status.phase != snapshots.FAILED or known.restores > len(_RESTORE_PAUSES):
         return NOTHING_TO_DO
-    if (wait := _RETRY_SECONDS - state.age(restore.status.phase_time)) > 0:
+    if (wait := _RESTORE_PAUSES[known.restores - 1] - state.age(restore.status.phase_time)) > 0:
         return Decision(requeue_after=wait)
     changed = copy.deepcopy(group)
     changed.status.checkpoint.restores += 1
@@ -260,17 +297,9 @@ class CheckpointController(Controller[Key]):
         if not checkpoints:
             return NOTHING_TO_DO
         checkpoints.sort(key=lambda it: (it.metadata.creation_timestamp.seconds, it.spec.checkpoint.revision))
-        deployments = cluster.deployments_by_stack.get(key)
-        stack = UpdatedStack(
-            set(checkpoints[-1].spec.checkpoint.services),
-            deployments,
-            cluster.daemon_sets_by_stack.get(key),
-            cluster.jobs_by_stack.get(key),
-            cluster.pods_by_stack.get(key),
-        )
-        replica_sets = (
-            rs for it in deployments for rs in cluster.replica_sets_by_controller.get(it.metadata.uid)
-        )
+        stack = update_outcomes.updated_stack(cluster, checkpoints[-1])
+        owned = (cluster.replica_sets_by_controller.get(each.metadata.uid) for each in stack.deployments)
+        replica_sets = [each for found in owned for each in found]
         return decide(
             CheckpointState(
                 checkpoints,
@@ -285,7 +314,8 @@ class CheckpointController(Controller[Key]):
     def _all_workloads(self) -> list[ApiObject]:
         cluster = self._cluster
         kinds = (cluster.deployments, cluster.stateful_sets, cluster.daemon_sets, cluster.cron_jobs)
-        return [each for kind in (*kinds, cluster.jobs, cluster.pods) for each in kind.items()]
+        others = (cluster.jobs, cluster.pods, cluster.cache.of(Ingress))
+        return [each for kind in (*kinds, *others) for each in kind.items()]
 
     def _keys_if_open(self, obj: ApiObject) -> Iterable[Key]:
         """Return the object's stack if one of its checkpoints may still get another outcome."""

@@ -20,10 +20,12 @@ from h9s.api.kinds import ApiObject
 from h9s.api.objects import eventual_controller_of
 from h9s.api.stacks import stack_labels
 from h9s.api.workloads import pods
+from h9s.api.workloads.pod_templates import TEMPLATE_HASH_LABEL, template_hash
 from h9s.client import operations
 from h9s.controllers.cluster import Cluster, stack_keys
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new
 from h9s.controllers.decision import Decision, EventNote, first_batch
+from h9s.controllers.deployment.holds import Hold
 from h9s.controllers.stacks import holds
 
 #: Namespace and name of a stack.
@@ -45,8 +47,8 @@ class ObservedStack:
     deployments: Sequence[apps_pb2.Deployment]
     jobs: Sequence[batch_pb2.Job]
     reported: Mapping[str, str]
-    #: The stack's update will not begin, so the version before it runs.
-    has_failed_hold: bool = False
+    #: Why the stack's update has not begun.
+    hold: Hold | None = None
 
 
 def decide(observed: ObservedStack) -> Decision:
@@ -71,21 +73,27 @@ def decide(observed: ObservedStack) -> Decision:
 
 
 def _awaited(observed: ObservedStack, pod: core_pb2.Pod) -> list[tuple[str, str]]:
-    """Return the pod's dependencies, without the tasks of an update that the pod is no part of.
-
-    The version before a failed update has had its own tasks long ago, and the new ones will never complete.
-    """
-    service = pod.metadata.labels.get(stack_labels.SERVICE_LABEL, "")
-    is_rolled_back = any(
-        _is_of(each, service) and stack_labels.is_rolled_back(each.metadata) for each in observed.deployments
-    )
-    is_earlier_version = is_rolled_back or observed.has_failed_hold
-    ignored = {
-        job.metadata.labels.get(stack_labels.SERVICE_LABEL)
-        for job in observed.jobs
-        if is_earlier_version or stack_labels.is_rolled_back(job.metadata)
-    }
+    """Return the pod's dependencies, without the tasks of another version, which will never complete."""
+    ignored = {_service_of(job) for job in observed.jobs if _is_of_other_version(job, pod, observed)}
     return [each for each in stack_labels.dependencies(pod).items() if each[0] not in ignored]
+
+
+def _is_of_other_version(job: batch_pb2.Job, pod: core_pb2.Pod, observed: ObservedStack) -> bool:
+    is_job_taken_back = stack_labels.is_rolled_back(job.metadata)
+    if observed.hold is not None:
+        # After a hold has failed, what ran last runs again. The tasks that it holds are not its own.
+        return observed.hold.has_failed and not (job.status.HasField("start_time") or is_job_taken_back)
+    for deployment in observed.deployments:
+        if _is_of(deployment, _service_of(pod)):
+            # A pod of the version that has failed keeps waiting until it is deleted.
+            current = template_hash(deployment.spec.template, deployment.status.collision_count)
+            is_current = pod.metadata.labels.get(TEMPLATE_HASH_LABEL) == current
+            return is_current and (is_job_taken_back or stack_labels.is_rolled_back(deployment.metadata))
+    return False
+
+
+def _service_of(obj: ApiObject) -> str:
+    return obj.metadata.labels.get(stack_labels.SERVICE_LABEL, "")
 
 
 def revision_of(pod: core_pb2.Pod) -> tuple[str, str]:
@@ -107,8 +115,10 @@ def _unmet(observed: ObservedStack, service: str, condition: str) -> str:
     for deployment in observed.deployments:
         is_current = deployment.status.observed_generation >= deployment.metadata.generation
         # Until the Deployment has a pod of its current template, its old pods may be about to go.
-        has_begun = observed.has_failed_hold or (is_current and deployment.status.updated_replicas)
-        if _is_of(deployment, service) and not has_begun:
+        is_settled = bool(observed.hold and observed.hold.has_failed)
+        if _is_of(deployment, service) and not (
+            is_settled or (is_current and deployment.status.updated_replicas)
+        ):
             return waiting
         # A pod that has done its work and stays ended meets every condition.
         if _is_of(deployment, service) and stack_labels.ended_pods(deployment.status.conditions):
@@ -163,14 +173,13 @@ class DependsOnController(Controller[StackKey]):
         found = cluster.pods_by_stack.get(key)
         waiting = {pod.metadata.uid for pod in found if stack_labels.dependencies(pod)}
         reported = {uid: text for uid, text in self._reported.pop(key, {}).items() if uid in waiting}
-        hold = holds.of_stack(cluster, key)
         decision = decide(
             ObservedStack(
                 found,
                 cluster.deployments_by_stack.get(key),
                 cluster.jobs_by_stack.get(key),
                 reported,
-                has_failed_hold=hold is not None and hold.has_failed,
+                holds.of_stack(cluster, key),
             )
         )
         if waiting:

@@ -4,10 +4,12 @@ The commit of an update writes the new templates, and also ends the pause of its
 GroupRestore. The controllers share one cache, so they see both at once, and no workload needs a mark:
 
 - No Deployment, DaemonSet or Job of the stack starts a pod of the new version.
-- For a checkpoint, the Deployments stop that the update would stop all at once anyway. The others go on.
-- While volumes are replaced, all Deployments stop.
+- Once a checkpoint is staged, the Deployments stop that the update would stop all at once anyway. The others
+  go on.
+- For a restore, all Deployments stop.
 
-If the checkpoint or the restore fails, the version before runs again, and the hold stays until the stack's
+If the checkpoint or the restore fails, what ran last runs again: the old version after a checkpoint, and the
+one that was to be rolled back after a restore. The hold stays until `checkpoints` tries again, or the stack's
 next update deletes the object.
 """
 
@@ -25,9 +27,8 @@ from h9s.api.workloads import pods
 from h9s.client.informer import Collection, Index
 from h9s.controllers.cluster import Cluster, stack_keys
 from h9s.controllers.controller import Watch
+from h9s.controllers.deployment import revisions, rollout
 from h9s.controllers.deployment.holds import Hold, Stops
-
-_NEXT_STEP = "the version before keeps running until the next deploy or rollback"
 
 
 def of_checkpoint(group: SnapshotGroup) -> Hold | None:
@@ -35,9 +36,11 @@ def of_checkpoint(group: SnapshotGroup) -> Hold | None:
     if not snapshot_groups.holds_update(group):
         return None
     if group.status.phase == snapshots.FAILED:
-        message = f"The update needs a checkpoint, which has failed ({group.status.message}): {_NEXT_STEP}."
+        cause = group.status.message
+        message = f"The update needs a checkpoint, which has failed ({cause}), so the old version runs on."
         return Hold(message, has_failed=True)
-    return Hold("The update waits for its checkpoint.", Stops.REPLACED)
+    is_staging = group.status.phase in (snapshots.PENDING, snapshot_groups.STAGING)
+    return Hold("The update waits for its checkpoint.", Stops.NONE if is_staging else Stops.REPLACED)
 
 
 def of_restore(restore: GroupRestore) -> Hold | None:
@@ -45,10 +48,9 @@ def of_restore(restore: GroupRestore) -> Hold | None:
     if not snapshot_groups.holds_update(restore):
         return None
     if restore.status.phase == snapshots.FAILED:
-        message = f"The data could not be restored ({restore.status.message}): {_NEXT_STEP}."
+        message = f"The data could not be restored ({restore.status.message}), so nothing was rolled back."
         return Hold(message, has_failed=True)
-    stops = Stops.ALL if restore.status.phase == snapshots.STOPPING else Stops.NONE
-    return Hold("The rollback waits for its data.", stops)
+    return Hold("The rollback waits for its data.", Stops.ALL)
 
 
 def of_stack(cluster: Cluster, key: Key) -> Hold | None:
@@ -88,18 +90,26 @@ def _hold_of(obj: SnapshotGroup | GroupRestore | None) -> Hold | None:
     return of_checkpoint(obj) if isinstance(obj, SnapshotGroup) else of_restore(obj)
 
 
-def is_stopping(cluster: Cluster, key: Key) -> bool:
-    """Return whether pods of the stack may still write although its update ends them."""
-    deployments = cluster.deployments_by_stack.get(key)
-    if any(each.status.observed_generation < each.metadata.generation for each in deployments):
-        return True
-    return any(_is_ending(cluster, pod) for pod in _live_pods(cluster, key))
+def has_yet_to_stop(cluster: Cluster, key: Key) -> bool:
+    """Return whether a Deployment that a checkpoint stops still asks for old pods."""
+    for deployment in cluster.deployments_by_stack.get(key):
+        replica_sets = cluster.replica_sets_by_controller.get(deployment.metadata.uid)
+        is_replaced = revisions.is_pending(deployment, replica_sets) and rollout.stops_all_at_once(deployment)
+        if is_replaced and any(each.spec.replicas for each in replica_sets):
+            return True
+    return False
 
 
-def runs_deployments(cluster: Cluster, key: Key) -> bool:
-    """Return whether a Deployment of the stack still has a pod that may write."""
+def ending_pods(cluster: Cluster, key: Key) -> list[Pod]:
+    """Return the stack's pods that may still write, although they are deleted or about to be."""
+    return [pod for pod in _live_pods(cluster, key) if _is_ending(cluster, pod)]
+
+
+def is_running(cluster: Cluster, key: Key) -> bool:
+    """Return whether a pod that a restore stops may still write."""
     owners = (controller_of(pod) for pod in _live_pods(cluster, key))
-    return any(owner is not None and owner.kind == "ReplicaSet" for owner in owners)
+    runs_deployment = any(owner is not None and owner.kind == "ReplicaSet" for owner in owners)
+    return runs_deployment or bool(ending_pods(cluster, key))
 
 
 def _live_pods(cluster: Cluster, key: Key) -> Iterable[Pod]:

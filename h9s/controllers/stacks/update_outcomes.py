@@ -1,4 +1,4 @@
-"""Judges whether the update that a checkpoint was taken for is up, or has failed. Pure.
+"""Judges whether the update that a checkpoint was taken for is up, or has failed.
 
 Only the services that the update gave new pods are judged. A failure can make data go back, so it must be the
 update's own, and not that of a machine:
@@ -10,19 +10,22 @@ update's own, and not that of a machine:
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from h9s._pb.apps_pb2 import DaemonSet, Deployment
 from h9s._pb.batch_pb2 import Job
 from h9s._pb.core_pb2 import Pod
+from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s.api import conditions
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import is_controlled_by
 from h9s.api.stacks import stack_labels
 from h9s.api.stacks.stopped_services import is_stopped
 from h9s.api.workloads import pods
+from h9s.api.workloads.pod_templates import template_hash
+from h9s.controllers.cluster import Cluster, stack_keys
 from h9s.controllers.deployment import status
 
 #: The containers of an update that is up have run for this long.
@@ -57,6 +60,32 @@ class UpdatedStack:
     def has_running_task(self) -> bool:
         """Whether a task of the update that is meant to end has not ended yet."""
         return any(self.is_renewed(job) and job.status.active and not _is_one_off(job) for job in self.jobs)
+
+
+def updated_stack(cluster: Cluster, checkpoint: SnapshotGroup) -> UpdatedStack:
+    """Return the stack of a checkpoint, from the cache."""
+    [key] = stack_keys(checkpoint)
+    return UpdatedStack(
+        set(checkpoint.spec.checkpoint.services),
+        cluster.deployments_by_stack.get(key),
+        cluster.daemon_sets_by_stack.get(key),
+        cluster.jobs_by_stack.get(key),
+        cluster.pods_by_stack.get(key),
+    )
+
+
+def template_hashes(stack: UpdatedStack) -> dict[str, str]:
+    """Return a hash of the template of each of the update's services."""
+    workloads: list[Deployment | DaemonSet | Job] = [*stack.deployments, *stack.daemon_sets, *stack.jobs]
+    return {service_of(it): template_hash(it.spec.template) for it in workloads if stack.is_renewed(it)}
+
+
+def was_changed_since(stack: UpdatedStack, hashes: Mapping[str, str]) -> bool:
+    """Return whether a later change has replaced or removed one of the update's services. What the stack does
+    then says nothing about the update. The cluster's own rollback is no such change."""
+    current = template_hashes(stack)
+    rolled_back = {service_of(it) for it in stack.deployments if stack_labels.is_rolled_back(it.metadata)}
+    return any(current.get(name) != value and name not in rolled_back for name, value in hashes.items())
 
 
 def service_of(obj: ApiObject) -> str:

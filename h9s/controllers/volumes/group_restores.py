@@ -36,10 +36,10 @@ from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new, w
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 from h9s.controllers.stacks import holds
 from h9s.controllers.volumes import new_volumes, restores
-from h9s.controllers.volumes.groups import ABANDONED_SECONDS
+from h9s.controllers.volumes.groups import ABANDONED_SECONDS, STOPPING_SECONDS
 from h9s.controllers.volumes.new_volumes import RestoreState
 from h9s.controllers.volumes.snapshots import unfinished
-from h9s.errors import RefusedError
+from h9s.errors import AdmissionError, ForbiddenError, RefusedError
 from h9s.syntax.names import MAX_SUBDOMAIN, joined
 
 #: How long a restore that is over stays, unless it holds the update of a stack.
@@ -61,12 +61,16 @@ class GroupRestoreState:
     revision: int = 0
     #: Whether services of its stack may still write.
     is_stack_running: bool = False
+    #: Why the claims that would keep the old volumes could not be created, as because of a quota.
+    kept_claims_refusal: str = ""
 
 
 def decide(state: GroupRestoreState) -> Decision:
     """Return the next commit of a restore."""
     restore = state.restore
     seconds_left = _seconds_left(state)
+    if seconds_left == 0 and restore.status.phase == STOPPING:
+        return _failure(state, f"its pods have not stopped within {STOPPING_SECONDS / 60:g} minutes")
     if seconds_left == 0:
         return Decision((operations.delete_unchanged(restore),))
     if snapshots.is_over(restore):
@@ -83,9 +87,11 @@ def decide(state: GroupRestoreState) -> Decision:
 
 
 def _seconds_left(state: GroupRestoreState) -> float | None:
-    """Return in how many seconds the restore is deleted, or None if it stays."""
+    """Return how long the restore may stay in its phase, or None if that has no limit."""
     restore = state.restore
-    if restore.spec.paused and restore.status.phase in (UNPACKED, FAILED):
+    if restore.status.phase == STOPPING:
+        limit = STOPPING_SECONDS
+    elif restore.spec.paused and restore.status.phase in (UNPACKED, FAILED):
         limit = ABANDONED_SECONDS
     elif snapshots.is_over(restore) and not snapshot_groups.holds_update(restore):
         limit = _KEPT_SECONDS
@@ -103,6 +109,8 @@ def _start(state: GroupRestoreState) -> Decision:
         raise RefusedError(f"snapshot group {group.metadata.name!r} has failed: {group.status.message}")
     if group.status.phase != READY:
         return NOTHING_TO_DO
+    if state.kept_claims_refusal:
+        raise RefusedError(f"the volumes that it replaces could not be kept: {state.kept_claims_refusal}")
     changed = _in_phase(state, UNPACKING)
     stamp = time.strftime("%Y%m%d-%H%M%S", time.gmtime(state.now.seconds))
     creations = []
@@ -263,20 +271,34 @@ class GroupRestoreController(Controller[Key]):
             member = self._members.get(namespace, claim.restore_name)
             if member is not None and is_controlled_by(member, restore):
                 members[claim.name] = restores.state_of(member, cluster)
-        return decide(
-            GroupRestoreState(
-                restore,
-                group,
-                {each.metadata.name: each for each in claims if each is not None},
-                members,
-                now_timestamp(self._clock),
-                cluster.cache.revision,
-                is_stack_running=any(
-                    holds.runs_deployments(cluster, stack) or holds.is_stopping(cluster, stack)
-                    for stack in stack_keys(restore)
-                ),
-            )
+        state = GroupRestoreState(
+            restore,
+            group,
+            {each.metadata.name: each for each in claims if each is not None},
+            members,
+            now_timestamp(self._clock),
+            cluster.cache.revision,
+            is_stack_running=any(holds.is_running(cluster, stack) for stack in stack_keys(restore)),
         )
+        if restore.status.phase == PENDING and group is not None and group.status.phase == READY:
+            state = replace(state, kept_claims_refusal=await self._try_kept_claims(state, group))
+        return decide(state)
+
+    async def _try_kept_claims(self, state: GroupRestoreState, group: SnapshotGroup) -> str:
+        """Return why the cluster would refuse the claims that keep the old volumes, or "". That must be known
+        before any pod stops."""
+        samples = []
+        for volume in snapshot_groups.remaining(group):
+            claim = state.claims.get(volume.claim_name)
+            if claim is not None and not host_folders.is_tie(claim):
+                samples.append(snapshot_groups.kept_claim(claim, "", state.restore.spec.stack))
+                samples[-1].metadata.generate_name = "replaced-"
+        try:
+            if samples:
+                await self._client.commit([operations.create(each) for each in samples], dry_run=True)
+        except (ForbiddenError, AdmissionError) as error:
+            return error.message
+        return ""
 
     def _restores_of_stack(self, obj: ApiObject) -> Iterable[Key]:
         return [key_of(it) for stack in stack_keys(obj) for it in self._cluster.restores_by_stack.get(stack)]

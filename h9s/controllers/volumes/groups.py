@@ -8,18 +8,18 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb import api_pb2
-from h9s._pb.snapshot_groups_pb2 import GroupVolume, SnapshotGroup
+from h9s._pb.snapshot_groups_pb2 import CheckpointStatus, GroupVolume, SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
 from h9s.api.kinds import ApiObject
 from h9s.api.objects import Key, controller_of, is_controlled_by, key_of, new_controller_ref
 from h9s.api.stacks import updates
-from h9s.api.volumes import snapshot_groups, snapshots
+from h9s.api.volumes import snapshot_groups, snapshots, storage
 from h9s.api.volumes.snapshot_groups import FREEZING, SAVED, SAVING, STAGED, STAGING, TAKEN
 from h9s.api.volumes.snapshots import FAILED, PENDING, READY, STOPPING
 from h9s.client import operations
@@ -28,16 +28,18 @@ from h9s.controllers.cluster import Cluster, stack_keys
 from h9s.controllers.controller import Controller, Watch, keys_of_old_and_new, watch_own
 from h9s.controllers.decision import NOTHING_TO_DO, Decision, EventNote
 from h9s.controllers.deployment import revisions
-from h9s.controllers.stacks import holds
+from h9s.controllers.stacks import holds, update_outcomes
 from h9s.controllers.volumes.snapshots import Surroundings, started
 from h9s.errors import RefusedError
 
 #: A paused group or restore whose caller has not gone on for this long is deleted.
 ABANDONED_SECONDS = 120.0
-#: How long a new group waits for another one that is taking the same claims.
+#: How long a group that nobody has asked for waits for another one that is taking the same claims.
 _RIVAL_SECONDS = 120.0
 #: After this long, pods that are still ending are frozen like the others.
-_STOPPING_SECONDS = 900.0
+STOPPING_SECONDS = 900.0
+#: How long pods without a volume are waited for. They write through other services, which may be down by now.
+_CLIENT_SECONDS = 15.0
 #: How long the nodes may need to take their volumes if nobody has asked for any of them, and otherwise.
 _CHEAP_FREEZING_SECONDS, _FREEZING_SECONDS = 30.0, 600.0
 
@@ -54,10 +56,11 @@ class GroupState:
     now: Timestamp
     #: Whether another group is taking one of the claims.
     has_rival: bool = False
-    #: For a checkpoint: whether pods that its update ends may still write.
+    #: For a checkpoint: whether its update has yet to end pods with volumes, and pods without any.
     is_stopping: bool = False
-    #: For a checkpoint: the ReplicaSet that runs, for each Deployment whose rollout it holds.
-    previous_replica_sets: Mapping[str, str] = field(default_factory=dict)
+    has_ending_clients: bool = False
+    #: For a checkpoint: the versions before and after its update, which `checkpoints` needs to judge it.
+    versions: CheckpointStatus = field(default_factory=CheckpointStatus)
 
     @property
     def phase_seconds(self) -> float:
@@ -70,15 +73,16 @@ class GroupState:
 def decide(state: GroupState) -> Decision:
     """Return the next commit of a group."""
     group, phase = state.group, state.group.status.phase
-    if group.spec.paused and phase in (STAGED, READY, FAILED) and state.phase_seconds >= ABANDONED_SECONDS:
+    if group.spec.paused and phase in (STAGED, READY, FAILED) and _seconds_left(state) == 0:
         return Decision((operations.delete_unchanged(group),))
     changed = copy.deepcopy(group)
     writes: list[api_pb2.Operation] = []
     if snapshots.predates_cluster_restore(group, next(iter(state.around.values())).revision):
         _fail(changed, state, "it was unfinished when the cluster was restored, and will not be retried")
     elif phase == PENDING:
-        if state.has_rival and state.phase_seconds < _RIVAL_SECONDS:
-            return Decision(requeue_after=_RIVAL_SECONDS - state.phase_seconds)
+        # Nodes give up on cheap volumes by themselves, so such a group cannot wait for ever.
+        if state.has_rival and _seconds_left(state) != 0:
+            return Decision(requeue_after=_seconds_left(state))
         writes += _start(changed, state)
     elif phase != FAILED:
         for volume in snapshot_groups.remaining(changed):
@@ -112,6 +116,7 @@ def _start(group: SnapshotGroup, state: GroupState) -> list[api_pb2.Operation]:
             volume.state, volume.message = FAILED, error.message
             continue
         volume.node_name, volume.volume_name = member.status.node_name, member.status.volume_name
+        volume.second_node_name = member.spec.node_name
         writes += [operations.create(member), operations.update_status(member)]
     _enter(group, STAGING, state)
     return writes
@@ -147,7 +152,11 @@ def _observe(volume: GroupVolume, group: SnapshotGroup, state: GroupState) -> No
     elif member.status.phase == READY:
         volume.state, volume.size_bytes = SAVED, member.status.size_bytes
         volume.message = _where_missing(member, group, around)
-    elif volume.state != TAKEN and group.status.phase == FREEZING and _seconds_left(state) == 0:
+    elif volume.state == TAKEN:
+        return
+    elif around.claim is None or around.claim.spec.volume_name != volume.volume_name:
+        volume.state, volume.message = FAILED, "its claim got another volume meanwhile"
+    elif group.status.phase == FREEZING and _seconds_left(state) == 0:
         volume.state, volume.message = FAILED, f"node {volume.node_name!r} has not taken it in time"
 
 
@@ -167,7 +176,7 @@ def _where_missing(member: ClaimSnapshot, group: SnapshotGroup, around: Surround
 
 
 def _advance(group: SnapshotGroup, state: GroupState) -> None:
-    """Go through the phases that are complete, in place."""
+    """Go through the phases that are complete, in place. `state.group` is the group before this decision."""
     status = group.status
     # A checkpoint that was taken cannot hold its update back any more, and keeps what it has.
     may_fail = not (snapshot_groups.is_checkpoint(group) and snapshot_groups.is_taken(state.group))
@@ -179,9 +188,9 @@ def _advance(group: SnapshotGroup, state: GroupState) -> None:
         _enter(group, STAGED, state)
     if status.phase == STAGED and not group.spec.paused:
         _enter(group, STOPPING, state)
-    is_overdue = state.group.status.phase == STOPPING and _seconds_left(state) == 0
-    if status.phase == STOPPING and (not state.is_stopping or not states or is_overdue):
-        status.checkpoint.previous_replica_sets.update(state.previous_replica_sets)
+    if status.phase == STOPPING and not (states and _awaits_pods(state)):
+        if snapshot_groups.is_checkpoint(group):
+            status.checkpoint.MergeFrom(state.versions)
         _enter(group, FREEZING, state)
     if status.phase == FREEZING and states <= {TAKEN, SAVED}:
         # The instant was a little earlier: just after the phase began.
@@ -189,6 +198,13 @@ def _advance(group: SnapshotGroup, state: GroupState) -> None:
         _enter(group, SAVING, state)
     if status.phase == SAVING and states <= {SAVED}:
         _enter(group, READY, state)
+
+
+def _awaits_pods(state: GroupState) -> bool:
+    """Return whether a checkpoint waits for the pods that its update ends."""
+    if not (state.is_stopping or state.has_ending_clients):
+        return False
+    return state.group.status.phase != STOPPING or _seconds_left(state) != 0
 
 
 def _enter(group: SnapshotGroup, phase: str, state: GroupState) -> None:
@@ -214,8 +230,10 @@ def _refused(state: GroupState, message: str) -> Decision:
 def _seconds_left(state: GroupState) -> float | None:
     """Return how long the group may stay in its phase, or None if that has no limit."""
     group = state.group
-    if group.status.phase == STOPPING:
-        limit = _STOPPING_SECONDS
+    if group.status.phase == PENDING and snapshot_groups.is_cheap_only(group):
+        limit = _RIVAL_SECONDS
+    elif group.status.phase == STOPPING:
+        limit = STOPPING_SECONDS if state.is_stopping else _CLIENT_SECONDS
     elif group.status.phase == FREEZING:
         limit = _CHEAP_FREEZING_SECONDS if snapshot_groups.is_cheap_only(group) else _FREEZING_SECONDS
     elif group.spec.paused and group.status.phase in (STAGED, READY, FAILED):
@@ -248,6 +266,7 @@ class SnapshotGroupController(Controller[Key]):
     """The controller of SnapshotGroups. Its keys are their namespaces and names."""
 
     name: ClassVar[str] = "snapshotgroup"
+    workers: ClassVar[int] = 1
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
@@ -273,37 +292,50 @@ class SnapshotGroupController(Controller[Key]):
         for claim in claims:
             if member := self._snapshots.get(namespace, snapshot_groups.member_name(key[1], claim)):
                 members[claim] = member
-        stacks = stack_keys(group) if group.status.phase in (STAGING, STAGED, STOPPING) else ()
-        return decide(
-            GroupState(
-                group,
-                {claim: Surroundings.of_claim(namespace, claim, cluster) for claim in claims},
-                members,
-                now_timestamp(self._clock),
-                has_rival=group.status.phase == PENDING and self._has_rival(group),
-                is_stopping=any(holds.is_stopping(cluster, stack) for stack in stacks),
-                previous_replica_sets=self._previous_replica_sets(stacks[0]) if stacks else {},
-            )
+        state = GroupState(
+            group,
+            {claim: Surroundings.of_claim(namespace, claim, cluster) for claim in claims},
+            members,
+            now_timestamp(self._clock),
+            has_rival=group.status.phase == PENDING and self._has_rival(group),
         )
+        if snapshot_groups.holds_update(group) and group.status.phase in (STAGING, STAGED, STOPPING):
+            state = self._with_stack(state)
+        return decide(state)
 
     def _has_rival(self, group: SnapshotGroup) -> bool:
-        """Two groups that wait for each other's volumes on two nodes would never end."""
+        """Return whether another group has one of the claims first. Two groups that wait for each other's
+        volumes on two nodes would never end."""
         claims = {each.name for each in group.spec.claims}
-        return any(
-            other.metadata.namespace == group.metadata.namespace
-            and other.status.phase in (STAGING, STAGED, STOPPING, FREEZING)
-            and any(each.name in claims for each in other.spec.claims)
-            for other in self._groups.items()
-        )
+        for other in self._groups.items():
+            is_older = int(other.metadata.resource_version) < int(group.metadata.resource_version)
+            is_first = other.status.phase in (STAGING, STAGED, STOPPING, FREEZING) or (
+                other.status.phase == PENDING and is_older
+            )
+            is_near = other.metadata.namespace == group.metadata.namespace
+            if is_first and is_near and any(each.name in claims for each in other.spec.claims):
+                return True
+        return False
 
-    def _previous_replica_sets(self, stack: Key) -> dict[str, str]:
-        found = {}
-        for deployment in self._cluster.deployments_by_stack.get(stack):
-            replica_sets = self._cluster.replica_sets_by_controller.get(deployment.metadata.uid)
+    def _with_stack(self, state: GroupState) -> GroupState:
+        """Add what a checkpoint depends on until it freezes."""
+        cluster = self._cluster
+        [key] = stack_keys(state.group)
+        stack = update_outcomes.updated_stack(cluster, state.group)
+        versions = CheckpointStatus(template_hashes=update_outcomes.template_hashes(stack))
+        for deployment in stack.deployments:
+            replica_sets = cluster.replica_sets_by_controller.get(deployment.metadata.uid)
             if revisions.is_pending(deployment, replica_sets):
                 last = max(replica_sets, key=revisions.revision_of, default=None)
-                found[deployment.metadata.name] = "" if last is None else last.metadata.name
-        return found
+                versions.previous_replica_sets[deployment.metadata.name] = last.metadata.name if last else ""
+        ending = holds.ending_pods(cluster, key)
+        has_ending_writers = any(any(storage.claim_names(pod)) for pod in ending)
+        return replace(
+            state,
+            is_stopping=has_ending_writers or holds.has_yet_to_stop(cluster, key),
+            has_ending_clients=bool(ending),
+            versions=versions,
+        )
 
     def _pending(self) -> list[Key]:
         return [key_of(each) for each in self._groups.items() if each.status.phase == PENDING]

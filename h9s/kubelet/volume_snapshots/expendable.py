@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import NoReturn
 
 from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
-from h9s._pb.snapshots_pb2 import ClaimSnapshot
+from h9s._pb.snapshots_pb2 import ClaimRestore, ClaimSnapshot
 from h9s.api.objects import controller_of, key_of
-from h9s.api.volumes import snapshot_groups
+from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.client.client import Client
 from h9s.client.informer import Collection
 from h9s.concurrency.periods import until_next
@@ -29,18 +29,20 @@ _CHECK_SECONDS = 10.0
 
 
 class ExpendableCheckpoints:
-    """The archives on one node that may go. `is_short` returns whether its disk runs low."""
+    """The archives on one node that may go. `is_short` returns whether its disk would run low with so many
+    more bytes."""
 
     def __init__(
         self,
         client: Client,
         store: VolumeSnapshotStore,
         groups: Collection[SnapshotGroup],
-        snapshots: Collection[ClaimSnapshot],
-        is_short: Callable[[], Awaitable[bool]],
+        members: Collection[ClaimSnapshot],
+        restores: Collection[ClaimRestore],
+        is_short: Callable[[int], Awaitable[bool]],
     ) -> None:
         self._client, self._store, self._is_short = client, store, is_short
-        self._groups, self._snapshots = groups, snapshots
+        self._groups, self._snapshots, self._restores = groups, members, restores
         #: The groups whose archives were removed, and whose objects have yet to be deleted. The disk is freed
         #: first, because an apiserver on it may need the room for the deletion.
         self._gutted: list[SnapshotGroup] = []
@@ -58,21 +60,38 @@ class ExpendableCheckpoints:
     async def give_way(self) -> bool:
         """Remove checkpoints while the disk is short, and return whether any went. Raises OSError."""
         has_removed = False
-        while self._candidates() and await self._is_short() and await self.remove_oldest():
-            has_removed = True
+        for group in self._candidates():
+            if await self._is_short(0):
+                has_removed |= await self._remove(group)
         return has_removed
 
-    async def remove_oldest(self) -> bool:
-        """Remove the archives of one checkpoint, and return whether there was one. Raises OSError."""
-        for group in self._candidates():
-            if await in_thread(_remove, self._archives_of(group)):
-                logger.warning("removed checkpoint %s/%s, because the disk has no room", *key_of(group))
-                self._gutted.append(group)
-                return True
-        return False
+    async def make_room(self, size_bytes: int, new: SnapshotGroup) -> None:
+        """Remove earlier checkpoints of a new one's stack, if that makes room for so many bytes. Raises
+        OSError."""
+        own = [each for each in self._candidates() if _stack_of(each) == _stack_of(new)]
+        if not own or await self._is_short(size_bytes - sum(map(snapshot_groups.size_of, own))):
+            return
+        for group in own:
+            if await self._is_short(size_bytes):
+                await self._remove(group)
+
+    async def _remove(self, group: SnapshotGroup) -> bool:
+        """Remove this node's archives of a checkpoint, and return whether it had any."""
+        if not await in_thread(_unlink, self._archives_of(group)):
+            return False
+        logger.warning("removed checkpoint %s/%s, because the disk has no room", *key_of(group))
+        self._gutted.append(group)
+        return True
 
     def _candidates(self) -> list[SnapshotGroup]:
-        expendable = filter(snapshot_groups.is_expendable, self._groups.items())
+        """Return the checkpoints that may go, the oldest first. One that is being restored must stay."""
+        restores = (each for each in self._restores.items() if not snapshots.is_over(each))
+        in_use = {(each.metadata.namespace, each.spec.snapshot_name) for each in restores}
+        expendable = [
+            group
+            for group in filter(snapshot_groups.is_expendable, self._groups.items())
+            if in_use.isdisjoint((group.metadata.namespace, it.snapshot_name) for it in group.status.volumes)
+        ]
         return sorted(expendable, key=lambda each: each.status.taken_time.seconds)
 
     def _archives_of(self, group: SnapshotGroup) -> list[Path]:
@@ -95,7 +114,11 @@ class ExpendableCheckpoints:
             del self._gutted[0]
 
 
-def _remove(archives: list[Path]) -> bool:
+def _stack_of(group: SnapshotGroup) -> tuple[str, str]:
+    return group.metadata.namespace, group.spec.checkpoint.stack
+
+
+def _unlink(archives: list[Path]) -> bool:
     """Remove those of the archives that this node has, and return whether there were any."""
     present = [each for each in archives if each.exists()]
     for archive in present:

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Callable, Collection, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
@@ -48,6 +49,7 @@ from h9s.kubelet.volume_snapshots.claim_users import ClaimUsers
 from h9s.kubelet.volume_snapshots.expendable import ExpendableCheckpoints
 from h9s.kubelet.volume_snapshots.jobs import Jobs, archive_label, cause_of
 from h9s.kubelet.volume_snapshots.store import VolumeSnapshotStore
+from h9s.presentation.snapshot_groups import archive_size
 from h9s.syntax.quantity import format_bytes
 
 logger = logging.getLogger(__name__)
@@ -147,47 +149,37 @@ class GroupJobs:
         if volume.state not in (STAGING, STAGED):
             raise RefusedError("it was restarted before the snapshot was written")
         if snapshot_groups.policy_of(group, volume.claim_name) != IF_CHEAP:
-            return await self._stage_with_room(snapshot, blocks)
+            return await self._stage_if_it_fits(group, snapshot, blocks, math.inf, math.inf)
         try:
             async with time_limit(began + _CHEAP_STAGING_SECONDS - self._clock.monotonic()) as limit:
-                await self._require_cheap(snapshot)
-                return await self._stage_with_room(snapshot, blocks)
+                return await self._stage_if_it_fits(group, snapshot, blocks, CHEAP_BYTES, CHEAP_FILES)
         except TimeoutError:
             if not limit.expired():
                 raise
             raise _NotCheapError(f"it was not copied within {_CHEAP_STAGING_SECONDS:g} seconds") from None
 
-    async def _require_cheap(self, snapshot: ClaimSnapshot) -> None:
-        async with self._jobs.opened(
-            await self._jobs.volume(snapshot, snapshot.status.volume_name)
-        ) as folder:
-            size_bytes, files = await in_thread(archives.measure, folder, CHEAP_BYTES, CHEAP_FILES)
-        if size_bytes > CHEAP_BYTES:
-            raise _NotCheapError(f"it has more than {format_bytes(CHEAP_BYTES)}")
-        if files > CHEAP_FILES:
-            raise _NotCheapError(f"it has more than {CHEAP_FILES:,} files")
-
-    async def _stage_with_room(self, snapshot: ClaimSnapshot, blocks: AsyncExitStack) -> StagedVolume:
-        """Stage a volume. If the disk is too full for that, the checkpoints of earlier updates make room."""
+    async def _stage_if_it_fits(
+        self,
+        group: SnapshotGroup,
+        snapshot: ClaimSnapshot,
+        blocks: AsyncExitStack,
+        most_bytes: float,
+        most_files: float,
+    ) -> StagedVolume:
+        """Stage a volume that is within the limits, and whose archive will have room. That must be known now,
+        and not only after the update has begun."""
         volume = await self._jobs.volume(snapshot, snapshot.status.volume_name)
-        while True:
-            try:
-                if snapshot.status.replicated_bytes:
-                    await self._require_room_for_archive(snapshot)
-                return await blocks.enter_async_context(self._captures.staged(volume))
-            except DiskFullError:
-                if not await self._expendable.remove_oldest():
-                    raise
-
-    async def _require_room_for_archive(self, snapshot: ClaimSnapshot) -> None:
-        """Raise DiskFullError now, and not after the update has begun. For a local volume, its staging does
-        that."""
-        async with self._jobs.opened(
-            await self._jobs.volume(snapshot, snapshot.status.volume_name)
-        ) as folder:
-            size_bytes, _ = await in_thread(archives.measure, folder)
+        async with self._jobs.opened(volume) as folder:
+            size_bytes, files = await in_thread(archives.measure, folder, most_bytes, most_files)
+        if size_bytes > most_bytes:
+            raise _NotCheapError(f"it has more than {format_bytes(int(most_bytes))}")
+        if files > most_files:
+            raise _NotCheapError(f"it has more than {most_files:,} files")
+        # A local volume may need a staging copy besides its archive.
+        await self._expendable.make_room(size_bytes * (1 if snapshot.status.replicated_bytes else 2), group)
         if await self._captures.is_short(size_bytes):
-            raise DiskFullError(f"the disk has no space for an archive of {format_bytes(size_bytes)}")
+            raise DiskFullError(f"the disk has no space for an archive of {archive_size(size_bytes)}")
+        return await blocks.enter_async_context(self._captures.staged(volume))
 
     # -- step 2
 

@@ -53,7 +53,7 @@ class VolumeSnapshotManager:
         self._restores = Informer(client, ClaimRestore)
         self._groups = Informer(client, SnapshotGroup)
         self.expendable = ExpendableCheckpoints(
-            client, store, self._groups, self._snapshots, captures.is_short
+            client, store, self._groups, self._snapshots, self._restores, captures.is_short
         )
         self._group_jobs = GroupJobs(context, store, users, captures, jobs, self._groups, self.expendable)
         #: The jobs, by their object's uid and phase. A finished job stays until its object shows the result.

@@ -10,11 +10,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from h9s._pb.stack_history_pb2 import RevisionContent, StackHistory, StackRevision
-from h9s.api.stacks.stack_history import Difference
+from h9s.api.stacks.stack_history import Change, Difference
 from h9s.stacks.deploying.existing import Existing
 from h9s.stacks.deploying.plan import DeployPlan
 from h9s.stacks.deploying.preparing import Wanted
 from h9s.stacks.history import revisions
+from h9s.stacks.history.data_standing import has_crashing_container
 
 
 @dataclass(frozen=True)
@@ -56,6 +57,8 @@ def next_history(
         copies=[folder.claim for folder in conversion.folders if folder.is_copy],
     )
     revision.MergeFrom(header)
+    was_taken_back = any(each.change is Change.ROLLED_BACK for each in before.gap)
+    revision.follows_recovery = was_taken_back and not has_crashing_container(before.existing.own_pods)
 
     changes = revisions.service_changes(before.existing.members, steps)
     if before.history.revisions and before.content is not None:

@@ -63,9 +63,13 @@ def crashes_on_newer_data(record: StackHistory, gap: Sequence[Difference], own_p
     """Return whether the stack was rolled back without its data, and one of its containers keeps failing."""
     latest = record.revisions[-1]
     is_rolled_back = latest.action == ROLL_BACK or any(each.change is Change.ROLLED_BACK for each in gap)
+    return is_rolled_back and has_crashing_container(own_pods)
+
+
+def has_crashing_container(own_pods: Sequence[Pod]) -> bool:
+    """Return whether a container that should run has failed, and is not ready again."""
     statuses = (each for pod in own_pods if pods.is_active(pod) for each in pod.status.container_statuses)
-    has_crash = any(
+    return any(
         not each.ready and (each.state.terminated.exit_code or each.last_state.terminated.exit_code)
         for each in statuses
     )
-    return is_rolled_back and has_crash

@@ -185,19 +185,31 @@ def checkpoint_after(history: StackHistory, revision: StackRevision) -> str:
     """Return the checkpoint with the data as a revision has left it, or "" if there is none.
 
     That is the checkpoint of the first later update that has changed an image. If that update has none, later
-    ones do not count, because another version has written to the data in between.
+    ones do not count, because another version has written to the data in between. An update from which the
+    cluster has recovered is passed over, because the revision's own version has gone on writing:
+
+    | revision | image | checkpoint | |
+    |---|---|---|---|
+    | 1 | 1 | | |
+    | 2 | 2 | a | The cluster has taken it back, and image 1 has run on for weeks. |
+    | 3 | 3 | b | It has failed. The data of revision 1 is in b. |
+    | 4 | 4 | c | It has failed too. Image 3 has written to c. |
     """
-    for later in history.revisions:
-        if later.number <= revision.number:
+    later = [each for each in history.revisions if each.number > revision.number]
+    taken_back = {each.number - 1 for each in later if each.follows_recovery}
+    for each in later:
+        if each.number in taken_back:
             continue
-        if later.checkpoint:
-            return later.checkpoint
-        if any(
-            _image_of(each) != _image_of(later.services.get(name, each))
-            for name, each in revision.services.items()
-        ):
+        if each.checkpoint:
+            return each.checkpoint
+        if _has_other_images(each, revision):
             break
     return ""
+
+
+def _has_other_images(one: StackRevision, other: StackRevision) -> bool:
+    shared = one.services.keys() & other.services.keys()
+    return any(_image_of(one.services[name]) != _image_of(other.services[name]) for name in shared)
 
 
 def _image_of(service: RevisionService) -> tuple[str, str]:

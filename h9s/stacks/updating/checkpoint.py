@@ -11,6 +11,7 @@ from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 from h9s._pb.apps_pb2 import DaemonSet
+from h9s._pb.batch_pb2 import Job
 from h9s._pb.snapshot_groups_pb2 import SnapshotGroup, UpdateCheckpoint
 from h9s._pb.stack_history_pb2 import UpdatePolicy
 from h9s.api.stacks.stack_history import ROLL_BACK
@@ -19,6 +20,7 @@ from h9s.api.stacks.stack_names import object_name
 from h9s.api.stacks.updates import CHECKPOINT
 from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.api.volumes.snapshot_groups import INCLUDE, LEFT_OUT, REQUIRE, STAGED
+from h9s.api.workloads import pods
 from h9s.client.objects.following import follow
 from h9s.client.reporter import Reporter
 from h9s.client.retry import is_retriable
@@ -130,6 +132,7 @@ def _new_group(
     if failed is not None:
         checkpoint.first_name = earlier.first_name or failed.metadata.name
     checkpoint.rolls_back_data = policy.rolls_back_data
+    checkpoint.irreversible = earlier.irreversible or _why_irreversible(update)
     return group
 
 
@@ -155,17 +158,23 @@ def _report(group: SnapshotGroup, reporter: Reporter) -> None:
             )
 
 
+def _why_irreversible(update: Update) -> str:
+    """Return why the cluster could not bring back the old version by itself, or "". It keeps the earlier
+    templates only of Deployments."""
+    running = {service_of(pod) for pod in update.pods if pods.is_active(pod)}
+    for workload in update.renewed:
+        service = service_of(workload)
+        if isinstance(workload, DaemonSet):
+            return f"the update replaces the global service {service}"
+        if isinstance(workload, Job) and service in running:
+            return f"the update replaces service {service}, which still runs and is never restarted"
+    return ""
+
+
 async def _warn_of_obstacles(
     client: Client, update: Update, group: SnapshotGroup, reporter: Reporter
 ) -> None:
     """Say now if the data would not go back by itself after a failure."""
-    reasons = [
-        f"it replaces the global service {service_of(it)}"
-        for it in update.renewed
-        if isinstance(it, DaemonSet)
-    ]
     users, _ = await read_other_users(client, update.stack, [each.name for each in group.spec.claims])
-    if reasons or users:
-        reporter.warn(
-            f"if this update fails, its data does not go back by itself: {listed([*reasons, *users])}"
-        )
+    if reasons := list(filter(None, [group.spec.checkpoint.irreversible, *users])):
+        reporter.warn(f"if this update fails, its data does not go back by itself: {listed(reasons)}")

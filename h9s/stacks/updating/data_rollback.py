@@ -10,31 +10,34 @@ from typing import TYPE_CHECKING
 from h9s._pb.apps_pb2 import DaemonSet, Deployment, StatefulSet
 from h9s._pb.batch_pb2 import CronJob, Job
 from h9s._pb.core_pb2 import Pod
+from h9s._pb.networking_pb2 import Ingress
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, GroupVolume, SnapshotGroup
 from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.kinds import ApiObject
+from h9s.api.managed_fields.steps import Action
 from h9s.api.stacks.data_users import other_users
 from h9s.api.stacks.stack_labels import STACK_LABEL
 from h9s.api.stacks.updates import RESTORE
 from h9s.api.volumes import host_folders, snapshot_groups, snapshots
 from h9s.api.volumes.snapshot_groups import UNPACKED
-from h9s.client import operations
 from h9s.client.objects.following import follow
+from h9s.client.objects.served_objects import list_if_visible
 from h9s.client.reporter import Reporter
 from h9s.concurrency.bounded import gather_bounded
 from h9s.concurrency.time_limit import time_limit
 from h9s.diagnosis.verdict import listed
-from h9s.errors import AdmissionError, CommandError, ForbiddenError, RefusedError
+from h9s.errors import CommandError, ForbiddenError, RefusedError
 from h9s.stacks.deploying.existing import read_claims
-from h9s.stacks.members import WORKLOAD_KINDS, Stack, read_members
+from h9s.stacks.members import WORKLOAD_KINDS, Stack, read_members, service_of, stack_of
 from h9s.stacks.updating.paused import deleted_unless_resumed
 from h9s.stacks.updating.refusals import UpdateRefusedError
+from h9s.stacks.updating.update import Update
 from h9s.stacks.updating.written_data import written_data
 
 if TYPE_CHECKING:
     from h9s.client.client import Client
 
-_USER_KINDS: tuple[type[ApiObject], ...] = (Deployment, StatefulSet, DaemonSet, Job, CronJob, Pod)
+_USER_KINDS: tuple[type[ApiObject], ...] = (Deployment, StatefulSet, DaemonSet, Job, CronJob, Pod, Ingress)
 
 
 @dataclass(frozen=True)
@@ -114,7 +117,7 @@ async def read_other_users(client: Client, stack: Stack, claims: Collection[str]
 
 async def prepare_restore(
     client: Client,
-    stack: Stack,
+    update: Update,
     rollback: DataRollback,
     reporter: Reporter,
     cleanup: AsyncExitStack,
@@ -125,8 +128,8 @@ async def prepare_restore(
 
     `cleanup` deletes the restore unless it has been resumed by then. A `timeout` of 0 means no limit.
     """
-    names = [each.claim_name for each in rollback.restored]
-    await _require_quota(client, stack, names)
+    stack, names = update.stack, [each.claim_name for each in rollback.restored]
+    await _require_stoppable_pods(client, update, names)
     wanted = GroupRestore()
     wanted.metadata.namespace = stack.namespace
     wanted.metadata.generate_name = f"{rollback.checkpoint.metadata.name}-restore-"
@@ -148,17 +151,15 @@ async def prepare_restore(
     return restore
 
 
-async def _require_quota(client: Client, stack: Stack, names: Sequence[str]) -> None:
-    """Refuse now if the claims that keep the replaced volumes would be refused when the stack is stopped."""
-    claims = await read_claims(client, stack)
-    samples = [snapshot_groups.kept_claim(claims[name], "", stack.name) for name in names if name in claims]
-    for sample in samples:
-        sample.metadata.generate_name = "replaced-"
-    try:
-        if samples:
-            await client.commit([operations.create(each) for each in samples], dry_run=True)
-    except (ForbiddenError, AdmissionError) as error:
-        raise _refusal(stack, f"the volumes that it replaces could not be kept: {error.message}") from error
+async def _require_stoppable_pods(client: Client, update: Update, names: Sequence[str]) -> None:
+    """Refuse now what would make the restore fail once the stack is stopped."""
+    pruned = [step.message for step in update.steps if step.action is Action.PRUNE]
+    ending = {service_of(each) for each in (*update.renewed, *pruned) if isinstance(each, Job)}
+    users = await list_if_visible(client, Pod, update.stack.namespace)
+    staying = [pod for pod in users if stack_of(pod) != update.stack.name or service_of(pod) not in ending]
+    if obstacle := snapshot_groups.why_not_stoppable(staying, names):
+        advice = "wait until it has ended, or stop its service with `howbectl stack stop`"
+        raise _refusal(update.stack, f"{obstacle}: {advice}")
 
 
 def _refusal(stack: Stack, cause: str) -> UpdateRefusedError:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from h9s._pb import api_pb2
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
+from h9s.api.volumes import snapshots
 from h9s.client import operations
 from h9s.client.objects.served_objects import list_if_visible
 from h9s.concurrency.time_limit import time_limit
@@ -51,11 +52,15 @@ async def deleted_unless_resumed(client: Client, created: P) -> AsyncIterator[No
 
 
 async def resume_operation(client: Client, paused: P) -> api_pb2.Operation:
-    """Return the operation that ends the pause. Raises RefusedError if the object is gone."""
+    """Return the operation that ends the pause. Raises RefusedError if the object is gone, or has failed."""
     metadata = paused.metadata
     current, _ = await client.look_up(type(paused), metadata.name, metadata.namespace)
     if current is None or current.metadata.uid != metadata.uid:
         raise RefusedError(f"nothing was changed, because {metadata.name} was deleted meanwhile: try again")
+    if current.status.phase == snapshots.FAILED:
+        raise RefusedError(
+            f"nothing was changed, because {metadata.name} has failed: {current.status.message}"
+        )
     current.spec.paused = False
     # Its status may change at any time, and does not matter here.
     current.metadata.resource_version = ""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from h9s._pb import api_pb2
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
-from h9s.api.stacks.stack_history import ROLL_BACK
+from h9s.api.stacks.stack_history import PULL, ROLL_BACK
 from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.client import operations
 from h9s.client.reporter import Reporter
@@ -37,6 +37,9 @@ class UpdateSteps:
         self._client, self._update, self._reporter, self._cleanup = client, update, reporter, cleanup
         self._deadline = client.clock.monotonic() + timeout if timeout else None
         self._gives_other_image = bool(update.services_with_other_image)
+        #: The uids of the failed checkpoints and restores that this update takes the place of. One that fails
+        #: later keeps its hold, because this update has prepared nothing in its place.
+        self._replaced_holders: set[str] = set()
         #: What `prepare_data` has prepared, if anything.
         self.checkpoint: SnapshotGroup | None = None
         self.restore: GroupRestore | None = None
@@ -65,13 +68,15 @@ class UpdateSteps:
         """Prepare the checkpoint for the revision of this number, or the restore of a rollback with data.
         Commit soon afterwards. Raises UpdateRefusedError."""
         client, update, reporter, cleanup = self._client, self._update, self._reporter, self._cleanup
+        holders = await self._failed_holders()
+        self._replaced_holders = {each.metadata.uid for each in holders}
         if rollback is not None:
             # The volumes that it replaces are kept, so it needs no checkpoint.
             self.restore = await prepare_restore(
-                client, update.stack, rollback, reporter, cleanup, timeout=self._seconds_left()
+                client, update, rollback, reporter, cleanup, timeout=self._seconds_left()
             )
             return
-        failed = next((it for it in await self._failed_holders() if isinstance(it, SnapshotGroup)), None)
+        failed = next((it for it in holders if isinstance(it, SnapshotGroup)), None)
         if self._gives_other_image or failed:
             self.checkpoint = await prepare_checkpoint(
                 client,
@@ -86,7 +91,8 @@ class UpdateSteps:
     async def operations(self) -> list[api_pb2.Operation]:
         """Return what the update's commit must begin with. Call this again for each attempt."""
         client = self._client
-        found = [operations.delete(each) for each in await self._failed_holders()]
+        holders = await self._failed_holders()
+        found = [operations.delete(each) for each in holders if each.metadata.uid in self._replaced_holders]
         if self.checkpoint is not None:
             found.append(await resume_operation(client, self.checkpoint))
         if self.restore is not None:
@@ -110,6 +116,10 @@ class UpdateSteps:
                     f"the data of stack {stack.name} is being restored: try again when"
                     f" grouprestore/{each.metadata.name} is over"
                 )
+        if self._update.action == PULL and any(isinstance(each, GroupRestore) for each in holders):
+            raise RefusedError(
+                f"the data of stack {stack.name} could not be restored: first repeat the rollback, or deploy"
+            )
         return [each for each in holders if each.status.phase == snapshots.FAILED]
 
     def _seconds_left(self) -> float:

@@ -16,6 +16,7 @@ from h9s.api.volumes import host_folders
 from h9s.errors import InvalidError
 from h9s.stacks.history.revisions import checkpoint_after, data_rollback_target
 from h9s.stacks.updating.written_data import choose, written_data
+from tests.builders.metadata import meta
 
 SHOP = """
 services:
@@ -44,7 +45,7 @@ def convert(folder: Path, text: str, stack: str = "shop") -> compose.Conversion:
 def choice_of(folder: Path, keys: str):
     conversion = convert(folder, f"x-h9s-update: {{{keys}}}{SHOP}")
     claims = [each for each in conversion.objects if isinstance(each, PersistentVolumeClaim)]
-    tie = PersistentVolumeClaim(metadata={"name": "host-srv-wiki", "labels": {STACK_LABEL: "shop"}})
+    tie = PersistentVolumeClaim(metadata=meta("host-srv-wiki", labels={STACK_LABEL: "shop"}))
     tie.metadata.annotations[host_folders.FOLDER] = "/srv/wiki"
     tie.spec.volume_name = "host-1"
     for claim in claims:
@@ -147,6 +148,12 @@ def test_a_rollback_gets_the_data_from_before_the_first_of_several_bad_updates()
     assert restored_by_default(record) == (1, "a")
 
 
+def test_an_update_that_the_cluster_has_recovered_from_is_passed_over():
+    taken_back = revision("2", NOT_UP, checkpoint="a")
+    later = revision("3", NOT_UP, checkpoint="b", follows_recovery=True)
+    assert restored_by_default(history(revision("1"), taken_back, later)) == (1, "b")
+
+
 def test_a_rollback_without_its_data_can_be_completed():
     rollback = revision("1", NOT_UP, ROLL_BACK, restored=1, checkpoint="b")
     assert restored_by_default(history(revision("1"), revision("2", checkpoint="a"), rollback)) == (1, "a")
@@ -169,7 +176,7 @@ def test_a_checkpoint_does_not_count_if_another_version_has_written_before_it():
 
 
 DATABASE = """
-services: {db: {image: db, volumes: [db:/db], networks: [backend, proxy]}}
+services: {db: {image: db, volumes: [db:/db], networks: [backend, proxy], x-h9s-host: "db.test:80"}}
 volumes: {db: }
 networks: {backend: {external: true}, proxy: {external: true}}
 """
@@ -195,3 +202,19 @@ def test_who_else_uses_the_data(tmp_path, service, found):
     objects = [*convert(tmp_path, DATABASE).objects, *other.objects, *edge.objects]
 
     assert other_users("shop", "shop", ["db"], objects) == found
+
+
+def test_a_service_without_routes_is_on_a_proxys_network_for_other_stacks(tmp_path):
+    text = "services: {%s: {image: a, networks: [proxy]}}\nnetworks: {proxy: {external: true}}"
+    edge = convert(tmp_path, text % "edge", "edge").objects
+    for each in edge:
+        each.metadata.labels[ROUTING_LABEL] = PROXY
+    objects = [
+        *convert(tmp_path, text % "db").objects,
+        *convert(tmp_path, text % "app", "other").objects,
+        *edge,
+    ]
+
+    assert other_users("shop", "shop", ["db"], objects) == [
+        "stack other shares the network proxy with service db"
+    ]

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from h9s._pb.snapshot_groups_pb2 import GroupRestore, SnapshotGroup
@@ -13,6 +15,7 @@ from h9s.errors import DiskFullError, ForbiddenError, RefusedError
 from h9s.kubelet.volume_snapshots import archives, group_jobs
 from h9s.kubelet.volume_snapshots.captures import Captures
 from h9s.kubelet.volume_snapshots.jobs import Jobs
+from tests.builders.metadata import meta
 from tests.integration.kubelet.snapshots.shop import COMPOSE
 from tests.integration.kubelet.snapshots.shop import shop as shop
 from tests.integration.kubelet.snapshots.two_nodes import Gate
@@ -248,6 +251,8 @@ async def test_the_key_brings_version_and_data_back_after_a_migration_has_failed
 
     await shop.until(lambda: shop.kept() and shop.running() == ["app:1"])
     assert (shop.schema("db"), shop.schema(shop.kept()["db"])) == ("1", "99")
+    # The new version has never started without its migration.
+    assert "app:2" not in {each.image for it in shop.programs.values() for each in it.configs.values()}
     await shop.until(lambda: shop.plane.all(SnapshotGroup)[0].status.checkpoint.outcome == "RolledBack")
     said = " ".join((await shop.attempt("why stack/shop -n shop"))[1].split())
     assert "(service migrate: it exited with code 3), so the data was rolled back" in said
@@ -255,6 +260,43 @@ async def test_the_key_brings_version_and_data_back_after_a_migration_has_failed
     shop.write(WITH_DATA + WITH_TASK, DB="2")
     await shop.deploy()
     assert shop.running() == ["app:2"]
+    # Version 1 has written on since the failed update, so its data is in the newer checkpoint.
+    assert (await shop.checkpoint(3)).metadata.name in await shop.run(
+        "stack rollback shop --with-data --dry-run"
+    )
+
+
+async def test_a_rollback_is_refused_before_anything_stops_if_a_pod_would_not_come_back(shop):
+    compose = COMPOSE.replace(
+        "services:", 'services:\n  once: {image: app:1, restart: "no", volumes: [once:/data]}'
+    )
+    compose = compose.replace("volumes: {db: ,", "volumes: {once: , db: ,")
+    shop.write(compose)
+    await shop.deploy()
+    shop.write(compose, DB="2")
+    await shop.deploy()
+
+    assert "would not start again after a stop" in await shop.refusal("stack rollback shop --with-data --yes")
+    assert (shop.running(), await shop.numbers()) == (["app:1", "app:1", "app:2"], [1, 2])
+
+
+async def test_a_checkpoint_stays_while_it_is_being_restored_however_short_the_disk_is(shop, monkeypatch):
+    monkeypatch.setattr(update_outcomes, "STEADY_SECONDS", 0)
+    await shop.deploy()
+    shop.write(COMPOSE, DB="2")
+    await shop.deploy()
+    await shop.until(lambda: snapshot_groups.is_expendable(shop.plane.all(SnapshotGroup)[0]))
+    unpacking = Gate(monkeypatch, "unpack")
+    rollback = asyncio.create_task(shop.run("stack rollback shop --with-data --yes"))
+    await unpacking.reached.wait()
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Captures, "_is_short", lambda *_: True)
+        assert not await shop.nodes["n1"].expendable.give_way()
+
+    unpacking.opened.set()
+    await rollback
+    assert shop.schema("db") == "1"
 
 
 @pytest.mark.parametrize("key", [WITH_DATA, ""])
@@ -314,7 +356,7 @@ async def test_checkpoints_of_updates_that_are_up_go_when_the_disk_is_short(shop
 async def test_a_paused_group_whose_caller_is_gone_is_cleaned_up(shop, monkeypatch):
     monkeypatch.setattr(groups, "ABANDONED_SECONDS", 0.5)
     await shop.deploy()
-    group = SnapshotGroup(metadata={"namespace": "shop", "name": "left"})
+    group = SnapshotGroup(metadata=meta("left", "shop"))
     group.spec.paused = True
     group.spec.claims.add(name="db")
 

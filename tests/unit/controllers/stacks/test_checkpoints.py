@@ -14,6 +14,7 @@ from h9s.api.objects import from_any
 from h9s.api.stacks.stack_labels import SERVICE_LABEL
 from h9s.controllers.stacks.checkpoints import CheckpointState, decide
 from h9s.controllers.stacks.update_outcomes import UpdatedStack
+from tests.builders.metadata import meta
 from tests.builders.pods import pod
 from tests.builders.workloads import deployment, replica_set_of
 
@@ -21,7 +22,7 @@ TAKEN, DAY = 1_000_000, 24 * 3600
 
 
 def checkpoint(revision=2, outcome="", *, rolls_back_data=True):
-    group = SnapshotGroup(metadata={"namespace": "default", "name": f"shop-{revision}", "uid": str(revision)})
+    group = SnapshotGroup(metadata=meta(f"shop-{revision}", uid=str(revision)))
     group.spec.claims.add(name="db", policy="IfCheap")
     group.spec.checkpoint.stack, group.spec.checkpoint.revision = "shop", revision
     group.spec.checkpoint.services.append("web")
@@ -119,6 +120,32 @@ def test_data_never_goes_back_in_these_cases(observed):
     assert not written(observed, Deployment)
 
 
+@pytest.mark.parametrize("pods", [[crashing("web")], [running("web")], []])
+@pytest.mark.parametrize("outcome", ["", "NotUp"])
+def test_what_a_later_change_does_says_nothing_about_the_update(pods, outcome):
+    group = checkpoint(outcome=outcome)
+    group.status.checkpoint.template_hashes["web"] = "another"
+    observed = state(pods, group, after=60)
+
+    assert not written(observed, GroupRestore)
+    outcomes = [each.status.checkpoint.outcome for each in written(observed, SnapshotGroup)]
+    assert outcomes == ([] if outcome else ["Unknown"])
+
+
+def test_a_checkpoint_that_holds_its_update_is_taken_again_a_few_times():
+    group = checkpoint()
+    group.status.Clear()
+    group.status.phase, group.status.phase_time.seconds = "Failed", TAKEN
+    assert decide(state([], group, after=20)).requeue_after == 40
+
+    [again] = written(state([], group, after=60), SnapshotGroup)
+
+    assert (again.metadata.name, again.spec.checkpoint.first_name) == ("shop-2-retry-1", "shop-2")
+    assert deleted(state([], group, after=60)) == ["shop-2"]
+    group.spec.checkpoint.retries = 3
+    assert not decide(state([], group, after=DAY)).operations
+
+
 def test_an_incomplete_checkpoint_is_not_restored_and_the_status_says_why():
     group = checkpoint()
     group.spec.claims.add(name="files", policy="IfCheap")
@@ -131,11 +158,12 @@ def test_an_incomplete_checkpoint_is_not_restored_and_the_status_says_why():
     )
 
 
-@pytest.mark.parametrize(("attempts", "is_repeated"), [(1, True), (3, False)])
+@pytest.mark.parametrize(("attempts", "is_repeated"), [(1, True), (7, True), (8, False)])
 def test_a_restore_that_has_failed_is_tried_a_few_times(attempts, is_repeated):
     group = checkpoint(outcome="NotUp")
     group.status.checkpoint.restores = attempts
-    failed = GroupRestore(metadata={"name": f"shop-2-restore-{attempts}"}, status={"phase": "Failed"})
+    failed = GroupRestore(metadata=meta(f"shop-2-restore-{attempts}"))
+    failed.status.phase = "Failed"
     observed = replace(state([], group), restores={failed.metadata.name: failed})
 
     assert bool(written(observed, GroupRestore)) == bool(deleted(observed)) == is_repeated

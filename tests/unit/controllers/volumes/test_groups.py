@@ -9,6 +9,7 @@ from google.protobuf.timestamp_pb2 import Timestamp
 
 from h9s._pb.snapshot_groups_pb2 import SnapshotGroup
 from h9s._pb.snapshots_pb2 import ClaimSnapshot
+from h9s._pb.volumes_pb2 import PersistentVolumeClaim
 from h9s.api.objects import from_any, new_controller_ref
 from h9s.api.volumes import snapshot_groups, snapshots
 from h9s.apiserver.admission.node_restriction import restrict_group_reports
@@ -17,11 +18,12 @@ from h9s.controllers.volumes.groups import GroupState, decide
 from h9s.controllers.volumes.snapshots import Surroundings
 from h9s.errors import ForbiddenError
 from h9s.pki import ROLE_NODE, Identity
+from tests.builders.metadata import meta
 from tests.builders.nodes import node
 
 
 def group_in(phase, db, files, *, policy="IfCheap"):
-    group = SnapshotGroup(metadata={"namespace": "shop", "name": "g", "uid": "g"})
+    group = SnapshotGroup(metadata=meta("g", "shop", uid="g"))
     group.spec.checkpoint.stack, group.status.phase = "shop", phase
     group.status.phase_time.seconds = 100
     for claim, node_name, state in (("db", "n1", db), ("files", "n2", files)):
@@ -31,7 +33,8 @@ def group_in(phase, db, files, *, policy="IfCheap"):
 
 
 def member(group, claim, node_name, phase):
-    snapshot = ClaimSnapshot(spec={"claim_name": claim, "node_name": "n3"})
+    snapshot = ClaimSnapshot()
+    snapshot.spec.claim_name, snapshot.spec.node_name = claim, "n3"
     snapshot.metadata.name = f"g-{claim}"
     snapshot.metadata.owner_references.append(new_controller_ref(group))
     snapshot.status.phase, snapshot.status.node_name, snapshot.status.replicated_bytes = phase, node_name, 1
@@ -42,13 +45,13 @@ def around(*down):
     nodes = {name: node(name, ready="Unknown" if name in down else "True") for name in ("n1", "n2", "n3")}
     for each in nodes.values():
         each.metadata.annotations[snapshots.NODE_SUPPORT] = "true"
-    return Surroundings(None, None, nodes)
+    return Surroundings(PersistentVolumeClaim(), None, nodes)
 
 
-def after(group, db, files, *, down=(), now=101):
+def after(group, db, files, *, down=(), now=101, **more):
     surroundings = dict.fromkeys(("db", "files"), around(*down))
     operations = decide(
-        GroupState(group, surroundings, {"db": db, "files": files}, Timestamp(seconds=now))
+        GroupState(group, surroundings, {"db": db, "files": files}, Timestamp(seconds=now), **more)
     ).operations
     return from_any(operations[-1].object) if operations else group
 
@@ -63,6 +66,33 @@ def test_a_node_that_does_not_take_its_volume_holds_the_update_only_if_that_is_r
 
     assert late.status.phase == phase
     assert snapshot_groups.holds_update(late) == (policy == "Require")
+
+
+def test_a_volume_that_its_claim_has_left_is_not_saved_in_place_of_the_new_one():
+    group = group_in("Staged", "Staged", "Staged")
+    group.status.volumes[0].volume_name = "replaced"
+
+    ended = after(group, member(group, "db", "n1", "Taking"), member(group, "files", "n2", "Taking"))
+
+    assert list(snapshot_groups.faults(ended)) == [
+        "volume db is missing: its claim got another volume meanwhile"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("ending", "seconds", "phase"),
+    [
+        ("is_stopping", 800, "Stopping"),
+        ("is_stopping", 900, "Freezing"),
+        ("has_ending_clients", 10, "Stopping"),
+        ("has_ending_clients", 15, "Freezing"),
+    ],
+)
+def test_a_checkpoint_waits_long_only_for_pods_with_volumes(ending, seconds, phase):
+    group = group_in("Stopping", "Staged", "Staged")
+    members = member(group, "db", "n1", "Taking"), member(group, "files", "n2", "Taking")
+
+    assert after(group, *members, now=100 + seconds, **{ending: True}).status.phase == phase
 
 
 def test_a_required_volume_that_is_lost_after_it_was_taken_does_not_hold_the_update_again():
