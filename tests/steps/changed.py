@@ -194,6 +194,7 @@ AREAS_OF_SUBJECT: Mapping[str, str] = {
     "acme ingress routing front_proxy": "ingress",
     "backup snapshot restore restored": "backups",
     "access auth": "access",
+    "checkpoints rehearsal updating group_job group_restore": "backups updates",
     "client_address": "network firewalls",
     "cluster_network load_balancer virtual_ip path_probe": "network",
     "docker_view": "access own-proxy",
