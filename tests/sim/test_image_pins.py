@@ -4,142 +4,24 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import json
-from collections.abc import Callable
 
 import pytest
 
-from cluster.sim.whole import nodes as sim_nodes
-from cluster.sim.whole.cluster import CONTROLLERS, HOWBELET, SimCluster, simulate
+from cluster.sim.whole.cluster import CONTROLLERS
 from h9s._pb.apps_pb2 import Deployment
 from h9s._pb.cluster_backups_pb2 import BackupRestoreSpec
 from h9s._pb.config_pb2 import Secret
-from h9s._pb.core_pb2 import Event, Pod
 from h9s._pb.image_pins_pb2 import ImagePin, StandbyImageSet
-from h9s.api.stacks.stack_labels import STACK_LABEL
-from h9s.api.workloads import pods
 from h9s.api.workloads.config_changes import CONFIG_CHANGE
 from h9s.apiserver.auth import authorizer
 from h9s.backups import objects as restored_objects
 from h9s.errors import ForbiddenError, RefusedError
-from h9s.kubelet.howbelet import Howbelet
-from tests.sim.engines import IMAGE, REPOSITORY, Engine, Registry
-from tests.sim.planning import NAMES, THREE, make, text, workload
+from tests.sim.engines import IMAGE, REPOSITORY
+from tests.sim.image_clusters import LOGIN, app
+from tests.sim.image_clusters import play as play
+from tests.sim.planning import NAMES, make, workload
 
-LOGIN = json.dumps({"auths": {"r.example": {"username": "bob", "password": "hush"}}})
 CLAIM = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]"
-
-
-class NodesWithEngines:
-    """Three nodes with engines, and one workload, whose pods have the label `app=app`."""
-
-    def __init__(self, cluster: SimCluster) -> None:
-        self.cluster, self.admin, self.registry = cluster, cluster.admin, Registry()
-        self.engines = {
-            name: Engine(name, cluster.runtimes[name], self.registry, cluster.clock) for name in NAMES
-        }
-        self.howbelets: dict[str, Howbelet] = {}
-        #: Until then, the howbelets act as those of an earlier version.
-        self.is_upgraded = False
-
-    async def restart_howbelets(self) -> None:
-        self.is_upgraded = True
-        for name in NAMES:
-            await self.cluster.kill(name, HOWBELET)
-            await self.cluster.power_on(name)
-        await self.rest()
-
-    async def rest(self) -> None:
-        await self.cluster.rest(12)
-
-    async def run(self, *objects) -> None:
-        await self.cluster.create(objects)
-        await self.rest()
-
-    async def change(self, obj, change: Callable[..., object]) -> None:
-        await self.cluster.edit(obj, change)
-        await self.rest()
-
-    async def annotate(self, obj, **annotations: str) -> None:
-        """Give the template just these annotations."""
-
-        def change(stored) -> None:
-            stored.spec.template.metadata.annotations.clear()
-            stored.spec.template.metadata.annotations.update(annotations)
-
-        await self.change(obj, change)
-
-    async def lose(self, name: str) -> None:
-        await self.cluster.power_off(name)
-        await self.cluster.rest(25)
-
-    async def delete_pods(self) -> None:
-        for pod in self.pods():
-            await self.admin.delete(Pod, pod.metadata.name, pod.metadata.namespace)
-        await self.rest()
-
-    def pods(self) -> list[Pod]:
-        return [pod for pod in self.cluster.objects(Pod) if pods.is_active(pod)]
-
-    def node(self) -> str:
-        (pod,) = self.pods()
-        return pod.spec.node_name
-
-    def standby(self) -> str:
-        (images,) = self.cluster.objects(StandbyImageSet)
-        return images.metadata.name
-
-    def versions(self) -> list[int | str]:
-        """What each container runs, or why it does not."""
-        return [
-            status.state.waiting.message
-            or self.engines[pod.spec.node_name].images[status.image_id]["Version"]
-            for pod in self.pods()
-            for status in pods.container_statuses(pod.status)
-        ]
-
-    async def warnings(self) -> set[str]:
-        return {each.reason for each in (await self.admin.list(Event)).items if each.type == "Warning"}
-
-    async def loss_of(self, name: str) -> str:
-        return str(text((await self.admin.plan(without_nodes=[name])).losses[0]))
-
-
-@pytest.fixture
-def play(monkeypatch, tmp_path):
-    """Runs a story, by default on nodes of this version."""
-    worlds: list[NodesWithEngines] = []
-
-    def howbelet(client, runtime, **options):
-        name = options["settings"].node_name
-        if not worlds or not worlds[0].is_upgraded:
-            return Howbelet(client, runtime, **options)
-        store = worlds[0].engines[name].new_store()
-        made = worlds[0].howbelets[name] = Howbelet(client, runtime, image_store=store, **options)
-        return made
-
-    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    monkeypatch.setattr(sim_nodes, "Howbelet", howbelet)
-
-    def run(story, *, upgrade=True):
-        async def whole(cluster):
-            worlds.append(world := NodesWithEngines(cluster))
-            if upgrade:
-                await world.restart_howbelets()
-            await story(world)
-
-        simulate(whole, THREE)
-
-    return run
-
-
-def app(replicas=1, *, in_stack=True, policy="IfNotPresent", **options):
-    made = workload("app", replicas, image=IMAGE, **options)
-    template = made if isinstance(made, Pod) else made.spec.template
-    template.spec.containers[0].image_pull_policy = policy
-    if in_stack:
-        template.metadata.labels[STACK_LABEL] = "shop"
-    return made
 
 
 def test_a_replacement_runs_the_same_version_at_once_without_a_registry(play):

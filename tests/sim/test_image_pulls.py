@@ -29,10 +29,9 @@ from h9s.stacks.updating.placement import require_startable
 from h9s.stacks.updating.refusals import UpdateRefusedError
 from h9s.stacks.updating.update import Update
 from tests.sim.engines import REPOSITORY
+from tests.sim.image_clusters import LOGIN, NodesWithEngines, app
+from tests.sim.image_clusters import play as play
 from tests.sim.planning import NAMES, make
-from tests.sim.test_image_pins import LOGIN, NodesWithEngines, app, play
-
-__all__ = ["play"]
 
 NEXT = f"{REPOSITORY}:next"
 RECREATE = "strategy: {type: Recreate}"

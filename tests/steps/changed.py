@@ -54,6 +54,7 @@ AREAS_OF: Mapping[str, str] = {
     "h9s/api/nodes": f"{_API} sim nodes power-cut",
     "h9s/api/scheduling": f"{_API} sim",
     "h9s/api/stacks": f"{_API} nodes",
+    "h9s/api/stacks/updates.py": f"{_API} nodes backups images updates",
     "h9s/api/volumes": f"{_API} sim backups power-cut",
     "h9s/api/volumes/replication_records.py": f"{_API} sim soak-seeds {_VOLUMES}",
     "h9s/api/workloads": f"{_API} sim nodes compose",

@@ -5,7 +5,7 @@ from h9s.backups.state import without_rehearsals
 from h9s.client.operations import create
 from tests.builders.metadata import meta, namespace
 from tests.builders.pods import pod
-from tests.unit.apiserver.admission.test_rehearsals import CONTROLLERS, REHEARSAL
+from tests.unit.apiserver.admission.rehearsals import CONTROLLERS, REHEARSAL
 from tests.unit.apiserver.support import CommitPath
 
 

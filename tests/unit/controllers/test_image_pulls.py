@@ -10,7 +10,7 @@ from h9s.api.objects import from_any, key_of
 from h9s.api.stacks.updates import NODE_SUPPORT
 from h9s.controllers.image_pulls import ImagePullController
 from tests.sim.planning import make, workload
-from tests.unit.controllers.test_image_pins import CLAIM, ControllerCache
+from tests.unit.controllers.image_caches import CLAIM, ControllerCache
 
 
 def cluster_of(nodes: int, *, old_version: str = "") -> ControllerCache:

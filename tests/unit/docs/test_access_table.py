@@ -111,6 +111,7 @@ def test_a_node_writes_only_events_of_others_and_reads_no_credentials():
     assert writes == {
         ("Event", "CREATE"),
         ("Event", "UPDATE"),
+        ("ImagePull", "UPDATE_STATUS"),
         ("Ingress", "UPDATE_STATUS"),
         ("LoadedImage", "UPDATE_STATUS"),
         ("Maintenance", "UPDATE_STATUS"),

@@ -5,21 +5,15 @@ from typing import Any
 
 import pytest
 
-from h9s._pb import config_pb2, core_pb2, services_pb2, volumes_pb2
+from h9s._pb import config_pb2, core_pb2, services_pb2
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError
 from tests.builders.leases import lease
 from tests.builders.metadata import copy_of, meta
 from tests.builders.pods import pod
 from tests.builders.workloads import replica_set
+from tests.unit.apiserver.admission.quotas import claim_of, quota, service_of, used
 from tests.unit.apiserver.support import NODE_1, Cluster, CommitPath, virtual
-
-
-def quota(name: str = "quota", *, scopes=(), ns: str = "default", **hard: str) -> config_pb2.ResourceQuota:
-    found = config_pb2.ResourceQuota(metadata=meta(name, ns))
-    found.spec.hard.update({key.replace("__", "/").replace("_", "."): text for key, text in hard.items()})
-    found.spec.scopes.extend(scopes)
-    return found
 
 
 def pod_with(name: str = "web", *, requests=(), limits=(), node: str = "") -> core_pb2.Pod:
@@ -28,20 +22,6 @@ def pod_with(name: str = "web", *, requests=(), limits=(), node: str = "") -> co
     resources.requests.update(requests)
     resources.limits.update(limits)
     return wanted
-
-
-def service_of(kind: str) -> services_pb2.Service:
-    service = services_pb2.Service(metadata=meta("web", "default"))
-    service.spec.type = kind
-    service.spec.ports.add(port=80)
-    return service
-
-
-def claim_of(size: str, name: str = "disk") -> volumes_pb2.PersistentVolumeClaim:
-    claim = volumes_pb2.PersistentVolumeClaim(metadata=meta(name, "default"))
-    claim.spec.access_modes.append("ReadWriteOnce")
-    claim.spec.resources.requests["storage"] = size
-    return claim
 
 
 def pod_with_deadline() -> core_pb2.Pod:
@@ -54,10 +34,6 @@ def world_with(*quotas: config_pb2.ResourceQuota) -> CommitPath:
     world = CommitPath()
     world.commit(*map(create, quotas))
     return world
-
-
-def used(world: CommitPath, name: str = "quota") -> dict[str, str]:
-    return dict(world.get(config_pb2.ResourceQuota, name).status.used)
 
 
 class TestCounting:

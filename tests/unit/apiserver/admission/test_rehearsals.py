@@ -7,16 +7,13 @@ from h9s._pb.updates_pb2 import StackUpdate
 from h9s.api.stacks import rehearsals
 from h9s.client.operations import create, delete, update, update_status
 from h9s.errors import ForbiddenError, InvalidError
-from h9s.pki import ROLE_COMPONENT, Identity
 from tests.builders.access import granted, rule
 from tests.builders.metadata import meta, namespace
 from tests.builders.pods import pod
-from tests.unit.apiserver.admission.test_quotas import claim_of, quota, service_of, used
+from tests.unit.apiserver.admission.quotas import claim_of, quota, service_of, used
+from tests.unit.apiserver.admission.rehearsals import CONTROLLERS, REHEARSAL
 from tests.unit.apiserver.auth.roles import ALICE, asks, cluster_with
 from tests.unit.apiserver.support import CommitPath, virtual
-
-REHEARSAL = "default--rehearsal-00abcd"
-CONTROLLERS = Identity("controller-manager", ROLE_COMPONENT)
 
 
 @pytest.fixture
